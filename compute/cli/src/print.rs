@@ -211,7 +211,7 @@ fn line(cells: &mut dyn Iterator<Item = String>) -> String {
     format!("| {} |\n", cells.join(" | "))
 }
 
-/// Escapes text so that it is shown literally, and ends neither its cell nor its row.
+/// Escapes text for a Markdown table, so that it is shown literally and cannot end its cell or row.
 fn cell(text: &str) -> String {
     let mut cell = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();

@@ -49,10 +49,9 @@ impl Lineage {
         Lineage { cluster, stages: Mutex::default() }
     }
 
-    /// Returns the tasks of a restarted stage whose output still exists, each with the executor that has the
-    /// output. Usually these are the tasks that the next stage still lists as its inputs. The last stage has
-    /// no next stage, so there they are the tasks that wrote the latest output of each partition, if their
-    /// executors are alive.
+    /// Returns the tasks that a restarted stage need not repeat, each with the executor that has its output.
+    /// Usually these are the tasks that the next stage still lists as its inputs. For the last stage, they
+    /// are the tasks that wrote the latest output of each partition, if their executors are alive.
     fn finished(
         &self,
         graph: &ExecutionGraphBox,

@@ -81,7 +81,7 @@ pub enum State {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Files {
     pub folder: PathBuf,
-    /// The parts: partition, file name and number of records.
+    /// For each file: its partition, its name, and its number of records.
     pub parts: Vec<(u64, String, u64)>,
     pub counters: BTreeMap<String, u64>,
     pub lineage: String,

@@ -48,8 +48,8 @@ pub struct Scheduler {
     pub secret: Secret,
 }
 
-/// Runs the query plans of one user's job on the cluster. Ballista sees each run of a plan as a separate job
-/// of its own.
+/// Runs the query plans of one job on the cluster. Each run of a plan is submitted as a separate Ballista
+/// job.
 #[derive(Clone)]
 pub struct Run {
     pub scheduler: Scheduler,

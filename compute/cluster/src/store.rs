@@ -209,7 +209,7 @@ impl Lease {
         Ok(Lease { id, lost, client })
     }
 
-    /// Waits until the lease has expired, or may have because it was not renewed in time.
+    /// Waits until the lease has expired, or has gone unrenewed for so long that it may have expired.
     pub async fn lost(&self) {
         // If the sender is gone, nothing renews the lease.
         let _ = self.lost.clone().wait_for(|is_lost| *is_lost).await;

@@ -34,8 +34,8 @@ pub fn is_extreme(function: &AggregateUDF) -> bool {
     function.inner().is::<Extreme>()
 }
 
-/// Wraps DataFusion's `min` or `max`. The `Ordering` is `Less` for `min` and `Greater` for `max`: a new value
-/// replaces the current extreme if it compares to it that way.
+/// Wraps DataFusion's `min` or `max`. The `Ordering` is `Less` for `min` and `Greater` for `max`. A new value
+/// replaces the current extreme if comparing the two gives this `Ordering`.
 #[derive(Debug, Eq, Hash, PartialEq)]
 struct Extreme(Arc<AggregateUDF>, Ordering);
 

@@ -78,7 +78,8 @@ pub struct Range {
     pub input: Arc<Node>,
     pub sample: Arc<Stage>,
     pub route: Arc<Stage>,
-    /// Computes, from the samples, the keys at which partitions begin.
+    /// Computes the keys at which partitions begin. Its arguments are the samples, the number of partitions,
+    /// and `descending`.
     pub bounds: fn(&[RecordBatch], usize, bool) -> Result<RecordBatch>,
     pub keys: usize,
     pub descending: bool,

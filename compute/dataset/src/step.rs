@@ -100,7 +100,7 @@ impl Step {
         Step { name, at: Location::caller() }
     }
 
-    /// Calls a closure of the user.
+    /// Calls one of the user's closures. If the closure panics, the error will name this step.
     #[inline]
     pub fn call<R>(&self, closure: impl FnOnce() -> R) -> R {
         let blame = Blame(self);

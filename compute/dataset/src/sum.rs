@@ -57,7 +57,7 @@ fn is_decimal(args: &AccumulatorArgs) -> bool {
     matches!(args.return_type(), DataType::Decimal128(..)) && !args.is_distinct
 }
 
-/// Returns the values, with those that a filter excludes replaced by nulls.
+/// Returns `values` with a null in place of each value that `filter` excludes.
 pub fn passing(values: ArrayRef, filter: Option<&BooleanArray>) -> Result<ArrayRef> {
     let Some(filter) = filter else { return Ok(values) };
     // A null in the filter excludes the value.

@@ -109,8 +109,8 @@ pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
     })
 }
 
-/// Replaces each `NaN` and `Infinity`, which Python writes and JSON lacks, by a number of the same length.
-/// Returns `None` if there are none.
+/// Replaces each `NaN` and `Infinity` by a number of the same length. Python writes these words, but they are
+/// not valid JSON. Returns `None` if there are none.
 fn masked(json: &str) -> Option<String> {
     const MASKS: [(&str, &str); 2] = [("NaN", "0e0"), ("Infinity", "0e000000")];
     let (bytes, mut masked, mut at) = (json.as_bytes(), json.to_owned(), 0);

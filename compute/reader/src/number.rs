@@ -245,8 +245,8 @@ pub fn decimal(text: &str, scale: u8) -> Option<i128> {
     Some(if is_negative { -value } else { value })
 }
 
-/// Rewrites a number that has a decimal comma, and perhaps points as thousands separators, so that it has a
-/// decimal point: `1.234,5` becomes `1234.5`.
+/// Rewrites a number with a decimal comma to use a decimal point, and removes any thousands separators:
+/// `1.234,5` becomes `1234.5`.
 pub fn with_point(text: &str) -> Option<String> {
     let (whole, fraction) = match text.split_once(',') {
         Some((whole, fraction)) => (whole, Some(fraction)),

@@ -1,4 +1,4 @@
-//! The options that tell a reader what it would otherwise infer.
+//! Options that specify how files are read. They override what the reader would infer.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -27,7 +27,7 @@ pub struct Reader {
     splits: std::vec::IntoIter<Split>,
     schema: SchemaRef,
     batch_rows: usize,
-    /// The columns that are wanted, each with its place in the table.
+    /// The requested columns, each with its index in the table.
     columns: Vec<(usize, Column)>,
     part: Option<Part>,
     /// The file that was opened last.

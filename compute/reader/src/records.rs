@@ -43,8 +43,8 @@ impl Fault {
     }
 }
 
-/// The fields of one record. Each is a byte range of the input or, if an escaped quote had to be
-/// decoded, of `unquoted`.
+/// The fields of one record. Each is a byte range of the input. If a field had an escaped quote, its flag in
+/// `ranges` is set, and the range refers to the decoded text in `unquoted` instead.
 #[derive(Default)]
 pub struct Fields {
     ranges: Vec<(usize, usize, bool)>,

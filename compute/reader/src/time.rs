@@ -21,7 +21,7 @@ pub struct TimestampShape {
 }
 
 impl TimestampShape {
-    /// Returns the shape that holds the times of both, or `None` if no type can.
+    /// Returns a shape that can represent the times of both shapes, or `None` if there is no such shape.
     pub fn merge(self, other: Self) -> Option<Self> {
         let digits = max(self.digits, other.digits);
         let has_offsets = self.has_offsets || other.has_offsets || self.zone != other.zone;

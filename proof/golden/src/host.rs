@@ -150,8 +150,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Sends a message, and checks two things. The sender's disk must hold all that the message claims about
-    /// it (see `Claims`), and the message must be unchanged by encoding and decoding.
+    /// Sends a message, and checks two things. The sender's disk must satisfy the message's `Claims`, and the
+    /// message must be unchanged by encoding and decoding.
     fn leave(&mut self, from: NodeId, to: NodeId, message: MessageOf<D>) -> Result<(), String> {
         let shown = self.shown(&message);
         let claims = D::claims(from, to, &message);

@@ -125,7 +125,7 @@ pub enum Verb {
     Restart(#[arg(pos, many)] Vec<u64>),
     Propose(u64, #[arg(pos, many)] Vec<String>),
     Read(u64, u64),
-    /// Checkpoint the state machine and compact the log up to an index.
+    /// Checkpoint a node's state machine and compact its log: `compact 1 5` compacts node 1 up to index 5.
     Compact(u64, u64),
     /// Deliver messages and sync writes until nothing is left to do.
     Stabilize(#[arg(pos, many, optional)] Vec<u64>, #[arg(key = "traffic")] Option<bool>),

@@ -383,7 +383,7 @@ impl Cluster {
     }
 }
 
-/// If any assertion of a test fails, this prints the end of each member's log.
+/// Prints the end of each member's log if the test has failed.
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {

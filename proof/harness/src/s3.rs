@@ -26,7 +26,7 @@ pub const SECRET: &str = "secret0of0the0tests0secret0of0the0tests0";
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     method: &'a str,
-    /// The path, percent-encoded like the names and values of `query`.
+    /// The percent-encoded path. The names and values in `query` are percent-encoded, too.
     path: String,
     query: Vec<(String, String)>,
     headers: Vec<(String, String)>,

@@ -22,8 +22,8 @@ impl Random {
     }
 }
 
-/// Returns six lists of pairs: an empty list, one with a single pair, one with a single key, one in which one
-/// key is far more frequent than the others, one with few distinct keys, and one with many.
+/// Returns six lists of key-value pairs. They have, in this order: no pairs, a single pair, a single key, one
+/// very frequent key, few distinct keys, and many distinct keys.
 pub fn shapes(seed: u64) -> Vec<Vec<Pair>> {
     let mut random = Random(seed);
     let mut make = |count: usize, keys: u64, frequent: u64| -> Vec<Pair> {

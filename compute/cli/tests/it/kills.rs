@@ -183,7 +183,7 @@ fn all_executors_die() {
     scene.cluster.executors.iter_mut().for_each(|executor| executor.kill());
     assert_eq!(scene.cluster.scratch_folders(), EXECUTORS);
     scene.cluster.add_executor(&["--allow-commands"]);
-    // The new executor has removed the folders that the others left.
+    // The new executor has removed the scratch folders of the killed executors.
     assert_eq!(scene.cluster.scratch_folders(), 1);
     assert!(scene.end().contains("computed again"));
 }

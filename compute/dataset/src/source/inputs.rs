@@ -51,7 +51,7 @@ impl FileLayouts {
 /// configuration.
 pub struct Inputs {
     scratch: PathBuf,
-    /// Pipes can be read once only, so their content is kept in files.
+    /// For each pipe, the path and the folder of a temporary copy, because a pipe can be read only once.
     pipes: Mutex<BTreeMap<PathBuf, (PathBuf, TempDir)>>,
     /// The files for which a sample was not enough to infer the column types.
     mismatched: Mutex<BTreeSet<PathBuf>>,

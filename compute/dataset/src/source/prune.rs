@@ -36,7 +36,7 @@ pub async fn splits(state: &dyn Session, layout: Arc<Layout>, filters: &[Expr]) 
             let names = columns.iter().map(|at| layout.columns[*at].name.as_str());
             let parts = if let Form::Parquet { groups, .. } = &file.form { groups.len() } else { 1 };
             let known = Known { columns: names.zip(bounds(&layout, file, &columns)).collect(), parts };
-            // A part that cannot be ruled out is read.
+            // If pruning fails, no part of the file is skipped.
             Ok::<_, Infallible>(predicate.prune(&known).unwrap_or_default())
         };
         let Ok(wanted) = concurrently(&layout.files, of_file);

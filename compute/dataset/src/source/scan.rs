@@ -28,7 +28,7 @@ use crate::row::Row;
 use crate::source::inputs::Inputs;
 use crate::stage::Threads;
 
-/// A [`Split`] as a record.
+/// A [`Split`] as a record: its `file`, `from` and `to`.
 type SplitRow = (u64, u64, Option<u64>);
 
 /// Reads splits of files. Its input plan yields one record for each split to read. Because the splits are

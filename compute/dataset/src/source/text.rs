@@ -112,8 +112,8 @@ pub fn read(step: Step, task: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(
     Ok(())
 }
 
-/// Calls `each` for every line of a block. Lines end with `\n` or `\r\n`, but the last line may have no line
-/// ending.
+/// Calls `each` with the offset and the content of every line in `block`. Lines end with `\n` or `\r\n`, but
+/// the last line may have no line ending.
 fn for_each_line(block: &[u8], mut each: impl FnMut(usize, &[u8]) -> Flow) -> Flow {
     let mut from = 0;
     while from < block.len() {

@@ -24,7 +24,7 @@ type Large = HashMap<usize, i128, RandomState>;
 
 struct Sums<N> {
     small: Vec<N>,
-    /// For each group whose sum has overflowed `small`, the excess. The group's sum is `small` plus `large`.
+    /// The overflow from `small`, for each group that has any. A group's sum is `small` plus `large`.
     large: Large,
 }
 

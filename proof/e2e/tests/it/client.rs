@@ -185,7 +185,7 @@ impl Side {
         }
         // Ports are masked after ids, because an id may contain the digits of a port.
         let out = out.replace(&format!(":{port}"), ":PORT").replace(&format!(":{peer}"), ":PEER");
-        // Each server is a single member. Mask the differences in its name and in its first term.
+        // Each server is a cluster of one member. Mask the member's name and first term, which differ.
         let out = out.replace("default", "m0").replace("\"raft_term\":2", "\"raft_term\":1");
         // Mask the remaining time of a lease of 100 seconds, with a margin for a busy machine.
         (60..100).fold(out, |out, left| {

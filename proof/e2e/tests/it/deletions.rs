@@ -1,4 +1,4 @@
-//! Tests the deletion of keyspaces that share transactions with others.
+//! Tests the deletion of keyspaces that take part in transactions across keyspaces.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,8 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::{run, start};
 
-/// A new cluster begins at an older level, which rises only while all members run.
+/// Starts a cluster, and waits until it is at level 6. A new cluster begins at a lower level, and raises it
+/// only while all members run. So a test must wait for this before it kills a member.
 fn start_at_level_6() -> Cluster {
     let cluster = start(3);
     for at in 0..3 {
@@ -35,7 +36,7 @@ fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequ
     }
 }
 
-/// Commits transactions until the keyspace is gone. Returns the keys of those that were acknowledged.
+/// Commits transactions until the keyspace `doomed` is deleted. Returns the keys of the acknowledged ones.
 async fn write(member: Raw, round: usize, writer: usize, count: Arc<AtomicUsize>) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for number in 0..100_000 {
@@ -69,7 +70,7 @@ async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_
         let writers = Vec::from_iter(
             (0..9).map(|writer| tokio::spawn(write(member(writer), round, writer, Arc::clone(&count)))),
         );
-        // A read of a range would wait until none of its keys is locked, so count the acknowledgements.
+        // Measure progress by acknowledgements. A range read would block while any of its keys is locked.
         wait_until!(count.load(Ordering::Relaxed) > 50, TIMEOUT, "nothing commits");
         ok("keyspace delete doomed --command-timeout=30s");
         let mut acknowledged = Vec::new();
@@ -87,7 +88,7 @@ async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
     let mut cluster = start_at_level_6();
-    // With two replicas, the keyspace `down` loses its majority with the member m2.
+    // The keyspace `down` has two replicas, so it loses its majority when the member m2 is down.
     for line in ["keyspace create up", "keyspace create down --replicas=2", "keyspace move down m0 m2"] {
         cluster.ok(0, &Vec::from_iter(line.split(' ')));
     }
@@ -128,7 +129,8 @@ fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
     let delete = || run(&["keyspace", "delete", "k", "--command-timeout=30s", "--endpoints", &endpoint]);
     std::thread::scope(|scope| {
         let first = scope.spawn(delete);
-        // Each deletion waits for three seconds, so the second one ends a second after the first.
+        // Each deletion waits three seconds for the unreachable keyspace. Start the second deletion a second
+        // later, so that it is still waiting when the keyspace is created again.
         std::thread::sleep(Duration::from_secs(1));
         scope.spawn(delete);
         assert!(first.join().expect("it has run").status.success());

@@ -343,8 +343,8 @@ fn topics() {
     }
 }
 
-/// Runs the programs in Java and Go, each by the commands that follow it. These download the clients, so they
-/// run outside a network namespace, and with another port.
+/// Runs a page's Java and Go programs, each with the commands that follow it on the page. These commands
+/// download client libraries, so they run outside a network namespace, and use another port.
 fn programs_with_downloads(page: &str) {
     let blocks = blocks(page);
     for (language, file) in [("java", "Greetings.java"), ("go", "main.go")] {

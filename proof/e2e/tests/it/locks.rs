@@ -91,8 +91,8 @@ async fn resign(raw: &Raw, leader: Option<election::LeaderKey>) -> String {
     told(raw.call(election::ResignRequest { leader }).await, |answer| at(answer.header, "resigned"))
 }
 
-/// Makes a call that must queue behind the holder of the lock or the election, and abandons the call. Returns
-/// the text "waits" if the call was still unanswered then, and otherwise its answer.
+/// Makes a call that must queue behind the lock's holder or the elected leader, and abandons the call.
+/// Returns the text "waits" if the call was still unanswered then, and otherwise its answer.
 async fn abandon(
     raw: &Raw,
     call: impl Future<Output = String>,

@@ -104,7 +104,8 @@ fn the_log_and_the_tables_call_members_by_their_names() {
     }
 }
 
-/// Peers keep calling a member that has been replaced at its address. Here a learner stands for that member.
+/// If a new member takes over an old member's address, peers may keep dialling the old member there. To
+/// simulate this, the test adds a learner whose peer URL leads to member 0.
 #[test]
 fn calls_for_another_member_at_this_address_are_logged_once() {
     let cluster = Cluster::start(setup(2));
@@ -115,7 +116,7 @@ fn calls_for_another_member_at_this_address_are_logged_once() {
         (log.matches("peers expect member").count(), log.matches("belongs to member").count())
     };
     wait_until!(lines() != (0, 0), TIMEOUT, "nobody calls");
-    // The call is repeated about ten times in this time.
+    // During this second, the peers dial again about ten times. That must add no log line.
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(lines(), (1, 0), "{}", cluster.log(0));
 }

@@ -269,8 +269,8 @@ async fn a_damaged_log_is_read_around_and_named(protocol: &str) {
     load.ends_kept(&cluster.endpoint(0)).await;
 }
 
-/// While one member is down, all other members that it knows are replaced. When it comes back, it knows the
-/// address of no current member, so the new members must connect to it.
+/// While one member is down, all the other members are replaced. When it comes back, it does not know the
+/// address of any current member, so the new members must connect to it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() {
     let mut cluster = Cluster::found(setup(5).flag(LAX), 3);

@@ -28,7 +28,7 @@ async fn groups_that_retain_more_than_the_log_holds_are_not_rewritten_for_ever()
         let before = written_bytes(&cluster);
         for name in KEYSPACES.iter().cycle().take(PUTS) {
             member.with_keyspace(name).call(raw::put("key", vec![0; VALUE_BYTES])).await.expect("a put");
-            // An entry can leave the log only after a checkpoint, so leave time for those.
+            // Leave time for checkpoints: a log entry can be discarded only after a checkpoint.
             tokio::time::sleep(Duration::from_millis(40)).await;
         }
         written_bytes(&cluster) - before

@@ -38,7 +38,7 @@ async fn fill(client: &mut Client) {
     client.put("last", "x", None).await.expect("put");
 }
 
-/// Returns the hash and the lease ids, which must be the same in the original and in the restored cluster.
+/// Returns the result of [`raw::hash_kv`] and the lease ids. Both must be the same after a restore.
 async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     let mut client = Client::connect([endpoint], None).await.expect("a client");
     let leased = client.get("leased", None).await.expect("get");

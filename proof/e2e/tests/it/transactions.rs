@@ -127,8 +127,8 @@ impl Bank {
         for member in 0..self.members.len() {
             for keyspace in 0..KEYSPACES {
                 let raw = self.members[member].with_keyspace(&name(keyspace)).with_timeout(CALL_TIMEOUT);
-                // Read a key that no transaction locks. A read of the account would also wait for the
-                // transactions in doubt.
+                // Read a key that no transaction locks. A read of the account would block until all in-doubt
+                // transactions are resolved.
                 let read = || raw.call(raw::range("unlocked", ""));
                 wait_until!(read().await.is_ok(), TIMEOUT, "m{member} serves nobody");
             }

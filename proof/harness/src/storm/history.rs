@@ -33,7 +33,7 @@ struct Seen {
     operations: Vec<Operation>,
     /// Serializable reads. They may be stale, so linearizability does not apply to them.
     stale: Vec<Operation>,
-    /// The writes of each transaction with several puts.
+    /// The keys and values of each transaction that has several puts.
     transactions: Vec<Vec<(Bytes, Bytes)>>,
     /// The time and the description of each fault, and of each recovery from a fault.
     marks: Vec<(u64, String)>,

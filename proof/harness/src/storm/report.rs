@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The maximum number of periods without an acknowledged write that a report lists, the longest first.
+/// A report lists at most this many [`Window`]s, the longest first.
 const WINDOWS_SHOWN: usize = 12;
 
 /// A period during which no write was acknowledged.

@@ -1,4 +1,4 @@
-//! Checks that the cluster must pass once the injected faults have ended.
+//! The checks that run on the cluster after the injected faults have ended.
 
 use std::time::{Duration, Instant};
 

@@ -19,7 +19,7 @@ quorate_harness::under_each_protocol!(
 fn kills_during_uploads_lose_nothing_acknowledged(protocol: &str) {
     let sizes = [0, 100, INLINE_BYTES, INLINE_BYTES + 1, 100_000, scaled(1, 5) * BLOCK_BYTES + 1];
     let mut store = Store::start(protocol);
-    // There is a writer for each size, so that the large uploads hold up no others.
+    // Use a separate writer for each size, so that large uploads do not delay small ones.
     let puts = store.under_kills(sizes.len(), |writer, mut roaming, is_enough| {
         let mut puts = Vec::new();
         while !is_enough.load(Ordering::SeqCst) {

@@ -82,7 +82,7 @@ fn a_renamed_folder_is_never_seen_in_part() {
         }
     });
     println!("a folder of {} objects is renamed in at most {longest:.2?}", names.len());
-    // The renamed objects must still refer to their blocks, so sweeps must not remove these.
+    // The renamed objects must still refer to their blocks, so sweeps must not remove any block.
     (0..2).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
     store.verify(1, BUCKET, &within(0).collect());
 }

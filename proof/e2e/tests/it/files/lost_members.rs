@@ -230,7 +230,7 @@ fn members_that_were_declared_lost_never_serve_again_although_they_are_a_majorit
         (1..3).for_each(|at| cluster.bury(at));
     };
     come_back(&mut cluster);
-    // With member 0 down, no peer can tell the other two of their removal, so they must remember it.
+    // Member 0 is down, so nobody can tell the other two that they were removed. They must remember it.
     cluster.kill(0);
     come_back(&mut cluster);
 

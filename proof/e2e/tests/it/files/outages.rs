@@ -88,7 +88,7 @@ impl Outage {
         Outage { stopped: [a, b], left, lost: names(groups(&status).filter(has_both)) }
     }
 
-    /// Returns the groups because of which `quorate node can-stop` refuses this outage.
+    /// Asks `quorate node can-stop` about the two members. Returns the groups that it names in its refusal.
     fn predicted(&self, cluster: &Cluster) -> BTreeSet<String> {
         let [a, b] = self.stopped.map(|at| format!("m{at}"));
         let asked = cluster.run(&[self.left], &["node", "can-stop", &a, &b, "-w", "json"]);
@@ -107,8 +107,8 @@ fn an_outage_is_predicted_named_and_not_made_permanent() {
     wait_until!(findings().contains(advice), TIMEOUT, "{}", findings());
     wait_until!(get(&cluster.endpoint(0), "/health/cluster").status == 200, TIMEOUT, "it is unhealthy");
 
-    // Replicas can still move or lag after a healthy status. So the prediction is compared with the status of
-    // the same moment.
+    // Replicas can still move or lag after the status has become healthy. So read the status before and after
+    // the prediction of `can-stop`, and retry until all three agree.
     let mut outage = Outage::of_k0(cluster);
     let mut is_predicted = || {
         outage = Outage::of_k0(cluster);
@@ -265,8 +265,8 @@ fn the_status_wakes_no_quiescent_group() {
         (0..3).map(of_member).sum()
     };
     let all = 3 * KEYSPACES.len();
-    // A group that is woken stays awake for two seconds. On a busy machine a late answer to a ping wakes
-    // groups, too, so each command gets several attempts.
+    // Runs a command, and returns how many replicas are still quiescent; a woken group stays awake for two
+    // seconds. On a busy machine, late answers to pings also wake groups, so each command gets five attempts.
     let after = |words: &[&str]| {
         wait_until!(quiescent() == all, TIMEOUT, "{} replicas are quiescent", quiescent());
         cluster.retry(&[0], words, TIMEOUT);

@@ -38,7 +38,7 @@ fn shards(cluster: &Cluster) -> Vec<Value> {
     status["groups"].as_array().expect("groups").iter().filter(|it| it["kind"] == "shard").cloned().collect()
 }
 
-/// Returns the files in the pool of a backup, by size.
+/// Returns the size and the path of each file in a backup folder's pool, the smallest file first.
 fn pool(folder: &str) -> Vec<(u64, PathBuf)> {
     let entries = |path: PathBuf| fs::read_dir(path).expect("a folder").flatten().map(|entry| entry.path());
     let files = entries(Path::new(folder).join("blobs")).flat_map(entries);
@@ -54,13 +54,15 @@ fn trim(client: &mut Client, index: i32, offset: i64) {
     assert_eq!(code(&client.retry(2, &delete_records::Request { topics, timeout_ms: 0 }, code)), Code::NONE);
 }
 
-/// A name that is too long for a file, and looks like that of an internal group.
+/// Returns a topic name that is too long for a backup's file names. It begins with a dot, like the name of an
+/// internal group.
 fn odd_name() -> String {
     ".x".repeat(124)
 }
 
-/// Partition 0 of `ORDERS` gets segments and a tail, and starts within a batch. Partition 1 is empty but ends
-/// at 2. Partition 2 has a batch of the cluster's first producer, and partition 3 is never written.
+/// Creates and fills the topics. In `ORDERS`, partition 0 gets segments and a tail, and is trimmed to the
+/// middle of a batch. Partition 1 is trimmed to its end offset, 2, and so is empty. Partition 2 has a batch
+/// of the cluster's first producer, and partition 3 is never written.
 fn fill(cluster: &Cluster) {
     let client = &mut client(cluster, &[0]);
     client.create_topic(ORDERS, 4, &[("max.message.bytes", "4000000"), ("retention.ms", "-1")]);
@@ -106,7 +108,8 @@ fn topics_are_restored_with_their_offsets() {
 }
 
 fn a_second_run_shares_the_records(source: &Cluster, folder: &str) {
-    // The large record may still be on its way into a segment, which a later run then copies once.
+    // The large record may not be offloaded yet. If so, a later run has to copy the new segment. So repeat
+    // the backup until a run copies little.
     let copied = || json(source, &["backup", folder])["copied_bytes"].as_u64().expect("a number");
     assert!(copied() > LARGE_BYTES as u64);
     wait_until!(copied() < 500_000, TIMEOUT, "each run reads the segments again");
@@ -120,7 +123,7 @@ fn a_second_run_shares_the_records(source: &Cluster, folder: &str) {
     assert_eq!(Vec::from_iter(topics.map(|it| it["name"].clone())), [&odd_name(), ORDERS, WIDE]);
 }
 
-/// A damaged file interrupts the restore at the large record.
+/// Damages the backup file that holds the large record, so that the restore fails partway.
 fn an_interrupted_restore_is_hidden_and_goes_on(target: &Cluster, folder: &str) {
     let client = &mut client(target, &[0]);
     let (_, path) = pool(folder).pop().expect("a file");
@@ -157,10 +160,10 @@ fn everything_is_as_it_was(source: &Cluster, target: &Cluster) {
     assert_eq!(new.metadata(&odd_name()).topics[0].partitions.len(), 1);
     assert_eq!([0, 1].map(|index| new.committed("billing", ORDERS, index)), [7, -1]);
     assert_eq!(new.committed("shipping", ORDERS, 1), 2);
-    // This producer gets the id that a restored batch has. Even so, its first batch must not count as a
-    // duplicate of the restored one.
+    // The new cluster gives this producer the same id as the producer of a restored batch. Even so, the new
+    // batch must not count as a duplicate of the restored batch.
     assert_eq!(new.producer(ORDERS, 2).send(&mut new, &["second"]), 1);
-    // Only the restored setting allows a batch of this size.
+    // A batch of this size is accepted only if the topic's `max.message.bytes` was restored.
     assert_eq!(new.produce(ORDERS, 1, batch(&["x".repeat(1_100_000)], 0, None)), Ok(2));
 }
 
@@ -177,7 +180,8 @@ fn nothing_is_overwritten(target: &Cluster, folder: &str) {
     assert_eq!(client.offset("taken", 0, LATEST), Ok(0));
 }
 
-/// The smallest file has the only record of a partition of `WIDE`.
+/// Checks that readers get past a gap at the end of a partition. To make the gap, the test damages the
+/// smallest backup file, which holds the only record of one partition of `WIDE`.
 fn readers_pass_a_final_gap(target: &Cluster, folder: &str) {
     let (_, path) = pool(folder).swap_remove(0);
     let whole = fs::read(&path).expect("read");
@@ -231,7 +235,7 @@ fn a_lost_shard_is_named(source: &mut Cluster, target: &Cluster, folder: &str) {
     assert_eq!(Vec::from_iter((0..SHARDS).map(|index| new.committed(kept, "rest", index.into()))), ends);
 }
 
-/// The user has every right to topics, but is not root.
+/// Checks that backup and restore calls need `root`. They are refused even to a user with all topic rights.
 async fn only_root_is_served(cluster: &Cluster) {
     let lines = [
         "user add root:secret",

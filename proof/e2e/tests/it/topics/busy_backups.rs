@@ -13,11 +13,11 @@ use quorate_kafka::records::{self, Record};
 use super::client::{Client, base_time_ms, batch};
 use super::{blocks, client, start};
 
-/// A value of this size makes a segment of its own.
+/// A value of this size is offloaded into a segment of its own.
 const LARGE_BYTES: usize = 1_000_000;
 
-/// A proxy that forwards connections to a port. Once half a large value has come back, it pauses for as long
-/// as the test holds `lock` for writing.
+/// A proxy that pauses a backup midway. It forwards the first `LARGE_BYTES / 2` bytes that the member sends
+/// on a connection, and sets `is_reached`. Then it waits until the test releases its write lock on `lock`.
 #[derive(Default)]
 struct Gate {
     is_reached: AtomicBool,
@@ -57,7 +57,7 @@ fn put(kafka: &mut Client, key: &str, value: &str) {
 fn a_backup_has_every_key_and_no_offset_that_is_newer_than_its_records() {
     let cluster = &start(1);
     let kafka = &mut client(cluster, &[0]);
-    // Topics are saved in the order of their names.
+    // A backup saves topics in the order of their names, so it saves `output` before `z-input`.
     kafka.create_topic("output", 1, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]);
     kafka.create_topic("z-input", 1, &[]);
     kafka.produce("z-input", 0, batch(&["a", "b"], 0, None)).expect("an offset");

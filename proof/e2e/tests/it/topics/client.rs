@@ -18,11 +18,11 @@ use quorate_kafka::records::{self, Record, Sequence};
 use quorate_kafka::wire::{Reader, Records, Writer};
 use quorate_streams::batch::Header;
 
-/// The timestamps with which `ListOffsets` asks for the ends of a partition.
+/// The special timestamps with which `ListOffsets` asks for a partition's start offset and end offset.
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
-/// The codes after which a request is sent again.
+/// The error codes after which a request is retried.
 pub const RETRIABLE: [Code; 9] = [
     Code::NOT_ENOUGH_REPLICAS,
     Code::CONCURRENT_TRANSACTIONS,
@@ -61,7 +61,7 @@ impl Connection {
         Ok(response)
     }
 
-    /// Reads one message, and returns it without its length.
+    /// Reads one message, and returns it without its length prefix.
     pub fn read_frame(&mut self) -> io::Result<Bytes> {
         let mut length = [0; 4];
         self.socket.read_exact(&mut length)?;
@@ -99,7 +99,7 @@ impl Client {
         Client { ports, connection: None, login: None }
     }
 
-    /// Logs in on each connection.
+    /// Returns a client that logs in with these credentials whenever it connects.
     pub fn with_login(self, user: &str, password: &str) -> Client {
         Client { connection: None, login: Some((user.into(), password.into())), ..self }
     }
@@ -149,7 +149,8 @@ impl Client {
         }
     }
 
-    /// Creates a topic, and returns its id. An attempt whose answer was lost may have created it already.
+    /// Creates a topic, and returns its id. The topic may exist already, because the request is retried if
+    /// its answer is lost.
     pub fn create_topic(&mut self, name: &str, partitions: i32, settings: &[(&str, &str)]) -> u128 {
         let response = self.retry(7, &creation(name, partitions, settings), |it| it.topics[0].error);
         assert!(matches!(response.topics[0].error, Code::NONE | Code::TOPIC_ALREADY_EXISTS), "{response:?}");
@@ -161,7 +162,7 @@ impl Client {
         self.retry(5, &request, |it| it.topics[0].error).topics[0].error
     }
 
-    /// Returns the brokers and one topic, which is not created if it is missing.
+    /// Returns the metadata of the brokers and of one topic. The request does not create a missing topic.
     pub fn metadata(&mut self, topic: &str) -> metadata::Response {
         let topics = Some(vec![metadata::RequestTopic { topic_id: 0, name: Some(topic.into()) }]);
         let request = metadata::Request { topics, allow_auto_topic_creation: false, ..Default::default() };
@@ -183,7 +184,7 @@ impl Client {
         checked(answer.error, answer.base_offset)
     }
 
-    /// Fetches once. Returns the records from `offset` on, and the end of the partition.
+    /// Fetches once. Returns the records from `offset` on, and the partition's end offset.
     pub fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(Vec<Fetched>, i64), Code> {
         let request = fetching(topic, partition, offset);
         let response = self.retry(12, &request, |it| it.topics[0].partitions[0].error);
@@ -221,7 +222,7 @@ impl Client {
         checked(answer.error, answer.offset)
     }
 
-    /// Commits an offset from outside the group, which must have no members.
+    /// Commits an offset for a consumer group without joining it. The group must have no members.
     pub fn commit(&mut self, group: &str, topic: &str, partition: i32, offset: i64) -> Code {
         self.send_commit(&commitment(group, topic, partition, offset))
     }
@@ -250,7 +251,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Sends these values as one batch until it is acknowledged. Returns the offset of the first.
+    /// Sends these values as one batch, retrying until it is acknowledged. Returns the first record's offset.
     pub fn send(&mut self, client: &mut Client, values: &[impl AsRef<[u8]>]) -> i64 {
         let offset = client.produce(&self.topic, self.partition, batch(values, 0, Some(self.next)));
         self.next.2 += values.len() as i32;
@@ -272,7 +273,8 @@ pub fn batch(values: &[impl AsRef<[u8]>], after_ms: i64, sequence: Option<Sequen
     records::build(&records.collect::<Vec<_>>(), sequence)
 }
 
-/// Returns the time of the first call in this process. Records need a recent time, or retention deletes them.
+/// Returns the time at which this function was first called. Records need recent timestamps, or retention
+/// would delete them.
 pub fn base_time_ms() -> i64 {
     static TIME: std::sync::OnceLock<i64> = std::sync::OnceLock::new();
     *TIME.get_or_init(|| std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis() as i64)

@@ -1,4 +1,4 @@
-//! Tests `quorate topic`, and what the commands for the whole cluster say and do about shards.
+//! Tests `quorate topic`, and how cluster-wide commands report and handle shards.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -118,7 +118,7 @@ fn check_records(cluster: &Cluster) {
 
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| shown(cluster, 0, "topic read t --partition 0 --follow --limit 1"));
-        // Kafka's Java client hashes this key to an even number.
+        // Keys are hashed as in Kafka's Java client. The hash of `foobar` is even, which selects partition 0.
         ok(cluster, 0, "topic write t --key-separator : --header h=v foobar:a:b");
         let record = follower.join().expect("it ends");
         let fields = ["offset", "key", "value", "headers"].map(|name| record[name].clone());
@@ -186,7 +186,8 @@ fn check_rights(cluster: &Cluster) {
     assert_refused(cluster, 0, "topic show t --user root:r", "does not exist");
 }
 
-/// Checks that a consumer which has read lost records of a rebuilt partition gets the next new one.
+/// Checks a rebuilt partition that may have lost records. A consumer that had read those records is past the
+/// surviving ones (here, at offset 1,000). It must still get the next record that is produced.
 fn check_skipped_offsets(cluster: &Cluster, at: usize, partition: u64) {
     let mut kafka = client(cluster, &[at]);
     assert_eq!(kafka.fetch("t", partition as i32, 1_000).map(|(records, _)| records), Ok(Vec::new()));
@@ -200,7 +201,7 @@ fn check_skipped_offsets(cluster: &Cluster, at: usize, partition: u64) {
 fn topics_are_recovered_after_two_of_five_members_are_lost() {
     let mut cluster = start(5);
     fill(&cluster);
-    // A linearizable read ensures that the member's replicas have all that was written.
+    // `silent` makes linearizable reads, which ensure that the member's replicas have caught up.
     for at in 0..5 {
         wait_until!(silent(&cluster, at) == Some(BTreeSet::new()), TIMEOUT, "m{at} lags");
     }
@@ -229,7 +230,8 @@ fn topics_are_recovered_after_two_of_five_members_are_lost() {
     check_skipped_offsets(cluster, left, *stopped.first().expect("a partition"));
 }
 
-/// Commits offset 1 in all partitions of `t`, for a group in the shard of this partition. Returns its name.
+/// Picks a consumer group that is in the same shard as `partition`, and commits offset 1 for that group in
+/// all partitions of `t`. Returns the group's name.
 fn commit_everywhere(cluster: &Cluster, partition: u64) -> String {
     let shard = &shown(cluster, 0, "topic show t")["partitions"][partition as usize]["shard"];
     let mut names = (0..1_000).map(|number| format!("group-{number}"));
@@ -247,7 +249,7 @@ fn shards_without_a_replica_are_given_up_and_lost_records_are_named() {
     let kept = with_replicas(&cluster, &[0], 1);
     let lost = with_replicas(&cluster, &[0], 0);
     let group = commit_everywhere(&cluster, *kept.first().expect("a partition"));
-    // Each of these partitions gets one segment, in a volume on either member.
+    // Write one segment to each partition in `kept`. The segment's volume may be on either member.
     let large = format!("{}\n", "x".repeat(200_000)).repeat(6);
     kept.iter().for_each(|number| pipe(&cluster, &format!("topic write t --partition {number}"), &large));
     wait_until!(blocks(&cluster, 0) + blocks(&cluster, 1) >= kept.len() as u64, TIMEOUT, "no offload");

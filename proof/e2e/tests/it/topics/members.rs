@@ -28,7 +28,8 @@ fn assert_no_shard(cluster: &Cluster) {
     assert_eq!([groups(cluster, "shard"), groups(cluster, "volume")].concat(), [] as [Value; 0]);
 }
 
-/// In the end, all data is read from the replaced disk and from the member that has joined.
+/// Of the three original members, one gets a new disk, one is replaced by a new member, and one is killed. So
+/// the final reads can succeed only if the data was copied.
 #[test]
 fn a_replaced_disk_and_a_new_member_get_all_records() {
     let mut cluster = Cluster::found(setup(4), 3);
@@ -76,7 +77,7 @@ fn one_address_serves_all_partitions() {
     cluster.launch_with(1, &[&cluster.kafka_flag(1), &advertised, "--kafka-auto-create=false"]);
     cluster.start_all();
     assert!(Connection::open(cluster.kafka_port(2)).is_err());
-    // A health check of the port creates nothing.
+    // An `ApiVersions` request, as a health check would send, must not create any shard.
     assert_eq!(client(&cluster, &[0]).call(0, &api_versions::Request::default()).error, Code::NONE);
     assert_no_shard(&cluster);
 
@@ -157,7 +158,7 @@ fn a_cluster_of_release_0_3_takes_topics_once_it_is_upgraded() {
     let refusal = client.call(7, &creation(TOPIC, 1, &[])).topics.remove(0);
     assert!(refusal.message.as_ref().is_some_and(|message| message.contains("upgrade")), "{refusal:?}");
     assert_no_shard(&cluster);
-    // The old member has met no entry that it cannot apply.
+    // The member of the old release must still work. It would not if it had received an unknown command.
     cluster.await_write(&[2]);
 
     upgrade(&mut cluster, 2);

@@ -11,7 +11,7 @@ use super::{client, start};
 use crate::http::get;
 use crate::packaging::{MONITORING, TOPIC_METRICS, named_metrics};
 
-/// The name of a consumer group that would break the format of the metrics, and its label.
+/// A consumer group name that would break the metrics format, and the escaped form of that name in a label.
 const ODD_GROUP: (&str, &str) = ("a\"} 1\n\\%", "a%22} 1%0A%5C%25");
 
 /// Returns the values of a member's metrics, by name and labels.
@@ -21,7 +21,8 @@ fn metrics(cluster: &Cluster, at: usize) -> BTreeMap<String, u64> {
     samples.filter_map(|(name, value)| Some((name.into(), value.parse().ok()?))).collect()
 }
 
-/// Returns the samples of a metric with one label, from all members, by the value of that label.
+/// Collects a metric from all members. The metric must have a single label. Returns a map from the label's
+/// value to the metric's value.
 fn labelled(cluster: &Cluster, name: &str) -> BTreeMap<String, u64> {
     let label = |(sample, value): (String, u64)| {
         Some((sample.strip_prefix(name)?.split_once('"')?.1.strip_suffix("\"}")?.into(), value))
@@ -33,7 +34,7 @@ fn labelled(cluster: &Cluster, name: &str) -> BTreeMap<String, u64> {
 fn topics_and_consumer_groups_are_measured_and_administered() {
     let cluster = &start(3);
     let kafka = &mut client(cluster, &[0]);
-    // The topic `t21` has 21 records in each of its partitions, and the group `g21` has read one of them.
+    // Topic `tN` gets N records in each of its two partitions. Group `gN` commits offset 1 in partition 0.
     for count in 1..=21 {
         let topic = format!("t{count}");
         kafka.create_topic(&topic, 2, &[]);
@@ -95,7 +96,8 @@ fn check_groups(cluster: &Cluster, kafka: &mut Client) {
         protocols: vec![join_group::RequestProtocol { name: "range".into(), metadata: "".into() }],
         ..Default::default()
     };
-    // The member must be stored, or it would not outlast a change of the shard's leader.
+    // Follow `JoinGroup` with `SyncGroup`, so that the shard stores the consumer's membership. Otherwise the
+    // membership would be lost if the shard's leader changed.
     let joined = kafka.retry(3, &join, |it| it.error);
     let sync = sync_group::Request {
         group: join.group,

@@ -26,7 +26,7 @@ use self::answers::Answers;
 use self::layout::Layouts;
 use self::script::Scene;
 
-/// The variable in which `record.py` gives the port of a new Kafka broker on loopback.
+/// The environment variable in which `record.py` passes the loopback port of a freshly started Kafka broker.
 const RECORD_PORT: &str = "QUORATE_RECORD_KAFKA_PORT";
 
 fn path(name: &str) -> PathBuf {
@@ -75,7 +75,7 @@ fn every_version_of_every_call_gets_kafkas_answer() {
     assert!(problems.is_empty(), "see {}\n{}", path("differences.txt").display(), problems.join("\n"));
 }
 
-/// Returns the patterns of `differences.txt` by their reason.
+/// Returns the patterns of allowed differences in `differences.txt`, grouped by the reason given there.
 fn differences() -> BTreeMap<String, Vec<String>> {
     let mut all: Vec<(String, Vec<String>)> = Vec::new();
     for entry in entries(&read("differences.txt")) {
@@ -87,7 +87,7 @@ fn differences() -> BTreeMap<String, Vec<String>> {
     all.into_iter().collect()
 }
 
-/// Returns the differences that no pattern allows, and the patterns that allow none.
+/// Returns a message for each difference that matches no pattern, and for each unused pattern.
 fn problems(found: &[String], patterns: &[String]) -> Vec<String> {
     let unlisted = found.iter().filter(|line| !patterns.iter().any(|pattern| is_match(pattern, line)));
     let unused = patterns.iter().filter(|pattern| !found.iter().any(|line| is_match(pattern, line)));
@@ -95,7 +95,7 @@ fn problems(found: &[String], patterns: &[String]) -> Vec<String> {
     unlisted.chain(unused.map(|pattern| format!("listed, but not found: {pattern}"))).collect()
 }
 
-/// A `*` in the pattern stands for any text.
+/// Returns true if `text` matches `pattern`, in which `*` stands for any text.
 fn is_match(pattern: &str, text: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == text };
     let Some(rest) = text.strip_prefix(head) else { return false };

@@ -15,7 +15,8 @@ fn a_member_that_is_cut_off_sends_its_clients_to_the_others() {
     wait_until!(client.metadata("t").brokers.len() == 3, TIMEOUT, "not all brokers are listed");
     assert_eq!(client.offset("t", 0, LATEST), Ok(0));
 
-    // Each search can decompress a segment, so a request may name a partition only once.
+    // `ListOffsets` must refuse a request that names a partition twice, because each lookup by timestamp may
+    // have to decompress a segment.
     let mut repeated = listing("t", 0, 0);
     repeated.topics.push(repeated.topics[0].clone());
     assert_eq!(client.call(7, &repeated).topics[0].partitions[0].error, Code::INVALID_REQUEST);

@@ -18,15 +18,15 @@ use tonic::Status;
 use super::start;
 use crate::common::quorate;
 
-/// One more than the replicas of a shard, so that some member has none.
+/// One more than the number of a shard's replicas, so that for each shard some member has no replica.
 const MEMBERS: usize = 4;
 
-/// The topic `events` has a partition for each of these keys, in two shards.
+/// The topic `events` has one partition for each of these keys. The two partitions are in different shards.
 const KEYS: [&str; 2] = ["a", "b"];
 
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Runs `quorate txn`, and returns what it prints to both outputs.
+/// Runs `quorate txn`, and returns its standard output followed by its standard error.
 fn txn(cluster: &Cluster, input: &str) -> String {
     let path = cluster.home().join("input");
     fs::write(&path, input).expect("written");
@@ -39,7 +39,7 @@ fn txn(cluster: &Cluster, input: &str) -> String {
 fn check_command(cluster: &Cluster) {
     let ok = |line: &str| cluster.ok(0, &Vec::from_iter(line.split(' ').chain(["--command-timeout=30s"])));
     ok("topic create t --partitions 3 --config cleanup.policy=compact --config max.message.bytes=200");
-    // Kafka's Java client sends the key `abc` to the first of three partitions.
+    // The script below uses the key `abc`, which hashes to partition 0, as in Kafka's Java client.
     cluster.retry(&[0], &["topic", "write", "t", "old", "--record-key=21", "--partition=2"], TIMEOUT);
     let script = "version(\"k\") = \"0\"\n\nput k 1\n@topic/t\nwrite one --record-key abc\n\
                   write two --record-key abc --partition 2\nwrite --tombstone --record-key abc\n\n\
@@ -66,7 +66,7 @@ fn check_command(cluster: &Cluster) {
 #[derive(Default)]
 struct Progress {
     is_over: AtomicBool,
-    /// The number of records that were read and then found in their keys.
+    /// The number of records that `follow` has read and checked.
     checked: AtomicU64,
 }
 
@@ -74,8 +74,8 @@ async fn version(member: &Raw, key: &str) -> Result<i64, Status> {
     Ok(member.call(raw::range(key, "")).await?.kvs.first().map_or(0, |found| found.version))
 }
 
-/// Raises the version of a key, and appends the new version to the key's partition. Returns that version and
-/// the record's offset, if the comparison held and the offset is known.
+/// In one transaction, increments a random key's version and appends the new version to the key's partition.
+/// Returns that version and the record's offset, or `None` if the comparison failed or the offset is unknown.
 async fn raise(member: &Raw, random: &mut Random) -> Result<Option<(i64, i64)>, Status> {
     let partition = random.below(KEYS.len() as u64) as u32;
     let key = KEYS[partition as usize];
@@ -127,7 +127,8 @@ async fn write(members: Vec<Raw>, seed: u64, progress: Arc<Progress>) -> usize {
     told
 }
 
-/// Reads the records from `ends` on, checks each against its key, and advances `ends`.
+/// Reads records from the offsets in `ends`, and advances these offsets. For each record, checks that the put
+/// of the same transaction is visible, too.
 async fn follow(member: &Raw, ends: &mut BTreeMap<u32, i64>, progress: &Progress) -> Result<(), Status> {
     let from = ends.iter().map(|(&partition, &offset)| pb::TopicPosition { partition, offset }).collect();
     let request = pb::TopicReadRequest { name: "events".into(), from, wait_ms: 200 };

@@ -1,4 +1,5 @@
-//! Sends one member every version of every call, searches and trims a partition, and sends bad requests.
+//! Tests a single member with every version of every call, with lookups by timestamp, with the deletion of
+//! records, and with malformed requests.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -32,7 +33,7 @@ fn every_version_is_answered(port: u16, samples: &[Sample]) {
             assert_eq!(code, sample.code, "{} in version {version}", sample.api.name);
         }
     }
-    // A client that is newer than the member is told the versions in the layout of version 0.
+    // If the version of an `ApiVersions` request is too new, the member must answer in version 0.
     let mut connection = Connection::open(port).expect("a connection");
     let request = Writer::request(99, 1, "tests", &api_versions::Request::default());
     connection.socket.write_all(&request.pieces.concat()).expect("sent");
@@ -92,8 +93,8 @@ fn delete_before(client: &mut Client, topic: &str, offset: i64) -> (Code, i64) {
     (response.topics[0].partitions[0].error, response.topics[0].partitions[0].low_watermark)
 }
 
-/// The partition has 14 batches of 4 records. A segment takes 4 batches, so the last 2 stay in the tail. The
-/// batches are 100 ms apart, and their records 1 ms.
+/// The partition has 14 batches of 4 records. A segment holds 4 batches, so the last 2 stay in the tail. The
+/// timestamps of the batches are 100 ms apart, and those of the records within a batch are 1 ms apart.
 fn times_are_found_and_records_deleted_across_segments(cluster: &mut Cluster) {
     let mut client = client(cluster, &[0]);
     client.create_topic("times", 1, &[]);

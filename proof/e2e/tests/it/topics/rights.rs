@@ -12,7 +12,7 @@ use super::samples::{self, GROUP, Need, Sample, TOPIC};
 use super::transactions::{initialization, transactional_batch};
 use super::{client, setup};
 
-/// A permission for all keys with a prefix.
+/// A permission: its type, and the key prefix to which it applies.
 type Grant = (&'static str, &'static str);
 
 const CONSUME: Grant = ("read", "kafka/topic/");
@@ -21,7 +21,7 @@ const MANAGE: Grant = ("write", "kafka/admin/");
 const JOIN: Grant = ("write", "kafka/group/");
 const TRANSACT: Grant = ("write", "kafka/transaction/");
 
-/// Permissions that give no right to the samples.
+/// Permissions that must not authorize any of the sample requests.
 const USELESS: [Grant; 3] =
     [("read", "kafka/admin/"), ("read", "kafka/group/"), ("readwrite", "kafka/topic/x")];
 
@@ -94,7 +94,8 @@ fn logged_in(cluster: &Cluster, password: &str) -> (Connection, Code) {
     (connection, code)
 }
 
-/// A member closes a connection whose login is not valid, so that the client logs in again.
+/// Returns true if the member has closed the connection. A member does so when the connection's login is no
+/// longer valid, to make the client log in again.
 fn is_ended(connection: &mut Connection) -> bool {
     connection.call(12, &metadata::Request::default()).is_err()
 }
@@ -105,7 +106,7 @@ fn every_call_needs_its_right() {
     let port = cluster.kafka_port(0);
     let mut root = client(&cluster, &[0]);
     let samples = samples::all(root.create_topic(TOPIC, 2, &[]));
-    // No sample deletes the offset of this partition, so the group always exists.
+    // Commit an offset that no sample request deletes, so that the consumer group always exists.
     assert_eq!(root.commit(GROUP, TOPIC, 1, 0), Code::NONE);
     assert_eq!(root.retry(4, &initialization("known"), |it| it.error).error, Code::NONE);
     // While authentication is off, any password is accepted. That must not count as a login later.

@@ -1,4 +1,4 @@
-//! One request of each call, which is valid in all versions and can be repeated.
+//! A sample request for each Kafka call. Each sample is valid in all versions, and can be sent repeatedly.
 
 use std::fmt::Debug;
 
@@ -17,7 +17,7 @@ pub const GROUP: &str = "samplers";
 /// The type of resource that stands for a topic.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// What a caller needs for a call.
+/// The rights that a call requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     Nothing,
@@ -41,11 +41,11 @@ type Exchange = dyn Fn(&mut Connection, i16) -> String;
 pub struct Sample {
     pub api: &'static Api,
     pub need: Need,
-    /// The first error in the answer to a caller who has all rights.
+    /// The error code that [`Sample::ask`] is expected to return for a caller with all rights.
     pub code: Code,
-    /// The request in its latest version, without its length.
+    /// The request, encoded in its latest version, without the length prefix.
     pub encoded: Vec<u8>,
-    /// Sends the request in some version, and returns the debug form of the response.
+    /// Sends the request in a given version, and returns the `Debug` text of the response.
     send: Box<Exchange>,
 }
 
@@ -63,7 +63,8 @@ impl Sample {
         Sample { code, ..self }
     }
 
-    /// Returns the first error in the answer, at whatever level it is.
+    /// Sends the request, and repeats it after retriable errors. Returns the first error code in the answer,
+    /// however deeply it is nested, or `Code::NONE`.
     pub fn ask(&self, connection: &mut Connection, version: i16) -> Code {
         let mut first_error = || {
             let response = (self.send)(connection, version);
@@ -185,7 +186,8 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
     all
 }
 
-/// No producer has the transactional id, so the calls that get as far as its coordinator fail there.
+/// Returns the samples of the transaction calls. They use an unknown transactional id, so any call that
+/// reaches the transaction coordinator fails there.
 fn of_transactions(topic_id: u128) -> Vec<Sample> {
     const ID: &str = "unknown";
     let added = m::add_partitions_to_txn::RequestTopic { name: TOPIC.into(), partitions: vec![0] };

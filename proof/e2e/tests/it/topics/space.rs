@@ -13,7 +13,8 @@ use super::transactions::{initialization, transactional_batch};
 use super::{blocks, client, setup};
 use crate::files::space::RESERVE_BYTES;
 
-/// The last member's disk is full before the others, which go on without its blocks.
+/// The size of each member's disk. The last disk is smaller and fills up first. The other two members then go
+/// on storing blocks without that member.
 const DISK_BYTES: [u64; 3] = [232 << 20, 232 << 20, 176 << 20];
 
 const PRODUCERS: i32 = 12;
@@ -23,7 +24,8 @@ fn produce(kafka: &mut Client, topic: &str, partition: i32) -> Code {
     kafka.call(12, &request).topics[0].partitions[0].error
 }
 
-/// Returns true if no majority can take segments. The third disk then gets none, so it may never fill up.
+/// Returns true if at least two of the three disks are full. No segment can then reach a majority, so the
+/// remaining disk may never fill up.
 fn is_full(cluster: &Cluster) -> bool {
     let shown = cluster.retry(&[0], &["files", "status", "-w", "json"], TIMEOUT);
     let status: Value = serde_json::from_str(&shown).expect("JSON");
@@ -95,13 +97,13 @@ fn a_full_disk_stops_only_producers_until_records_expire() {
     let sweep = || cluster.retry(&[0], &["files", "sweep"], TIMEOUT);
     wait_until!((sweep(), blocks(cluster, 0)).1 < 2, TIMEOUT, "the segments stay");
     assert_eq!(kafka.offset("t", 0, EARLIEST), Ok(end));
-    // This is more than the tail of a shard can hold, so offloads must work again.
+    // Produce more than a shard's tail can hold. This succeeds only if offloading works again.
     for _ in 0..10 {
         wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
     }
 
-    // Other files take the space that one member has kept free. That member cannot refuse what the others
-    // commit.
+    // Shrink one member's disk, as if other files had used half of its reserve. That member has to store
+    // whatever the others commit, so they must refuse producers, too.
     let kafka = &mut client(cluster, &[0]);
     let mut send = || {
         let request = production("open", 0, batch(&["small"], 0, None));

@@ -31,7 +31,8 @@ pub fn transactional_batch(entries: &[(&str, Option<&str>)], sequence: Sequence)
     records::build_transactional(&Vec::from_iter(records), sequence)
 }
 
-/// A producer that follows KIP-890. In each transaction, it sends at most one batch to each partition.
+/// A transactional producer that uses version 2 of Kafka's transaction protocol (KIP-890). In each
+/// transaction, it sends at most one batch to each partition.
 #[derive(Clone)]
 struct Writer {
     id: &'static str,
@@ -99,7 +100,8 @@ fn stable_offset(kafka: &mut Client, topic: &str) -> i64 {
     kafka.retry(7, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].offset
 }
 
-/// Returns the offset of the group `g` for a consumer that waits for transactions.
+/// Returns the error code and the committed offset of the group `g`. The request sets `require_stable`, so it
+/// gets an error while an open transaction has an offset pending.
 fn stable_commit(kafka: &mut Client) -> (Code, i64) {
     let topics = Some(vec![offset_fetch::RequestTopic { name: "t".into(), indexes: vec![0] }]);
     let request =
@@ -154,8 +156,8 @@ fn transactions_outlive_their_coordinator_and_compaction_keeps_what_they_commit(
     wait_until!(read(&cluster, left, "c") == compacted, TIMEOUT, "{:.200}", read(&cluster, left, "c"));
 }
 
-/// Writes compressed batches to the topic `c`, and enough others to push them out of the tail. Returns the
-/// values that a compaction leaves.
+/// Writes batches to the compacted topic `c`. The first is compressed, and the last is large enough to push
+/// the others out of the tail. Returns the values that should remain after compaction, one per line.
 fn fill_compacted_topic(kafka: &mut Client) -> String {
     kafka.create_topic("c", 1, &[("cleanup.policy", "compact"), ("max.message.bytes", "2000000")]);
     let mut writer = Writer::new(kafka, "compacting");

@@ -1,5 +1,5 @@
-//! Tests backup runs that share a folder, fail or are killed. Also tests restores from damaged backup files,
-//! and checks which existing data a restore leaves untouched.
+//! Tests backups that fail, are killed, or share a folder. Also tests restores from damaged backup files, and
+//! checks which existing data a restore leaves untouched.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Writes, reads and compares the answers to the conversation.
+//! Writes, reads and compares a broker's answers to the requests in `conversation.txt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ const HEADING: &str = "\
 # Fields that have their default are left out. Each version has only those of the fields that it knows.
 ";
 
-/// The fields that tell the items of a list apart, best first.
+/// The fields that can identify an item of a list, in order of preference.
 const KEYS: [&str; 12] = [
     "Name",
     "Topic",
@@ -29,7 +29,8 @@ const KEYS: [&str; 12] = [
     "Index",
 ];
 
-/// The answers by the positions of their scene and their step, and then by version.
+/// A broker's answers. The outer key is the index of a [`Scene`] and the index of a step within that scene.
+/// The inner key is the API version of the request.
 #[derive(Default)]
 pub struct Answers(pub BTreeMap<(usize, usize), BTreeMap<i16, Yaml>>);
 
@@ -39,8 +40,8 @@ impl Answers {
         steps.any(|(_, answers)| answers.contains_key(&version))
     }
 
-    /// Returns the text of `answers.txt`. Versions share a line if their answers equal the latest of them,
-    /// except for the fields that they lack.
+    /// Returns the text of `answers.txt`. Consecutive API versions share a line if their answers are equal,
+    /// apart from fields that the older versions lack. The line shows the answer of the newest version.
     pub fn format(&self, scenes: &[Scene], layouts: &Layouts) -> String {
         let mut text = String::from(HEADING);
         let mut last_scene = None;
@@ -139,7 +140,8 @@ fn compare(path: &str, this: &Yaml, other: &Yaml) -> Vec<String> {
     }
 }
 
-/// Returns what identifies an item of a list. It is empty for partition 0, and for all but structs.
+/// Returns the value that identifies an item of a list: the first of its [`KEYS`] fields that is set. Returns
+/// an empty string if none is set. That includes partition 0, since fields with default values are omitted.
 pub fn key_of(item: &Yaml) -> String {
     let value = KEYS.iter().map(|key| &item[*key]).find(|value| !value.is_badvalue() && !value.is_null());
     value.map(|value| value.as_str().map_or_else(|| show(value), String::from)).unwrap_or_default()

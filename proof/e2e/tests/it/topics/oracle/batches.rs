@@ -1,4 +1,4 @@
-//! Builds the record batches of requests, and describes those of answers.
+//! Builds record batches for requests, and describes the record batches in answers.
 
 use bytes::{BufMut, BytesMut};
 use quorate_kafka::records::{self, Record};
@@ -23,8 +23,9 @@ const FIELDS: [(&str, usize, usize); 9] = [
     ("Count", 57, 4),
 ];
 
-/// Builds a batch of `Values`, which have this `Key` and are 10 ms apart from `Time` on. [`FIELDS`] overwrite
-/// its header, and `Crc` its checksum. `Cut` removes that many bytes from the end.
+/// Builds a batch from its YAML description. Each item of `Values` becomes a record with the key `Key`. The
+/// timestamps begin at `Time`, and are 10 ms apart. Entries named in [`FIELDS`] overwrite fields of the
+/// header, and `Crc` overwrites the checksum. `Cut` is a number of bytes to remove from the end.
 pub fn build(batch: &Yaml) -> Vec<u8> {
     let values = batch["Values"].as_vec().expect("values");
     let values = Vec::from_iter(values.iter().map(|value| value.as_str().map(unescape)));
@@ -42,7 +43,7 @@ pub fn build(batch: &Yaml) -> Vec<u8> {
         }
     }
     if batch["Attributes"].as_i64() == Some(ZSTD) {
-        // A frame with a single block that is not compressed (RFC 8878, section 3.1.1).
+        // Wrap the records in a Zstandard frame with one uncompressed block (RFC 8878, section 3.1.1).
         let content = bytes.split_off(HEADER_BYTES);
         bytes.put_slice(b"\x28\xb5\x2f\xfd\x20");
         bytes.put_u8(content.len().try_into().expect("a short batch"));

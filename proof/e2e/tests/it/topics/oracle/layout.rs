@@ -1,5 +1,6 @@
-//! Encodes and decodes messages by Kafka's definitions. A struct is a map without the fields that have their
-//! default. Bytes are text in which `%ff` stands for a byte that is not printable.
+//! Converts messages between YAML and the wire format, following Kafka's message definitions. In YAML, a
+//! struct is a map that omits fields with default values. A byte string is text in which unprintable bytes
+//! are percent-encoded, as in `%ff`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,7 +13,7 @@ use super::{batches, entries};
 
 pub type Versions = RangeInclusive<i16>;
 
-/// Parses `3`, `3-5`, `3+` or `none`.
+/// Parses a range of API versions: `3`, `3-5`, `3+` or `none`.
 pub fn parse_versions(text: &str) -> Versions {
     let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("`{text}` is not a version"));
     match (text.strip_suffix('+'), text.split_once('-')) {
@@ -34,7 +35,7 @@ pub struct Message {
 
 struct Field {
     name: String,
-    /// Kafka's name of the type, or of the items of a list.
+    /// Kafka's name for the field's type. For a list, this is the type of its items.
     kind: String,
     is_list: bool,
     versions: Versions,
@@ -102,7 +103,7 @@ impl Message {
         Codec { version, is_flexible: self.flexible.contains(&version) }
     }
 
-    /// Encodes a request with its length and its header. Fields that the version lacks are left out.
+    /// Encodes a request with its length prefix and header. Fields that the version lacks are left out.
     pub fn encode(&self, version: i16, correlation_id: i32, request: &Yaml) -> Vec<u8> {
         let codec = self.codec(version);
         let mut out = Vec::new();
@@ -115,7 +116,7 @@ impl Message {
         [&(out.len() as u32).to_be_bytes(), &out[..]].concat()
     }
 
-    /// Decodes a response that comes without its length. Returns it with its correlation id.
+    /// Decodes a response whose length prefix has been removed. Returns its correlation id and its body.
     pub fn decode(&self, version: i16, mut input: &[u8]) -> (i32, Yaml) {
         const API_VERSIONS: i16 = 18;
         let codec = self.codec(version);
@@ -260,7 +261,8 @@ impl Codec {
     }
 }
 
-/// Returns the size of an integer, or of the length of another type in versions that are not flexible.
+/// Returns the size in bytes of an integer type. For any other type, returns the size of its fixed-width
+/// length prefix. (Kafka's *flexible* versions use a varint as the prefix instead.)
 fn width(kind: &str) -> usize {
     match kind {
         "int8" => 1,

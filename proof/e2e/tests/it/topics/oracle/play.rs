@@ -1,4 +1,5 @@
-//! Plays the conversation with a broker, and takes out of its answers what differs from run to run.
+//! Sends the requests of `conversation.txt` to a broker, and masks the parts of the answers that differ from
+//! run to run. A *play* is one run of a [`Scene`], with one API version for each call.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write};
@@ -13,8 +14,8 @@ use super::layout::Layouts;
 use super::script::{Scene, Step};
 use crate::topics::client::{Connection, RETRIABLE};
 
-/// Kafka's controller answers these calls before the broker knows of their effect. Nothing tells when it
-/// does, so the recording pauses after them.
+/// Kafka's controller answers these calls before the broker has applied their changes. A client cannot tell
+/// when the broker has caught up, so the test pauses after these calls when it records Kafka's answers.
 const ASYNCHRONOUS: [&str; 6] = [
     "CreateTopics",
     "DeleteTopics",
@@ -27,10 +28,10 @@ const RECORDING_PAUSE: Duration = Duration::from_millis(700);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Ids that the broker chooses. A step can give them a name.
+/// The fields with ids that the broker chooses. A step can name such an id, so that later steps can use it.
 const IDS: [&str; 4] = ["TopicId", "MemberId", "Leader", "ProducerId"];
 
-/// Fields of which only their presence is compared.
+/// The fields whose values are not compared. It only matters whether they are set.
 const OPAQUE: [&str; 11] = [
     "ClusterId",
     "Port",
@@ -79,7 +80,7 @@ struct Play<'a> {
 }
 
 impl Play<'_> {
-    /// Returns the answers, each with the position of its step and with its version.
+    /// Runs the steps of a scene. Returns the step's index, the API version and the answer for each request.
     fn run(mut self, scene: &Scene, number: usize) -> Vec<(usize, i16, Yaml)> {
         let mut answers = Vec::new();
         let mut connection = self.connect();
@@ -116,7 +117,8 @@ impl Play<'_> {
         Connection::open(self.port).expect("a connection")
     }
 
-    /// Repeats a request while it gets a transient error, or its answer lacks what the step waits for.
+    /// Repeats a request until its answer has no retriable error. If the step has the option `until`, the
+    /// answer must also contain that option's text.
     fn ask(&mut self, connection: &mut Connection, step: &Step, at: usize, version: i16) -> Yaml {
         let begun = Instant::now();
         loop {
@@ -153,7 +155,8 @@ impl Play<'_> {
         }
     }
 
-    /// Replaces the names in a request by what they stand for.
+    /// Expands the placeholders in a request. The name of an id becomes that id, `$` becomes `self.prefix`,
+    /// and `x*N` becomes a string of N times `x`.
     fn fill(&self, value: &Yaml) -> Yaml {
         match value {
             Yaml::Array(items) => Yaml::Array(items.iter().map(|item| self.fill(item)).collect()),
@@ -169,7 +172,8 @@ impl Play<'_> {
         }
     }
 
-    /// Reverses [`Self::fill`] in the value of a field, hides ids and times, and sorts lists of structs.
+    /// Makes a field of an answer comparable between runs. Restores the placeholders that [`Self::fill`]
+    /// expands, masks ids and times, and sorts lists of structs.
     fn normalize(&mut self, step: &Step, field: &str, value: Yaml) -> Yaml {
         let is_chosen = match &value {
             Yaml::String(text) => !text.is_empty() && !text.starts_with(&self.prefix),
@@ -188,7 +192,7 @@ impl Play<'_> {
                     let name = key.as_str().expect("a name");
                     let is_left_out =
                         step.option("without").is_some_and(|it| it.split(',').any(|it| it == name));
-                    // A null error message means the same as an empty one, so it is left out too.
+                    // Omit a null error message. It means the same as an empty message, which is omitted too.
                     let is_kept = !(is_left_out || name == "ErrorMessage" && value.is_null());
                     is_kept.then(|| (key.clone(), self.normalize(step, name, value)))
                 });

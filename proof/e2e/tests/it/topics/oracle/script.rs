@@ -1,4 +1,4 @@
-//! Parses the conversation. `conversation.txt` explains its notation.
+//! Parses `conversation.txt`, the script of the requests to send. That file explains its own notation.
 
 use quorate_kafka::messages::APIS;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -6,10 +6,10 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::entries;
 use super::layout::{Versions, parse_versions};
 
-/// Steps that build on each other.
+/// A sequence of requests (*steps*), each of which may depend on the earlier ones.
 pub struct Scene {
     pub name: String,
-    /// The calls of which the scene uses only some versions.
+    /// The calls that this scene restricts to some API versions, each with those versions.
     limits: Vec<(String, Versions)>,
     pub steps: Vec<Step>,
 }
@@ -17,7 +17,7 @@ pub struct Scene {
 pub struct Step {
     pub label: String,
     pub call: String,
-    /// The step is left out in other versions.
+    /// The API versions in which this step is sent. In other versions it is skipped.
     pub versions: Versions,
     options: Vec<String>,
     pub request: Yaml,
@@ -58,7 +58,8 @@ impl Scene {
         self.steps.iter().map(|step| self.versions(&step.call).len()).max().unwrap_or(0)
     }
 
-    /// Returns the version of a call in a play. It rises from play to play, until it is the latest.
+    /// Returns the API version that `call` uses in run number `play` of this scene. Each run uses the next
+    /// version, until the latest version is reached.
     pub fn version(&self, call: &str, play: usize) -> i16 {
         let versions = self.versions(call);
         (versions.start() + play as i16).min(*versions.end())
@@ -81,7 +82,7 @@ impl Step {
         is_valid.then(|| Step { label: label.into(), call, versions, options, request: parse_value(request) })
     }
 
-    /// Returns the value of an option, which is empty if the option is a single word.
+    /// Returns the value of an option written as `name=value`, or an empty string for a bare `name`.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().find_map(|word| Some(word.strip_prefix(name)?.trim_start_matches('=')))
     }
