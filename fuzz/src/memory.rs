@@ -26,7 +26,7 @@ pub fn bounded(bytes: usize, decode: impl FnOnce()) {
 fn take(bytes: usize) {
     let in_use = IN_USE.fetch_add(bytes, Relaxed) + bytes;
     if in_use > LIMIT.load(Relaxed) {
-        // Lift the limit first, because the report allocates, too.
+        // Remove the limit first, because printing the report allocates memory too.
         LIMIT.store(usize::MAX, Relaxed);
         let place = std::backtrace::Backtrace::force_capture();
         eprintln!("this input takes too much memory: {bytes} bytes more make {in_use}, at\n{place}");

@@ -1,4 +1,5 @@
-//! `cargo xtask flags`: writes `docs/operate/flags.md`, which the binary prints from its own table of flags.
+//! `cargo xtask flags`: writes `docs/operate/flags.md`. The `quorate` binary generates the text from its
+//! table of flags.
 
 use std::fs;
 

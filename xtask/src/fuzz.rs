@@ -59,7 +59,7 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     let corpus_path = root().join(&corpus);
     fs::create_dir_all(&corpus_path).map_err(|error| format!("cannot create {corpus}: {error}"))?;
     let mut command = cargo::command(&["run", "--quiet", "--locked", "--manifest-path", "fuzz/Cargo.toml"]);
-    // Pass `--target` although it is this machine's own: Cargo then does not apply `RUSTFLAGS` to build
+    // Pass `--target` even though this is a native build. Cargo then does not apply `RUSTFLAGS` to build
     // scripts and procedural macros, which must not be instrumented.
     command.args(["--target", &host()?, "--target-dir", OUTPUT, "--", &corpus]);
     command.args(Some(&found).filter(|found| Path::new(&root().join(found)).exists()));

@@ -122,7 +122,7 @@ fn archive(output: &Path, name: &str) -> Result<(), String> {
     fs::remove_dir_all(output.join(name)).map_err(|error| format!("cannot remove {name}: {error}"))
 }
 
-/// Copies a file, readable by everyone whatever the umask says.
+/// Copies a file, and makes the copy world-readable regardless of the umask.
 fn copy(source: &Path, destination: &Path, is_program: bool) -> Result<(), String> {
     let bytes = fs::read(source).map_err(|error| format!("cannot read {}: {error}", source.display()))?;
     place(destination, &bytes, is_program)

@@ -31,7 +31,7 @@ const FILE_LINES: usize = 500;
 /// The maximum number of lines in a function: one screen.
 const FUNCTION_LINES: usize = 60;
 
-/// A file or function whose size is limited.
+/// Something whose size is limited: a file, a function, or the number of tuple bindings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     /// A file, by path.

@@ -12,8 +12,7 @@ use self::scratch::Scratch;
 use crate::cargo;
 use crate::tree::root;
 
-/// The files that the tests of the web pages need besides Node.js: the npm packages, and the
-/// lab's WebAssembly module.
+/// The web tests need Node.js and these files: the npm packages, and the lab's WebAssembly module.
 const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
 
 /// The environment variable that, if set, makes a skipped test a failure.

@@ -21,8 +21,9 @@ pub struct Config {
     /// Mean ticks between two rounds of stabilisation; each wait is drawn from 0.5 to 1.5 times this. If it
     /// is 0, only [`Event::Stabilise`] starts a round.
     pub stabilise_ticks: u32,
-    /// Mean ticks between two refreshes of a finger (the paper's `fix_fingers`); each wait is drawn from 0.5
-    /// to 1.5 times this. If it is 0, fingers are never refreshed.
+    /// Mean ticks between two refreshes of a *finger*, an entry of the routing table (the paper's
+    /// `fix_fingers`). Each wait is drawn from 0.5 to 1.5 times this. If it is 0, fingers are never
+    /// refreshed.
     pub finger_ticks: u32,
     /// The timeout of a request, in ticks.
     pub timeout_ticks: u32,
@@ -95,7 +96,7 @@ pub enum Refusal {
     TooMany,
     /// The request ran out of nodes to try, because nodes that it needed did not answer.
     NoAnswer,
-    /// Another member has the same identifier: choose another one.
+    /// Another member has this node's identifier. Join with a different identifier.
     Taken,
 }
 

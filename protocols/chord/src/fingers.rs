@@ -59,7 +59,7 @@ impl Fingers {
             .take(usize::from(FINGERS))
     }
 
-    /// Returns the distinct nodes that the fingers lead to, in the order of the circle.
+    /// Returns the distinct nodes that the fingers point to, in ring order.
     pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer> {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }

@@ -145,8 +145,8 @@ impl<R: Rules> Chord<R> {
         u64::from(self.config.timeout_ticks) * u64::from(self.config.tries.max(1))
     }
 
-    /// Returns the owner of the keys after `predecessor`: its successor, or `predecessor` itself if it is
-    /// alone.
+    /// Returns the owner of the keys just after `predecessor`. That is `successor`, or `predecessor` itself
+    /// if the ring has no other member.
     fn owner_after(&self, predecessor: Peer, successor: Option<Peer>) -> Peer {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }

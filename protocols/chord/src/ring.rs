@@ -81,8 +81,8 @@ impl<R: Rules> Chord<R> {
         }
         match (self.successors.first(), self.predecessor) {
             (Some(head), _) => self.query(*head, Reason::Successor, effects),
-            // A lone node is its own successor. The node that has notified it is a candidate for a nearer
-            // successor, so query that node.
+            // A lone node is its own successor. It has a predecessor only if a second node has notified it.
+            // Query that node, which should become the successor too.
             (None, Some(predecessor)) if self.alone => self.query(predecessor, Reason::Nearer, effects),
             _ => {}
         }
@@ -190,7 +190,7 @@ impl<R: Rules> Chord<R> {
         self.finish_exchange(effects);
     }
 
-    /// Handles the notification of a node that considers this one its successor.
+    /// Handles `Notify`: `peer` considers this node its successor, and so may be this node's predecessor.
     pub(crate) fn on_notify(&mut self, peer: Peer, effects: &mut Effects) {
         if self.exchange.is_some() {
             self.notified = Some(peer);

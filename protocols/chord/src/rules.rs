@@ -9,8 +9,9 @@
 /// a method gives either a variant that is known to be wrong, or the behaviour of the original protocol of
 /// 2001.
 pub trait Rules {
-    /// A node adopts a neighbour only after that neighbour has answered. A third node's mention is not
-    /// enough, since the neighbour may have died meanwhile (Zave: StabilizeFromPredecessor queries first).
+    /// A node adopts a neighbour only after that neighbour has answered. Learning of the neighbour from a
+    /// third node is not enough, since the neighbour may have died meanwhile (Zave: StabilizeFromPredecessor
+    /// queries first).
     fn hears_first() -> bool {
         true
     }

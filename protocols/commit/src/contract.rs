@@ -60,8 +60,8 @@ pub struct Config {
     pub read_ticks: u64,
     /// The maximum number of transactions that this site coordinates at a time.
     pub max_coordinating: usize,
-    /// The maximum number of transactions waiting for locks. This value also helps determine how many records
-    /// may wait to be applied.
+    /// The maximum number of transactions waiting for locks. It also bounds the records that wait to be
+    /// applied: the site counts as overloaded at `4 * max_waiting + max_coordinating` such records.
     pub max_waiting: usize,
     /// The maximum number of records that are proposed but not yet applied. Further records wait. Must be at
     /// least 1.

@@ -1,7 +1,7 @@
 //! Atomic commit as a pure value: either all sites of a transaction carry out the transaction, or none does.
 //!
-//! A *site* is a replicated group, or one process with a disk. Its *driver* is the replica that sends its
-//! messages and proposes its records: the group's leader.
+//! A *site* is a replicated group, or one process with a disk. The site's *driver* is the replica that sends
+//! messages and proposes records for the site. In a group, the driver is the leader.
 //!
 //! Sources: Gray, "Notes on Data Base Operating Systems" (1978); Rosenkrantz, Stearns and Lewis, "System
 //! Level Concurrency Control for Distributed Database Systems" (1978), wait-die; Skeen, "Nonblocking Commit
@@ -12,7 +12,7 @@
 //! "Consensus on Transaction Commit" (2006), which uses replication to survive the failure of a coordinator.
 //! Here the whole site is replicated for that purpose.
 //!
-//! # How their terms map to types
+//! # How the sources' terms map to types
 //!
 //! | sources | here |
 //! |---|---|
@@ -36,7 +36,7 @@
 //! | `proposals`, `volatile` | records that wait to be applied; the driver's volatile state |
 //! | `driver`, `step`, `site` | the driver; its dispatch of events; state and driver as one value |
 //! | `host` | queries for a host whose resource is also used outside transactions |
-//! | `retirement` | how a site leaves for good |
+//! | `retirement` | the permanent removal of a site |
 //! | `locks`, `queue` | locks on keys and ranges; wait-die |
 //! | `coordinator`, `parallel`, `participant`, `termination`, `reads` | the roles of a site |
 //!

@@ -1,7 +1,7 @@
 //! The messages between sites, and their encoding.
 //!
-//! `docs/learn/commit.md` has a table of senders and receivers. A message reports only state that its sender
-//! has applied, so a crash cannot make it untrue. Decoding never panics.
+//! `docs/learn/commit.md` has a table of senders and receivers. A message reports only state that is durable
+//! at its sender, so the report stays true after a crash. Decoding never panics.
 
 use alloc::vec::Vec;
 

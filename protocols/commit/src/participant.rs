@@ -156,8 +156,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Asks the coordinators about the commits that this site remembers only for their sake. Once a
-    /// coordinator answers with a decision, the site forgets the commit.
+    /// Sends an `Enquiry` to the coordinator of each `held` commit. This site keeps such a commit only
+    /// because the coordinator may not know of it yet. Once the coordinator answers with a decision, the site
+    /// can forget the commit.
     pub(crate) fn ask_for_release(&self, effects: &mut Effects) {
         for (txn, _) in self.state.finished.iter().filter(|(_, finished)| finished.held) {
             send(effects, txn.coordinator, *txn, Body::Enquiry);
@@ -191,8 +192,10 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             self.learn_decision(from, txn, decision, effects);
         }
         if self.state.prepared.contains_key(&txn) {
-            // If this site also coordinates, only its own records count. A participant that has forgotten a
-            // commit answers a late message with Abort. And this site's message to itself proves no record.
+            // If this site is also the coordinator, its recorded decision overrides the message. The message
+            // may be wrong: a participant that has forgotten a commit answers a late request with Abort. And
+            // while this site's `Ready` record is undecided, `known` must be false even for a message from
+            // itself, because the coordinator has not recorded the decision yet.
             let decision = self.state.verdict(txn).unwrap_or(decision);
             let known = from == txn.coordinator && !self.state.ready.contains_key(&txn);
             self.propose(Record::Resolve { txn, decision, known }, effects);
@@ -212,7 +215,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
                     self.propose(Record::Forget { txn }, effects);
                 }
             }
-            // The coordinator presumes an abort because it has forgotten the commit. It needs no reminder.
+            // The coordinator has already finished and forgotten the commit, so it answers Abort by
+            // presumption. This site no longer has to keep the commit for the coordinator.
             (Decision::Abort, Some(finished)) if finished.held => {
                 self.propose(Record::Forget { txn }, effects)
             }

@@ -8,10 +8,9 @@
 //! release locks. Records that start a transaction still cannot starve: only records of transactions that
 //! have already started can overtake them, and each of those transactions needs only a few.
 //!
-//! A record is not proposed again merely because it takes long to be applied. The cause is then that the log
-//! is slow or has no quorum, and duplicates would delay all other records once the log makes progress again.
-//! A record is proposed again only if the host reports that the log has refused it
-//! ([`Event::Lost`](crate::Event::Lost)).
+//! A record is not proposed again merely because it is slow to be applied. Such a delay means that the log is
+//! slow or has no quorum, and duplicates would hold up all other records once the log recovers. A record is
+//! proposed again only if the host reports that the log has refused it ([`Event::Lost`](crate::Event::Lost)).
 //!
 //! Invariants: there is at most one record for each *subject* (kind of record and transaction); a record
 //! waits only while the window is full.

@@ -5,10 +5,9 @@
 //! one, at any site, and there are no deadlocks, although no site knows which transactions wait at other
 //! sites. A transaction that dies is retried with its original age, and eventually is the oldest.
 //!
-//! A transaction is blocked by a conflicting transaction in three cases: that transaction is prepared; or a
-//! record for it has been proposed but not yet applied; or it is older and is itself waiting. Without the
-//! third case, a stream of young transactions that share a lock could starve an old one that needs the lock
-//! exclusively.
+//! A transaction T is blocked by a conflicting transaction U in three cases: U is prepared; U has a record
+//! that is proposed but not yet applied; or U is older than T and is waiting too. Without the third case, a
+//! stream of young transactions that share a lock could starve an old one that needs the lock exclusively.
 //!
 //! Invariant: no waiting transaction is blocked by an older one.
 
@@ -131,8 +130,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
 }
 
 impl Volatile {
-    /// Returns the transactions that block `work`. A transaction blocks it if their locks conflict and one of
-    /// these holds: the transaction is prepared, it has a proposed record, or it is older and waiting.
+    /// Returns the transactions that block `work`. A blocker has a lock that conflicts with `work`. In
+    /// addition, it is prepared, or has a proposed record, or is older and waiting.
     fn blockers<S, R: Rules>(
         &self,
         state: &State<S>,

@@ -1,9 +1,9 @@
-//! Lets a site leave for good, without blocking or aborting a transaction that it has voted for.
+//! Retirement: removes a site permanently, without blocking or aborting a transaction on which it voted Yes.
 //!
-//! The host raises the site's *floor*, the oldest epoch that it accepts, to [`FINAL_FLOOR`]. The site then
-//! refuses all new transactions, finishes those that it has begun, and forgets each when no other site needs
-//! it. In the end it has no state. Its answers no longer depend on anything, so the site can be removed, and
-//! any host can give them in its place: [`answer_for_retired`].
+//! The host raises the site's *floor*, the oldest epoch that the site accepts, to [`FINAL_FLOOR`]. The site
+//! then refuses all new transactions and finishes the running ones. It forgets each transaction once no other
+//! site needs the outcome. In the end the site has no state, so its reply to a message depends only on that
+//! message. The site can then be removed, and any host can reply on its behalf with [`answer_for_retired`].
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ use crate::state::State;
 /// event until the retirement is complete.
 pub const FINAL_FLOOR: u64 = u64::MAX;
 
-/// How far a site has retired. It never goes back to an earlier stage.
+/// The progress of a site's retirement. A site never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Retirement {
     NotBegun,
@@ -35,8 +35,8 @@ impl<S> State<S> {
         }
     }
 
-    /// Returns the coordinators and participants of the transactions that are undecided here, with
-    /// repetitions.
+    /// Returns the coordinators and participants of the transactions that are undecided here. The result may
+    /// contain duplicates.
     pub fn undecided_sites(&self) -> impl Iterator<Item = SiteId> {
         let prepared = self.prepared.iter().map(|(txn, it)| (txn, &it.participants));
         let ready = self.ready.iter().map(|(txn, it)| (txn, &it.participants));
@@ -44,10 +44,11 @@ impl<S> State<S> {
     }
 }
 
-/// Answers a message in the place of the site `retired`, whose retirement is complete.
+/// Returns the reply, if any, to send on behalf of the site `retired`, whose retirement is complete.
 ///
-/// For a site that was lost instead, this is a *heuristic abort*. It frees the other sites' locks, but can
-/// abort a transaction that was acknowledged, or that some participant has committed.
+/// If the site was lost before it could retire, replying for it amounts to a *heuristic abort*. The reply
+/// frees the other sites' locks. But it can abort a transaction that was acknowledged to the client, or that
+/// some participant has committed.
 pub fn answer_for_retired(retired: SiteId, from: SiteId, Message { txn, body }: &Message) -> Option<Message> {
     let body = match body {
         Body::Enquiry if retired == txn.coordinator => Body::Decision(Decision::Abort),

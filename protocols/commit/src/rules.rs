@@ -7,7 +7,8 @@
 /// The rules of atomic commit. The default methods implement them as the cited literature states them.
 pub trait Rules {
     /// "A participant must record its Yes before it sends it" (Bernstein, Hadzilacos and Goodman §7.4, rule 2
-    /// of the transaction log). Otherwise a crash could make it forget that it may no longer decide alone.
+    /// of the transaction log). Otherwise the participant could forget its vote in a crash, and then abort on
+    /// its own.
     fn records_its_yes() -> bool {
         true
     }

@@ -254,8 +254,9 @@ impl<S: Resource> State<S> {
         Change::Voted(txn)
     }
 
-    /// Assigns a prepare or commit timestamp. It is at least `ts`, and later than every timestamp that this
-    /// site has assigned, has committed at, or has closed to further commits.
+    /// Assigns a prepare or commit timestamp of at least `ts`. The result is later than all of this site's
+    /// previous prepare and commit timestamps. It is also later than the closed timestamp, up to which reads
+    /// are served.
     fn moment<R: Rules>(&mut self, ts: Timestamp) -> Timestamp {
         let ts =
             if R::prepares_above_closed() { ts.max(self.closed.next()).max(self.high.next()) } else { ts };

@@ -107,9 +107,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Acts on an applied record. `refused` is true if the record is a No vote. `own` is false if this
-    /// replica is still waiting for a different record that it has proposed with the same subject (kind and
-    /// transaction).
+    /// Acts on an applied record. `refused` is true if the record is a No vote. `own` is true unless this
+    /// replica has a different proposal pending for the same subject (kind of record and transaction).
     pub(crate) fn on_applied(
         &mut self,
         subject: Subject,

@@ -179,7 +179,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         if prepared.accepted == Some((ballot, decision)) {
             send(effects, from, txn, Body::PreAck { ballot });
         } else if ballot >= prepared.promised || !R::joins_later_attempts_only() {
-            // Postpone this site's own attempt only if the request is new. A leader that repeats its request
+            // Postpone this site's own attempt only if the request is new. A sender that repeats its request
             // may not be receiving the answers, and must not delay this site's attempt for ever.
             let wait = self.ticks + self.termination_delay(prepared.protocol, &prepared.participants);
             if let Some(doubt) = self.driver.doubts.get_mut(&txn)
@@ -261,9 +261,9 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         }
     }
 
-    /// Sends a decision that this site knows as a participant. If the site also coordinates the transaction,
-    /// it tells no other site of a commit until it has recorded that as the coordinator. The receiver takes
-    /// the message as proof of that record, and may then forget the transaction.
+    /// Sends a decision that this site knows as a participant. If this site is also the coordinator, it
+    /// withholds a commit from other sites until its `Decide` record is applied. A receiver takes the
+    /// coordinator's message as proof of that record, and may then forget the transaction.
     pub(crate) fn share_decision(&self, to: SiteId, txn: TxnId, decision: Decision, effects: &mut Effects) {
         if decision == Decision::Abort || to == self.config.own || !self.state.ready.contains_key(&txn) {
             send(effects, to, txn, Body::Decision(decision));

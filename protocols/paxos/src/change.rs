@@ -15,8 +15,8 @@
 //!   earlier slots were chosen when that membership was proposed. So the memberships found in a log, chosen
 //!   or not, always form one sequence of changes. (Lamport, Malkhi and Zhou, "Reconfiguring a State Machine",
 //!   2010, §4, bounds the slots in flight after a change; here no slot before the change may be in flight.)
-//! * **A joint membership is left only when enough of the incoming voters have every slot up to the one that
-//!   holds it**, and not just that one slot. Afterwards phase 1 no longer asks the outgoing voters, so the
+//! * **A joint membership ends only when enough of the incoming voters have the whole log up to its entry.**
+//!   Having that entry alone is not enough. Afterwards phase 1 no longer asks the outgoing voters, so the
 //!   incoming voters must be able to report every slot. (Raft gets this from its consistency check.)
 
 use alloc::vec::Vec;

@@ -48,8 +48,8 @@ pub struct Paxos<R: Rules = Paper> {
     pub(crate) members: Memberships,
     /// Every slot up to this index is chosen, or was accepted under the promised ballot.
     pub(crate) matched: Index,
-    /// Describes the entries that the disk has lost: their greatest ballot and their greatest index. Zero if
-    /// none are lost. It is cleared once every slot up to this index is chosen, or accepted anew under at
+    /// The greatest ballot and the greatest index of the entries that the disk has lost; zero if none are
+    /// lost. The field is cleared once every slot up to this index is chosen, or is accepted again under at
     /// least this ballot.
     pub(crate) lost: LogId,
     rules: PhantomData<R>,
@@ -216,7 +216,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Returns true if the disk has lost entries that were accepted, and they have not come back.
+    /// Returns true if the disk has lost accepted entries, and they have not been restored yet.
     pub(crate) fn has_lost_entries(&self) -> bool {
         self.lost != LogId::default()
     }

@@ -164,8 +164,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Sends the promised ballot's candidate the entries that this node has accepted from slot `start` on, as
-    /// many as fit in a message.
+    /// Sends a `Promise` to the candidate `to`. It reports the entries that this node has accepted from slot
+    /// `start` on, as many as fit in one message.
     fn report(&mut self, to: NodeId, start: Index, out: Out) {
         let (mut bytes, mut more) = (0, false);
         let mut entries: Vec<Entry> = Vec::new();

@@ -24,17 +24,17 @@
 //! * **Flexible quorums**: each membership sets the sizes of its write quorum and its election quorum.
 //! * **CampaignInstead**: if a candidate lacks slots that other nodes have compacted, it asks one of those
 //!   nodes to lead.
-//! * **Damaged logs**: an acceptor that has lost what it accepted promises nothing until it has accepted
-//!   those slots anew.
+//! * **Damaged logs**: if an acceptor's disk has lost accepted entries, the acceptor makes no promises until
+//!   it has accepted values in those slots again.
 //!
 //! # Invariants
 //!
 //! 1. The promised ballot never decreases; no slot is accepted under a lesser ballot than was promised.
 //! 2. Under one ballot, at most one value is proposed for a slot, and only the ballot's node proposes it.
-//! 3. Every slot up to `commit` is filled, with the chosen value. The ballot stored in such a slot is at
-//!    least as great as the ballots under which that slot and all earlier slots were first chosen. So a
-//!    proposal for an applied or compacted slot has the chosen value if its ballot is at least that of the
-//!    last applied or compacted slot.
+//! 3. Every slot up to `commit` holds the chosen value. Let b be the ballot stored in such a slot. Then that
+//!    slot and all earlier slots were first chosen under b or a lesser ballot. So a proposal for an applied
+//!    or compacted slot has the chosen value if its ballot is at least that of the last applied or compacted
+//!    slot.
 //! 4. In every slot up to `matched`, a node holds the value that its current leader proposes for that slot.
 //!    Its current leader is the node of the ballot that it has promised.
 //! 5. A leader's slots have no holes, and its slots after `commit` are accepted under its own ballot.

@@ -17,7 +17,7 @@ pub struct Message {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Asks whether the ballot would be promised.
+    /// Asks whether the receiver would promise the message's ballot.
     PreVote {
         /// The sender's commit index.
         commit: Index,
@@ -97,8 +97,8 @@ pub enum Body {
     /// Asks the receiver to campaign instead of the sender, with a greater ballot than this message carries.
     /// The sender cannot lead, because it needs slots that the receiver has compacted.
     CampaignInstead {
-        /// The slot of the membership entry that, as far as the sender knows, makes the receiver a voter; 0
-        /// if the sender has compacted that slot.
+        /// The slot of the sender's latest known membership, which lists the receiver as a voter; 0 if the
+        /// sender has compacted that slot.
         since: Index,
     },
 }

@@ -7,11 +7,12 @@
 //! chosen; for each other slot, it keeps the reported value with the greatest ballot.
 //!
 //! If an acceptor has compacted slots that the candidate needs, it does not promise, because its report would
-//! lack chosen values. It answers [`Body::Compacted`], and the candidate may find that it holds those values
-//! itself. If it does not hold them, it cannot get that acceptor's promise. If the promises of such acceptors
-//! would complete a quorum, the candidate asks the acceptor that has compacted furthest to campaign instead
-//! ([`Body::CampaignInstead`]). That acceptor needs no slot that the others have compacted, so they can all
-//! promise to it. It has to be asked, because it may not know yet that it is a voter.
+//! lack chosen values. It answers [`Body::Compacted`] instead. The candidate may already hold the compacted
+//! values, and then commits them. Otherwise the candidate cannot get that acceptor's promise. If the promises
+//! of such acceptors would complete a quorum, the candidate asks the acceptor that has compacted furthest to
+//! campaign instead ([`Body::CampaignInstead`]). That acceptor needs no slot that the others have compacted,
+//! so they can all promise its ballot. The request is necessary because the acceptor may not know yet that it
+//! is a voter.
 //!
 //! Which promises form a quorum depends on the membership, and a reported value may be a later membership. So
 //! the quorum is checked again with each promise, and new voters of a later membership are asked too.
@@ -36,9 +37,9 @@ use crate::replication::Leader;
 use crate::rules::Rules;
 use crate::slots::{WINDOW, same_value};
 
-/// A jump of at least this many slots marks a rebuild: a group that has lost its majority continues from one
-/// replica, whose log skips ahead. The skipped slots were not chosen, so other replicas must not commit what
-/// they hold there.
+/// A gap of at least this many slots shows that the group was rebuilt from one replica after it lost its
+/// majority: the rebuild makes that replica's log skip ahead. The skipped slots were not chosen, so other
+/// replicas must not commit their own entries in those slots.
 const REBUILD_GAP: u64 = 1 << 32;
 
 /// A candidate's phase 1.

@@ -3,9 +3,9 @@
 //! are shared with the other protocols: [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The
 //! following is specific to this protocol:
 //!
-//! * A round of heartbeats is confirmed by a write quorum. None of its acceptors had promised a greater
-//!   ballot when it answered, and every later leader needs a promise from one of them. So no later leader can
-//!   have got a value chosen before these heartbeats were sent.
+//! * A round of heartbeats is confirmed by a write quorum. No acceptor in that quorum had promised a greater
+//!   ballot when it answered, and every later leader needs a promise from one of them. So no value was chosen
+//!   under a greater ballot before these heartbeats were sent.
 //! * An acceptor that answers a heartbeat refuses every other candidate for an election timeout.
 //!   [`Rules::lease_ticks`] shortens the lease by the configured bound on clock drift, and by one more tick
 //!   because nodes do not tick at the same instant. Acceptors make one exception, for a campaign that the

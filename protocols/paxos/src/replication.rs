@@ -201,10 +201,10 @@ impl<R: Rules> Paxos<R> {
         if matched > last || upto > last || first > upto {
             return;
         }
-        // While the leader probes for the peer's position, acknowledging `matched` ends the probe. Two kinds
-        // of reply must not end it. If `matched` is unchanged and the reply names slots beyond the probe, it
-        // answers an earlier message. If `matched` is lower than the leader has recorded, the reply is old,
-        // or the peer has restarted and forgotten what it acknowledged.
+        // Calling `peer.acknowledged` ends a probe for the peer's position, so skip the call for two kinds of
+        // reply. First, `matched` is unchanged and the reply names slots beyond the probe: it answers an
+        // earlier message. Second, `matched` is lower than the leader has recorded: the reply is old, or the
+        // peer has restarted and forgotten its acknowledgements.
         let probing = peer.is_probing();
         let elsewhere = peer.state == ProgressState::Probe { paused: true } && first > peer.next;
         let answers = matched > peer.matched || matched == peer.matched && !elsewhere;

@@ -113,8 +113,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// An acceptor that has restarted does not know whether it has just granted a lease by answering a
-    /// heartbeat. So it refuses all candidates for as long as such a lease could last.
+    /// Just before a restart, an acceptor may have granted a lease by answering a heartbeat. It has no record
+    /// of that. So after a restart it refuses all candidates for as long as such a lease could last.
     fn honors_lease_after_restart() -> bool {
         true
     }

@@ -67,8 +67,8 @@ impl Slots {
         self.get(index).map(|entry| entry.id.ballot)
     }
 
-    /// Returns true if the slot at `index` can be filled. It must come after the last compacted entry, and at
-    /// most [`WINDOW`] slots after the last slot before the first hole.
+    /// Returns true if the slot at `index` can be filled. The slot must come after the last compacted entry,
+    /// and at most [`WINDOW`] slots after the end of the log's contiguous prefix.
     pub fn within(&self, index: Index) -> bool {
         index > self.base.index && index.0 - self.base.index.0 <= self.run.entries().len() as u64 + WINDOW
     }

@@ -25,9 +25,9 @@ pub enum ClientMessage {
         token: u64,
         index: Index,
     },
-    /// Acknowledges forwarded proposals, or says what became of them.
+    /// Acknowledges forwarded proposals. A former leader also uses it to report how many it had accepted.
     ForwardReply {
-        /// The id of the follower's last `Forward` message whose proposals the leader has accepted. The id's
+        /// The id of the last `Forward` message that the leader has accepted from this follower. The id's
         /// number is 0 if there is no such message.
         upto: ForwardId,
         /// The leadership has ended, so no more messages will be accepted.

@@ -19,7 +19,7 @@ mod standard;
 /// The maximum number of bytes reserved for a list before its items are read.
 const RESERVE_BYTES: usize = 64 << 10;
 
-/// Values at least this long, in bytes, become segments of their own instead of being copied.
+/// A value of at least this many bytes is not copied, but kept as a separate buffer for a vectored write.
 const GATHER_BYTES: usize = 4096;
 
 /// A decoding error, which names the malformed part.
@@ -149,7 +149,7 @@ macro_rules! layout {
     (@put $value:expr, $out:ident $with:ident) => { $with::encode($value, $out) };
 }
 
-/// Gathers encoded bytes as a list of segments.
+/// Collects encoded bytes in a list of buffers (*segments*), so that large values need not be copied.
 #[derive(Debug, Default)]
 pub struct Writer {
     segments: Vec<Bytes>,

@@ -119,9 +119,9 @@ pub enum Event<M> {
     },
     /// The state machine's checkpoint covers the entries up to this index, so the core may drop them.
     Compact(Index),
-    /// Requests this membership, which must not be joint. A leader begins the change if no other change is
-    /// under way and it has committed an entry of its own. Other replicas ignore the request. There is no
-    /// answer: the host repeats the request until [`Status::membership`] is the requested one.
+    /// Requests this membership, which must not be joint. A leader begins the change if it has committed an
+    /// entry of its own round, provided that no other change is under way. Other replicas ignore the request.
+    /// There is no answer: the host repeats the request until [`Status::membership`] is the requested one.
     Change(Membership),
     /// Requests a leadership transfer to this voter. Ignored unless this replica leads. The leader takes no
     /// proposals meanwhile, and aborts the transfer after an election timeout.

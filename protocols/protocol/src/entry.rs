@@ -16,8 +16,7 @@ use crate::membership::Membership;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// Carries nothing. A new leader appends such an entry, and Paxos also uses them to fill holes in the
-    /// log.
+    /// Carries no data. A new leader appends a no-op, and Paxos also fills holes in the log with no-ops.
     Noop,
     /// Carries a command of the state machine.
     Command,

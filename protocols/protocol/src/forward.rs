@@ -9,9 +9,9 @@
 //! * The leader takes (that is, proposes) the messages of a stream in order and without gaps, so it takes
 //!   each only once. It acknowledges them together, once per heartbeat interval.
 //! * A node leads a round at most once. When its leadership has ended, it can take no more messages, but it
-//!   still knows the last one that it took from each stream. The sender resends its oldest unacknowledged
-//!   message, and the former leader's reply says how far it had got. The sender then forwards the remaining
-//!   proposals to the next leader.
+//!   still knows the last message that it took from each stream. The sender resends its oldest unacknowledged
+//!   message, and the former leader replies with the number of that last message. The sender then forwards
+//!   the remaining proposals to the next leader.
 //! * A former leader that has restarted no longer knows which messages it took. The proposals that it may
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.
@@ -77,7 +77,7 @@ struct Stream {
     pending: VecDeque<(Vec<Bytes>, u32)>,
     /// Ticks since the last retransmission or acknowledgement.
     waited: u32,
-    /// True if, as of the last tick, the stream goes to the leader and round that the sender now follows.
+    /// True if the stream's leader and round were still the current ones at the last tick.
     is_present: bool,
     /// The leader takes no more messages of this stream.
     is_over: bool,
@@ -196,8 +196,8 @@ impl Forwards {
             let heartbeats = if stream.is_present { RETRY_HEARTBEATS } else { 1 };
             if was_present != stream.is_present || stream.waited >= heartbeats * config.heartbeat_ticks {
                 stream.waited = 0;
-                // A former leader needs one message only: its reply says which messages of the stream it has
-                // proposed.
+                // Send only one message to a former leader (a limit of 0 bytes has that effect). Its reply
+                // says which messages of the whole stream it has proposed.
                 let max_bytes = if stream.is_present { RETRY_MESSAGES * config.max_message_bytes } else { 0 };
                 again.extend(stream.messages(max_bytes));
             }

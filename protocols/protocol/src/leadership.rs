@@ -88,8 +88,8 @@ impl<X> Leadership<X> {
 
 /// Admitting proposals, and tracking how far each replica's log is durable.
 impl<X> Leadership<X> {
-    /// Returns the proposals if they may be appended. They are dropped while the leadership is being
-    /// transferred, or if too much is not yet committed.
+    /// Returns the proposals if they may be appended. They are dropped during a leadership transfer, or if
+    /// the uncommitted entries exceed `max_uncommitted_bytes`.
     pub fn admit<M>(
         &mut self,
         proposals: Vec<Bytes>,
@@ -153,8 +153,9 @@ impl<X> Leadership<X> {
         has_quorum
     }
 
-    /// Advances time by one tick, and returns true if heartbeats are due. `awaits_answer` returns true for a
-    /// peer that has an unanswered message.
+    /// Advances time by one tick, and returns true if heartbeats are due. `awaits_answer` says whether the
+    /// leader is waiting for a peer's reply. Each heartbeat interval of waiting increments the peer's
+    /// `stalled`.
     pub fn tick(&mut self, config: &Config, awaits_answer: fn(&Peer<X>) -> bool) -> bool {
         self.transfer.tick(config.election_ticks);
         self.heartbeat_elapsed += 1;

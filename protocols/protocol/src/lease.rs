@@ -5,7 +5,7 @@
 //! once. The leader counts its lease from the tick in which it *sent* the heartbeat.
 //!
 //! A promise stays in force when the leader is deposed, and when the voter restarts. A restarted voter does
-//! not know whether it has given a promise, so it refuses all candidates for the full duration of one.
+//! not know whether it has given a promise, so it refuses all candidates for a whole election timeout.
 //!
 //! Each consensus protocol decides how many ticks a lease lasts, and what a promise forbids.
 

@@ -3,9 +3,9 @@
 //! Messages, commands, snapshots, the log and the state have no versions of their own. Instead, a release
 //! that adds anything to them defines a new level. A release reads and writes a range of levels: its newest
 //! one, and at least the one before. So nodes can be upgraded one by one, in any order: the cluster stays at
-//! the old level until all nodes support the next level. Then the cluster's leader raises the level by one. A
-//! release without the new level cannot read the log entry that raises the level, so from then on no member
-//! can run such a release. The level never falls.
+//! the old level until all nodes support the next level. Then the cluster's leader raises the level by one,
+//! through a log entry. A release without the new level cannot read that entry, so from then on no member can
+//! run such a release. The level never falls.
 //!
 //! A new cluster starts at the lowest level, since its first members may run different releases. It then
 //! rises level by level, as in an upgrade.
@@ -24,7 +24,7 @@ impl Levels {
     /// The levels of this release.
     pub const OWN: Levels = Levels { min: 3, max: 6 };
 
-    /// The levels assumed for a release that does not report its own.
+    /// The levels assumed for a release that does not report which levels it supports.
     pub const UNSAID: Levels = Levels { min: 3, max: 3 };
 
     pub fn have(self, level: u32) -> bool {

@@ -1,4 +1,4 @@
-//! The contract every consensus core keeps, and the parts they share.
+//! The contract that every consensus core implements, and the code that the cores share.
 //!
 //! A protocol is a value: [`Event`]s go in, [`Effect`]s come out, and the host carries them out. That is why
 //! the same core runs in a server, in a seeded simulator, and anywhere else. Module [`contract`] has the

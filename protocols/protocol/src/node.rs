@@ -28,7 +28,8 @@ pub struct Node {
     pub commit: Index,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Ticks since the leader was heard, since the campaign began, or since the leader's last CheckQuorum.
+    /// Ticks since the last message from the leader (on a follower), since the campaign began (on a
+    /// candidate), or since the last CheckQuorum (on a leader).
     pub elapsed: u32,
     /// When `elapsed` reaches this, a follower campaigns.
     pub timeout: u32,
@@ -54,8 +55,8 @@ pub struct Node {
 
 impl Node {
     /// Creates a follower in `round` that has applied everything up to `commit`. `recovery` is written at the
-    /// first step. `first_read_token` maps a random number to the first of the tokens that identify requests
-    /// in [`FollowerReads`]. It is a parameter so that a test can plant a bug there.
+    /// first step. `first_read_token` turns a random number into the initial request id of [`FollowerReads`].
+    /// It is a parameter so that a test can plant a bug there.
     pub fn new(
         config: Config,
         mut random: Random,
@@ -169,14 +170,15 @@ impl Node {
         self.restart_timer(draw);
     }
 
-    /// Returns true if a follower must campaign: its timeout has expired, and no lease promise forbids it.
-    /// The promise matters because a candidate votes for itself, which breaks the promise just as a vote for
-    /// another candidate would.
+    /// Returns true if a follower must campaign: its timeout has expired, and so has any read lease that it
+    /// granted. A lease is a promise to elect no other node. Campaigning would break that promise, because a
+    /// candidate votes for itself.
     pub fn is_election_due(&self) -> bool {
         self.elapsed >= self.timeout && !self.lease.forbids(self.id())
     }
 
-    /// Returns true if the leader was heard within the shortest election timeout.
+    /// Returns true if this node has heard from the leader within the minimum election timeout, and has not
+    /// lost the connection since.
     pub fn has_recent_leader(&self) -> bool {
         self.elapsed < self.config.election_ticks && !self.unreachable
     }
@@ -256,9 +258,9 @@ impl Node {
     }
 
     /// Handles a message about forwarded proposals. `can_take` is `None` if this node does not lead, and
-    /// `Some(false)` if it leads but accepts no proposals now. Returns what the caller must propose now:
-    /// either newly forwarded proposals, or proposals that this node had forwarded and a former leader did
-    /// not accept.
+    /// `Some(false)` if it leads but accepts no proposals now. Returns the proposals that the caller must
+    /// propose now. After a `Forward`, these are the sender's proposals. After a `ForwardReply`, they are
+    /// this node's own proposals that a former leader did not accept.
     pub fn receive_forwarding<S, M: From<(S, ClientMessage)>>(
         &mut self,
         stamp: S,

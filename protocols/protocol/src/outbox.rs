@@ -1,8 +1,8 @@
 //! Holds back messages until the disk writes that they depend on are durable.
 //!
-//! No other code enforces this rule, so a host puts every [`Effect::Send`](crate::Effect::Send) in here and
-//! sends only what comes out. Messages to one receiver leave in the order they were put in, except that a
-//! message which waits for nothing may overtake others that wait.
+//! No other code enforces this rule, so a host passes every [`Effect::Send`](crate::Effect::Send) through the
+//! outbox. Messages to one receiver keep their order, except that a message that need not wait may overtake
+//! waiting messages.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

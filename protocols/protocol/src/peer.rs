@@ -62,7 +62,7 @@ pub struct Peer<X = ()> {
     pub counts: bool,
     /// The last commit index sent to the peer.
     told_commit: Index,
-    /// The number of heartbeat intervals for which the leader has waited in vain for an acknowledgement.
+    /// The number of heartbeat intervals for which an acknowledgement from the peer has been outstanding.
     pub stalled: u32,
     /// The snapshot that the peer waits for has been delivered whole.
     snapshot_delivered: bool,

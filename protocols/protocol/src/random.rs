@@ -37,8 +37,7 @@ impl Random {
         self.below(100) < percent
     }
 
-    /// Returns an independent generator, so that one user's draws do not change the numbers that another user
-    /// gets.
+    /// Returns an independent generator. Drawing numbers from it does not affect this generator's sequence.
     pub fn fork(&mut self) -> Random {
         Random(self.next_u64())
     }

@@ -94,7 +94,7 @@ impl LeaderReads {
     }
 }
 
-/// The reads a follower has asked its leader about.
+/// A follower's reads that wait for a read index from the leader.
 #[derive(Clone, Debug, Hash)]
 pub struct FollowerReads {
     next_token: u64,

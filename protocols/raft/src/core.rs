@@ -35,7 +35,7 @@ pub struct Raft<R: Rules = Paper> {
     pub(crate) term: Term,
     pub(crate) vote: Option<NodeId>,
     pub(crate) log: Log,
-    /// How far the log has been compared with the current leader's and found equal.
+    /// The index up to which this node's log is known to agree with the current leader's log.
     pub(crate) matched: Index,
     rules: PhantomData<R>,
 }
@@ -207,8 +207,8 @@ impl<R: Rules> Raft<R> {
     }
 
     /// Handles a message whose term is higher than this node's, normally by adopting that term. The term
-    /// stays unchanged for a PreVote and its grant, and for a vote request that this node refuses because it
-    /// still has a leader. Returns false if the message is to be ignored.
+    /// stays unchanged in three cases: a PreVote, a reply that grants a PreVote, and a vote request that is
+    /// refused because this node still has a leader. Returns false if the message is to be ignored.
     fn enter_later_term(&mut self, term: Term, from: NodeId, body: &Body, out: Out) -> bool {
         match body {
             // These messages are about a term that has not begun.

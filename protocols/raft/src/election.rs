@@ -171,7 +171,7 @@ impl<R: Rules> Raft<R> {
         self.node.follow(leader, R::timeout);
     }
 
-    /// Records that `from` has sent a message that only this term's leader sends. Returns false if `from`
+    /// Handles contact from `from`, which acts as the leader of the current term. Returns false if `from`
     /// cannot be that leader.
     pub(crate) fn heard_leader(&mut self, from: NodeId, out: Out) -> bool {
         if let RoleState::Leader(_) = self.state {

@@ -32,8 +32,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Handles a read on the leader. `read` is the requesting node (possibly the leader) and the read's
-    /// token.
+    /// Handles a read on the leader. `read` holds the requesting node, which may be the leader itself, and
+    /// the token that identifies the request.
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -85,8 +85,8 @@ impl<R: Rules> Raft<R> {
             return self.replicate(from, out);
         }
         // Skip back over whole terms in which the logs cannot agree, so that each rejection rules out at
-        // least one term (Raft paper, §5.3). Always move to before the rejected entry. Otherwise a rejected
-        // probe at the start of the leader's compacted log would be repeated for ever.
+        // least one term (Raft paper, §5.3). The next probe must always precede the rejected entry. Otherwise
+        // a rejected probe at the start of the leader's compacted log would be repeated for ever.
         let agree = self.log.last_at_or_below(hint.index.min(prev), hint.ballot.round);
         if peer.rejected(prev, agree.index.min(hint.index).min(prev.prev())) {
             peer.stalled = 0;

@@ -8,7 +8,7 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Random};
 
 use crate::message::Term;
 
-/// The provided methods are the paper's rules; overriding one makes a known-bad variant.
+/// The safety rules of Raft. The default methods follow the paper; overriding a method plants a bug.
 pub trait Rules {
     /// "Each server will vote for at most one candidate in a given term, on a first-come-first-served basis"
     /// (§5.2).
@@ -76,8 +76,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it has just promised a leader a lease. So it refuses
-    /// all candidates for as long as such a promise could last.
+    /// Just before a restart, a voter may have granted a lease by answering a heartbeat. It has no record of
+    /// that. So after a restart it refuses all candidates for as long as such a lease could last.
     fn honors_lease_after_restart() -> bool {
         true
     }
@@ -96,7 +96,7 @@ pub trait Rules {
 
     /// A membership change may begin once two entries are committed. One is an entry of the leader's own term
     /// (Ongaro's correction of 2015 to dissertation §4.1). The other is the entry of the current membership,
-    /// at index `since`.
+    /// at index `since`. `committed` holds the index and the term of the last committed entry.
     fn may_change(committed: (Index, Term), since: Index, current: Term) -> bool {
         committed.1 == current && since <= committed.0
     }
@@ -107,9 +107,9 @@ pub trait Rules {
         true
     }
 
-    /// Returns whether a node restarts its election timer when it refuses its vote to a candidate, but adopts
-    /// the candidate's later term. By default the node restarts the timer. This differs from the paper, where
-    /// a follower campaigns once the timeout elapses "without receiving AppendEntries RPC from current leader
+    /// A node may adopt a candidate's later term and still refuse to vote for that candidate. Returns whether
+    /// the node then restarts its election timer, as it does by default. This differs from the paper, where a
+    /// follower campaigns once the timeout elapses "without receiving AppendEntries RPC from current leader
     /// or granting vote to candidate" (figure 2).
     ///
     /// Safety does not depend on this rule. With PreVote the case is rare, because a candidate that a quorum

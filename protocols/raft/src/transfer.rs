@@ -1,6 +1,6 @@
 //! Leadership transfer (Ongaro's dissertation, §3.10). The mechanism is shared with the other protocols:
-//! [`quorate_protocol::transfer`]. The target of a transfer sets the flag `transfer` in its vote requests, so
-//! that voters do not refuse them just because they still hear from the leader.
+//! [`quorate_protocol::transfer`]. The target of a transfer sets the flag `transfer` in its vote requests.
+//! Without that flag, voters that still hear from the leader would refuse the requests.
 
 use quorate_protocol::NodeId;
 

@@ -4,9 +4,8 @@
 //!
 //! Buckets are numbered from 0. When their number grows from n to n + 1, a key moves to the new bucket with
 //! probability 1/(n + 1), so all buckets keep equal shares. The algorithm directly computes the buckets to
-//! which a key moves (*jumps*) as n grows, and returns the last of these buckets that exists. It needs no
-//! table, and its balance is perfect. But only the last bucket can be removed without moving the keys of
-//! others.
+//! which a key moves (*jumps*) as n grows, and stops at the actual number of buckets. It needs no table, and
+//! its balance is perfect. But only the last bucket can be removed without moving the keys of other buckets.
 //!
 //! # Nodes that leave
 //!

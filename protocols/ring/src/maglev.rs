@@ -147,8 +147,8 @@ impl Placement for Maglev {
         self.table.get(at as usize).map(|number| self.nodes[*number as usize].id)
     }
 
-    /// Returns the key's owner, then the nodes found by rehashing the key repeatedly. Any nodes that many
-    /// rehashes have not found come last, in the order of their ids.
+    /// Returns the key's owner, then the nodes found by rehashing the key repeatedly. The number of rehashes
+    /// is limited; the nodes that are still missing then follow in the order of their ids.
     fn walk(&self, key: Key) -> impl Iterator<Item = Node> {
         let mut seen = alloc::vec![false; self.nodes.len()];
         let mut tries = 32 * self.nodes.len();

@@ -1,10 +1,10 @@
 //! Places the replicas of many groups on the nodes of a cluster, and chooses the groups' leaders.
 //!
 //! This is consistent hashing with bounded loads (see [`Bounded`](crate::Bounded)), but each key gets several
-//! nodes. Starting at a group's key, the ring is searched for nodes that have room. The first such nodes get
-//! the group's replicas, in different zones if there are enough zones. An existing replica holds data, so it
-//! stays where it is unless its node should have no replicas, or exceeds the bound on its load. So the
-//! placement depends on history, and few replicas move.
+//! nodes. Starting at a group's key, the ring is searched for nodes with spare capacity. The first such nodes
+//! get the group's replicas, in different zones if there are enough zones. An existing replica holds data, so
+//! it moves only if its node has left the ring, has weight 0, or is overloaded. So the placement depends on
+//! history, and few replicas move.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -42,7 +42,7 @@ pub fn equalize(ring: &Ring, groups: &mut [Group]) {
 }
 
 /// Moves replicas to keep the nodes within their capacities. `capacity` computes a node's capacity from the
-/// number of all replicas, its weight, and the sum of all weights.
+/// total number of replicas, the node's weight, and the sum of all weights.
 fn bound(ring: &Ring, groups: &mut [Group], capacity: impl Fn(usize, u32, u64) -> usize) {
     let nodes: BTreeMap<NodeId, Node> =
         ring.nodes().iter().filter(|node| node.weight > 0).map(|node| (node.id, *node)).collect();

@@ -13,8 +13,8 @@ use crate::{AfterSave, Message, Proposal};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase<V> {
     Idle,
-    /// Phase 1. `promised` has the acceptors that have promised. `reported` is the proposal with the greatest
-    /// ballot among those in their promises.
+    /// Phase 1. `promised` holds the acceptors that have promised. Each promise may report an accepted
+    /// proposal; `reported` is the one with the greatest ballot.
     Preparing {
         promised: BTreeSet<NodeId>,
         reported: Option<Proposal<V>>,
@@ -27,7 +27,8 @@ enum Phase<V> {
 pub struct Proposer<V, R = Paper> {
     node: NodeId,
     wanted: V,
-    /// The last round begun. It is durable, because a ballot begun twice could propose two values.
+    /// The last round begun. It must be durable: a proposer that reused a round after a restart could propose
+    /// two values under one ballot.
     round: u64,
     /// The greatest round seen.
     seen: u64,

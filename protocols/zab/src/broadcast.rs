@@ -247,9 +247,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Processes the messages that arrived out of order and no longer have a gap before them. Then
-    /// acknowledges the entries received so far in this session (the leader's current stream of entries to
-    /// this follower).
+    /// Processes the held-back messages that are now next in order. Then acknowledges the entries received so
+    /// far in this session (the leader's current stream of entries to this follower).
     pub(crate) fn take_early(&mut self, from: NodeId, out: Out) {
         loop {
             let last = self.log.last().index;

@@ -162,8 +162,8 @@ impl<R: Rules> Zab<R> {
         let accepted = |node| node == id || discovery.acknowledged.contains_key(&node);
         if discovery.picked && self.node.is_meta_durable() && self.log.membership().has_quorum(accepted) {
             let mut ends = discovery.acknowledged.clone();
-            // Followers with a more recent history are synchronised too. A quorum lacks their extra entries,
-            // so those entries are not committed and may be truncated.
+            // Followers with a more recent history are synchronised too. Their extra entries are missing on a
+            // whole quorum, so those entries are not committed and may be truncated.
             ends.extend(discovery.better.iter().map(|(node, history)| (*node, history.last)));
             self.lead(ends, out);
         }

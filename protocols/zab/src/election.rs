@@ -127,8 +127,8 @@ impl<R: Rules> Zab<R> {
         if transfer && vote.node == from && self.yields_to(from, vote.history) {
             self.leave(out);
             // Election rounds are not persisted, so a transfer target that has restarted may be in an older
-            // round than this node. In that case vote for the target at once, which tells it the current
-            // round.
+            // round than this node. In that case vote for the target at once, so that the target learns the
+            // current round from the vote.
             let vote = (round < self.round).then_some(vote);
             self.round = self.round.max(round);
             self.state = RoleState::Looking(Looking { vote, transfer: true, ..Looking::default() });
@@ -164,8 +164,8 @@ impl<R: Rules> Zab<R> {
     fn ignores_election(&self, asker: NodeId, round: u64, vote: Vote) -> bool {
         let RoleState::Following(following) = &self.state else { return false };
         if following.leader == asker {
-            // The asker is this node's leader. If it still votes for itself before this node has accepted its
-            // epoch, it simply has not yet learned that it was elected. Ignore that vote.
+            // This node already follows `asker`. If `asker` votes for itself while this node still awaits its
+            // epoch, then `asker` has not yet learned that it was elected. Ignore that vote.
             return vote.node == asker && !following.accepted;
         }
         let unheard = following.vote.is_some() && !following.accepted;
@@ -231,7 +231,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// If a quorum votes for one node, follows that node, or begins phase 1 if it is this node.
+    /// Ends the election if a quorum votes for one node. If this node has won, it begins phase 1 (discovery).
+    /// Otherwise it follows the winner.
     pub(crate) fn elect(&mut self, out: Out) {
         let own = self.node.id();
         let RoleState::Looking(looking) = &self.state else { return };

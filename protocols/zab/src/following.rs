@@ -39,7 +39,7 @@ pub(crate) struct Following {
     pub session: u64,
     /// Whether Zab's NEWLEADER message has been processed in `session`.
     pub led: bool,
-    /// The last session of which any message has arrived: `session` or a later one.
+    /// The latest session from which a message has arrived. It is at least `session`.
     pub heard: u64,
     /// The index of the last entry that the leader is known to have sent in session `heard`.
     sent: Index,
@@ -120,7 +120,7 @@ impl Following {
     }
 }
 
-/// Messages of a session that arrived before their turn.
+/// Messages of a session that arrived out of order, and are held back until the gap before them is filled.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Early {
     /// The entries of each held-back proposal, keyed by the index just before its first entry.

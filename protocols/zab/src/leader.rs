@@ -90,8 +90,8 @@ pub(crate) fn is_stalled(peer: &Peer<Session>) -> bool {
     awaits_answer(peer) && peer.stalled >= STALLED_HEARTBEATS
 }
 
-/// Resumes the session after the last acknowledged entry. The peer recognises entries that did arrive, and
-/// acknowledges them again.
+/// Resumes the session after the last acknowledged entry. If the peer already has some of the resent entries,
+/// it just acknowledges them again.
 pub(crate) fn rewind(peer: &mut Peer<Session>) {
     peer.probe();
     peer.state = ProgressState::Replicate;

@@ -24,9 +24,9 @@
 //!
 //! # Invariants
 //!
-//! 1. A node stores two epochs: acceptedEpoch, the last one that it has accepted, and currentEpoch, the last
-//!    one whose leader's history it has adopted. acceptedEpoch never decreases, a node accepts at most one
-//!    leader for each epoch, and currentEpoch never exceeds acceptedEpoch.
+//! 1. A node stores two epochs. acceptedEpoch is the last epoch that the node has accepted. currentEpoch is
+//!    the last epoch in which it has adopted the leader's history. acceptedEpoch never decreases, a node
+//!    accepts at most one leader for each epoch, and currentEpoch never exceeds acceptedEpoch.
 //! 2. `base <= commit <= last`, where `base` is the index just before the log's first entry. An entry at or
 //!    before `commit` never changes.
 //! 3. A node sets currentEpoch to an epoch e only when its log holds all the entries that e's leader has sent

@@ -7,7 +7,8 @@
 use alloc::vec::Vec;
 use quorate_protocol::{Ballot, ClientMessage, Entry, Index, LogId, Membership, NodeId, layout};
 
-/// The summary of a node's history, which decides which node may lead.
+/// A summary of a node's history (its log): its currentEpoch and its last entry. Elections compare these
+/// summaries to decide which node may lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
     pub current: u64,
@@ -93,7 +94,7 @@ pub enum Body {
         session: u64,
         matched: Index,
     },
-    /// UPTODATE, COMMIT-LD: the epoch is established.
+    /// UPTODATE, COMMIT-LD: the epoch is *established*, which means that a quorum has acknowledged NEWLEADER.
     UpToDate {
         session: u64,
         commit: Index,
@@ -124,7 +125,7 @@ pub enum Body {
         sent: Index,
         /// NEWLEADER was sent in the session.
         led: bool,
-        /// The epoch is established.
+        /// True if a quorum has acknowledged NEWLEADER in this epoch.
         established: bool,
         commit: Index,
         /// The number of the leader's latest heartbeat round. The reply echoes this number, so that the

@@ -1,15 +1,15 @@
 //! The rules on which safety depends, one method each.
 //!
-//! They are separate from the core for two reasons. First, each rule stands next to the sentence that it
-//! implements from the Zab paper. Second, a simulator can run the same core with one rule broken, to prove
-//! that its checkers notice. Production runs [`Paper`], which overrides nothing. If ZooKeeper once broke a
-//! rule, the rule's comment cites the ZooKeeper issue.
+//! They are separate from the core for two reasons. First, each rule can be read next to its source in the
+//! Zab paper. Second, a simulator can run the same core with one rule broken, to prove that its checkers
+//! notice. Production runs [`Paper`], which overrides nothing. If ZooKeeper once broke a rule, the rule's
+//! comment cites the ZooKeeper issue.
 
 use quorate_protocol::{Ballot, Index, Membership, Random};
 
 use crate::message::History;
 
-/// The provided methods are the paper's rules; overriding one makes a known-bad variant.
+/// The safety rules of Zab. The default methods follow the paper; overriding a method plants a bug.
 pub trait Rules {
     /// Returns whether a node with the history `leader` may lead a node with the history `own`. The leader's
     /// history must be the most recent in its quorum. In the paper's words (§V-A, phase 1), it is the history
@@ -108,8 +108,8 @@ pub trait Rules {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }
 
-    /// A voter that has restarted does not know whether it has just promised a leader a lease. So it refuses
-    /// all candidates for as long as such a promise could last.
+    /// Just before a restart, a voter may have granted a lease by answering a heartbeat. It has no record of
+    /// that. So after a restart it refuses all candidates for as long as such a lease could last.
     fn honors_lease_after_restart() -> bool {
         true
     }
@@ -126,8 +126,9 @@ pub trait Rules {
         current.enter_joint(target)
     }
 
-    /// A membership change may begin once two entries are committed: an entry of the leader's own epoch, and
-    /// the entry of the current membership, at index `since`.
+    /// A membership change may begin once two entries are committed: an entry of the leader's own epoch
+    /// (`current`), and the entry of the current membership, at index `since`. `committed` holds the index
+    /// and the epoch of the last committed entry.
     fn may_change(committed: (Index, u64), since: Index, current: u64) -> bool {
         committed.1 == current && since <= committed.0
     }

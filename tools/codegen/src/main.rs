@@ -80,7 +80,7 @@ fn check() -> Result<(), String> {
     ))
 }
 
-/// Returns the generated files: name to content.
+/// Generates the files, and returns their contents by name.
 fn generate() -> Result<BTreeMap<String, Vec<u8>>, String> {
     let protos = api_dir().join("proto");
     let inputs = read(&protos, "proto")?;
@@ -120,7 +120,7 @@ fn committed() -> Result<BTreeMap<String, Vec<u8>>, String> {
     Ok(files)
 }
 
-/// Returns the files of a directory with this extension: name to content.
+/// Reads the files in `dir` that have this extension, and returns their contents by name.
 fn read(dir: &Path, extension: &str) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let failed = |e: std::io::Error| format!("cannot read {}: {e}", dir.display());
     let mut files = BTreeMap::new();

@@ -61,8 +61,8 @@ pub fn collect() -> Result<String, String> {
     Ok(out)
 }
 
-/// Returns the standard MIT terms, or `None` if `licence` is not MIT. They are for a library that is
-/// published without a licence text, and so without a copyright notice.
+/// Returns the standard MIT terms, or `None` if `licence` is not MIT. This is the fallback for a library
+/// without a licence file. The copyright line names the authors of `repository`.
 fn standard_terms(licence: &str, repository: &str) -> Option<String> {
     let ours = include_str!("../../../LICENSE-MIT");
     let terms = &ours[ours.find("Permission is hereby granted").filter(|_| licence == "MIT")?..];

@@ -56,8 +56,8 @@ fn describe_mount(path: &str) -> String {
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-/// Returns true for a tmpfs that has room, and on which programs can run. If several file systems are mounted
-/// at the same path, only the last one counts.
+/// Returns true if `description` shows a tmpfs that has enough free space and is not mounted `noexec`. If
+/// several file systems are mounted at the same path, only the last one counts.
 fn is_suitable(description: &str) -> bool {
     let words: Vec<&str> = description.lines().last().unwrap_or_default().split_whitespace().collect();
     let ["tmpfs", options, free] = words[..] else { return false };

@@ -165,7 +165,7 @@ const EXPORTING: &str = "web";
 /// Libraries that pure crates may use.
 const PURE_LIBRARIES: [&str; 1] = ["bytes"];
 
-/// The crate of each consensus protocol, with the only files outside that crate that may use it.
+/// Pairs of a consensus protocol's crate and the files that may use it. No other file outside that crate may.
 const PROTOCOLS: [(&str, &[&str]); 3] = [
     (
         "raft",

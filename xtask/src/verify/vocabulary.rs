@@ -7,7 +7,7 @@ use crate::finding::Finding;
 use crate::scan::{Source, words};
 use crate::tree::Tree;
 
-/// Phrases in lower case, and what to write instead.
+/// Pairs of a forbidden phrase, in lower case, and its suggested replacement.
 const PHRASES: [(&str, &str); 9] = [
     ("whoever", "the noun: the client, member or thread that"),
     ("is no", "is not a"),
@@ -20,7 +20,7 @@ const PHRASES: [(&str, &str); 9] = [
     ("answers whether", "returns true if"),
 ];
 
-/// Idioms that contain one of the phrases and are good English.
+/// Exceptions: correct English expressions that contain one of the forbidden `PHRASES`.
 const IDIOMS: [&str; 5] = ["there is no", "is no longer", "is no more", "is no better", "is no wider"];
 
 /// The files that are not checked, because they quote the forbidden phrases as examples.

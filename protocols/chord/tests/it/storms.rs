@@ -147,9 +147,9 @@ fn a_ring_that_grew_by_joins_has_correct_fingers() {
     }
 }
 
-/// Lets nodes join (`true` in `changes`) and leave, and moves keys as the nodes' `Given` effects demand.
-/// After each change, checks that every key is at the node responsible for it. Returns the number of keys
-/// moved.
+/// Lets nodes join and leave, and moves keys as the nodes' `Given` effects demand. In `changes`, `(true, n)`
+/// adds a node with identifier n, and `(false, n)` removes a member selected by n. After each change, checks
+/// that every key is at the node responsible for it. Returns the number of keys moved.
 fn keys_follow(seed: u64, changes: &[(bool, u64)]) -> usize {
     let mut world: World<Corrected> = World::new(seed);
     // Delays reorder messages, so a `Notify` may arrive after its sender has left.

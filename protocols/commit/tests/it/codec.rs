@@ -1,4 +1,5 @@
-//! Records, messages and images are decoded correctly; truncated, corrupted or random encodings never panic.
+//! Tests that records, messages and snapshots decode correctly, and that truncated, corrupted or random bytes
+//! never cause a panic.
 
 use crate::common::store::{Store, work};
 use crate::common::world::World;

@@ -1,4 +1,5 @@
-//! Sites that retire while participants terminate a three-phase commit. `storms` has the random runs.
+//! Tests the retirement (permanent removal) of a site while participants decide a three-phase commit without
+//! the coordinator. The randomized tests of retirement are in the module `storms`.
 
 use quorate_commit::{
     Age, Body, Decision, Event, FINAL_FLOOR, Message, Paper, Protocol, Record, Retirement, SiteId,
@@ -13,8 +14,8 @@ const COORDINATOR: SiteId = SiteId(1);
 const RETIRING: SiteId = SiteId(2);
 const TXN: TxnId = TxnId { epoch: 1, coordinator: COORDINATOR, number: 1 };
 
-/// Runs a transaction whose coordinator never learns that its pre-commit was accepted, until a message that
-/// `is_awaited` is next.
+/// Runs a three-phase commit, and drops all acknowledgements of the coordinator's pre-commit. Stops just
+/// before delivering the first message for which `is_awaited` returns true.
 fn run_until(is_awaited: impl Fn(&Packet) -> bool) -> World<Paper> {
     let mut world = World::new(3, 1, config);
     let works = world.ids().into_iter().map(|site| (site, work("put a 1"))).collect();
@@ -71,7 +72,7 @@ fn a_commit_that_is_kept_for_a_removed_coordinator_does_not_hold_up_a_retirement
 #[test]
 fn a_late_abort_from_a_site_that_has_forgotten_does_not_override_the_commit() {
     let mut world = run_until(|it| it.to == RETIRING && matches!(it.message.body, Body::Decision(_)));
-    // Lose the record in which the coordinator commits its own part.
+    // Crash the coordinator, and drop the `Resolve` record that it wrote as a participant.
     world.crash(COORDINATOR, 0);
     world.places.get_mut(&COORDINATOR).unwrap().log.retain(|it| !matches!(it, Record::Resolve { .. }));
     restart(&mut world);

@@ -17,7 +17,7 @@ broken_rules! {
         IgnoresPromise => true,
     }
     fn reports_accepted() -> bool {
-        /// A promise says nothing of what was accepted.
+        /// A promise does not report the acceptor's accepted values.
         ReportsNothing => false,
     }
     fn outranks(other: &Entry, known: &Entry) -> bool {

@@ -1,8 +1,7 @@
-//! A leader must not react to an answer that changes nothing. A restarted follower has forgotten what it had
-//! acknowledged. It accepts every proposal that it is sent, but each of its replies has a `matched` (the
-//! index up to which its log agrees with the leader's) of 0. Leader and follower must not keep answering each
-//! other: their messages must stop even if no heartbeat is sent (found by the simulator: `sim --protocol
-//! paxos --seed 589`).
+//! Tests that a leader does not react to a reply that changes nothing. A restarted follower has forgotten how
+//! far its log agrees with the leader's. It accepts every proposal, but always replies with `matched` = 0.
+//! Leader and follower must not keep answering each other: their messages must stop even if no heartbeat is
+//! sent (found by the simulator: `sim --protocol paxos --seed 589`).
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};
@@ -46,7 +45,7 @@ fn a_restarted_follower_is_not_sent_the_same_endlessly() {
 
     says(&mut leader, ballot, Body::Accepted { from: Index(1), upto: Index(1), matched: Index(1) });
     let mut under_way = step(&mut leader, Event::Propose(vec![Bytes::from_static(b"x"); 6]));
-    // The follower restarts, and answers what it is sent; each answer arrives twice.
+    // The follower restarts, and answers every message from the leader. Each answer arrives twice.
     for _ in 0..200 {
         let Some(message) = under_way.pop() else { return };
         let Body::Accept { entries, .. } = message.body else { continue };

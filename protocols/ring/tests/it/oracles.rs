@@ -27,7 +27,7 @@ fn jump_agrees_with_another_implementation() {
     }
 }
 
-/// A hasher for values that are their own hash.
+/// The identity hasher: the hash of a `u64` is that number itself.
 #[derive(Clone, Default)]
 struct AsIs(u64);
 

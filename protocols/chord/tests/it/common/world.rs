@@ -56,7 +56,7 @@ impl<R: Rules> World<R> {
         }
     }
 
-    /// Lets a node join through another.
+    /// Lets the node `own` join the ring through the member `through`.
     pub fn join(&mut self, own: Peer, successors: usize, through: NodeId) {
         let seed = self.random.next_u64();
         self.nodes.entry(own.node).or_insert_with(|| Chord::new(Self::config(own, successors), seed));

@@ -88,7 +88,7 @@ pub enum Verb {
     Join {
         site: u64,
     },
-    /// Replace a replica's state with a snapshot of another's.
+    /// Replace a replica's state with a snapshot from another replica.
     Install {
         site: u64,
         from: usize,
@@ -130,8 +130,8 @@ pub enum Verb {
         #[arg(key)]
         r: Option<usize>,
     },
-    /// Assert a transaction's fate: `committed` at all its sites, `aborted` at all sites that know of it, or
-    /// `undecided` everywhere.
+    /// Assert a transaction's outcome: `committed` at all its sites, `aborted` at all sites that know of it,
+    /// or `undecided` everywhere.
     Expect {
         txn: String,
         fate: String,

@@ -160,8 +160,8 @@ impl<R: Rules> Storm<R> {
         let works = sites.into_iter().map(|site| (site, work(&self.payload(txn.number)))).collect();
         let age = Age(self.number.saturating_sub(self.random.below(4)));
         let protocol = match self.weather.protocol {
-            // Three-phase commit with quorum termination is safe under any faults, and so is two-phase
-            // commit. So a test of the former runs a quarter of its transactions with the latter.
+            // Three-phase commit with quorum termination and two-phase commit are both safe under any faults,
+            // so they can be mixed. Run a quarter of the transactions with two-phase commit.
             Protocol::ThreePhase(Termination::Quorum) if self.random.percent(25) => Protocol::TwoPhase,
             protocol => protocol,
         };

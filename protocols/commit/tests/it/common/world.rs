@@ -44,7 +44,8 @@ pub struct World<R> {
     pub net: Vec<Packet>,
     /// Links that lose all messages.
     pub cut: BTreeSet<(SiteId, SiteId)>,
-    /// A site that sends and receives nothing any more. Messages to it are answered in its place.
+    /// The site that has been removed, if any. Its outgoing messages are dropped, and `answer_for_retired`
+    /// answers its incoming messages.
     pub removed: Option<SiteId>,
     pub now: u64,
     /// The offset of each site's clock.

@@ -18,7 +18,8 @@ fn show_id(id: LogId) -> String {
     format!("{}:{}", id.index, show_ballot(id.ballot))
 }
 
-/// Formats entries. If `own` is true, they have the ballot of their message, so their ballots are not shown.
+/// Formats entries. `own` means that they have the same ballot as the enclosing message, so that only their
+/// indexes are shown.
 fn show_entries(entries: &[Entry], own: bool) -> String {
     let name = |entry: &Entry| if own { entry.id.index.to_string() } else { show_id(entry.id) };
     let shown: Vec<String> =
