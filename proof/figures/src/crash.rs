@@ -121,8 +121,8 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     Times::new(trials(n, trial))
 }
 
-/// Returns the median, over batches of a thousand trials, of a batch's worst downtime. For batches of n
-/// trials, this median equals the quantile 0.5^(1/n) of the downtimes of single trials.
+/// Returns the typical worst downtime in a batch of a thousand trials: the median of the batches' maximums.
+/// For batches of n trials, this median equals the quantile 0.5^(1/n) of the downtimes of single trials.
 fn worst_of_a_batch(times: &Times) -> Option<f64> {
     times.quantile(0.5_f64.powf(1.0 / BATCH as f64))
 }
@@ -131,8 +131,8 @@ fn shown(value: Option<f64>) -> String {
     value.map_or("over 10 s".into(), |value| format!("{value:.0} ms"))
 }
 
-/// The downtimes for the four ranges of timeouts that the paper gives numbers for. All four are measured with
-/// the same assumed one-way delay of requests.
+/// The downtimes for the four timeout ranges whose results the paper reports. All four are measured with the
+/// same assumed one-way delay of requests.
 struct Four {
     none: Times,
     five: Times,

@@ -18,7 +18,7 @@ use crate::world::{Delay, Time, US};
 /// Half a round trip over loopback.
 const DELAY: Time = 6_500;
 
-/// The time that it takes to switch to the thread of the log and back.
+/// The time for a context switch to the log thread and back.
 const HANDOVER: Time = 7 * US;
 
 /// The duration of a sync: [`HANDOVER`] plus the disk's latency. That latency is at least 80 µs, with a

@@ -66,8 +66,8 @@ impl Times {
         self.sorted.iter().sum::<f64>() / self.sorted.len() as f64
     }
 
-    /// Returns a quantile. Trials in which the event never happened count as infinite; the result is `None`
-    /// if it is infinite.
+    /// Returns a quantile, or `None` if the quantile is infinite. A trial in which the event never happened
+    /// counts as an infinite time.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let rank = (share * self.len() as f64).ceil() as usize;
         self.sorted.get(rank.max(1) - 1).copied()

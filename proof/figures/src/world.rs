@@ -35,7 +35,7 @@ pub(crate) enum Delay {
     Fixed(Time),
     /// A delay that is uniform between the two values.
     Uniform(Time, Time),
-    /// The first value plus an exponentially distributed time whose median is the second.
+    /// A minimum delay (first field) plus an exponentially distributed time with a median (second field).
     Tail(Time, Time),
 }
 
@@ -334,7 +334,7 @@ impl<C: Consensus> World<C> {
     }
 
     /// Starts a sync if there are unsynced writes and no sync is running. If syncs take no time, returns the
-    /// last write, which is then durable; otherwise the completion is scheduled as an event.
+    /// sequence number of the last write, which is now durable. Otherwise schedules the end of the sync.
     fn sync(&mut self, at: usize) -> Option<Seq> {
         let node = &mut self.nodes[at].1;
         if node.syncing.is_some() || node.written <= node.durable {

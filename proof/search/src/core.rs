@@ -92,8 +92,8 @@ pub struct Searched {
     pub name: &'static str,
     /// The scenarios whose search takes only seconds. They are searched by default.
     pub small: &'static [&'static str],
-    /// The default limit on the number of states to visit. It is enough for all states of a small scenario,
-    /// unless visiting them would take too long.
+    /// The default limit on the number of states to visit. It covers a small scenario completely, except
+    /// where a complete search would take too long.
     pub states: usize,
     run: Run,
     pub plants: &'static [Plant],

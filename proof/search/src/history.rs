@@ -34,8 +34,8 @@ pub(crate) struct View {
     pub accepted: Vec<(u64, u64, EntryNumber)>,
     /// The log on disk.
     pub disk: Vec<EntryNumber>,
-    /// If the node is a leader, the [rank](crate::node::rank) of its ballot, which for dense
-    /// logs is the round.
+    /// The [rank](crate::node::rank) of the node's ballot, or `None` if the node is not a leader. For dense
+    /// logs, the rank is the round.
     pub leads: Option<u64>,
     /// Whether the node acts as a leader. It may do so before its vote for itself is durable.
     pub acts_as_leader: bool,

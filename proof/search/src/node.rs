@@ -62,7 +62,7 @@ pub(crate) fn rank<C: Consensus>(ballot: Ballot) -> u64 {
 pub(crate) struct HostBugs {
     /// Messages are sent before the write that they wait for is durable.
     pub sends_early: bool,
-    /// A restarted node has forgotten its vote.
+    /// A node forgets its vote when it restarts.
     pub forgets_vote: bool,
 }
 

@@ -346,7 +346,8 @@ impl<C: Core> World<C> {
         self.histories.number(history.clone(), || history)
     }
 
-    /// Returns true if the node at `at` may take a step; see "Symmetry" in the module's documentation.
+    /// Returns true if the node with index `at` may take a step; see "Symmetry" in the module's
+    /// documentation.
     fn may_act(&self, state: &State, at: usize) -> bool {
         let alike = C::SYMMETRIC && self.limits.voters.len() == NODES && self.limits.past.is_none();
         if !alike || at == 0 {

@@ -215,7 +215,7 @@ pub fn paths<R: Rules>(nodes: usize, lookups: usize, manner: Manner, seed: u64) 
     }
 }
 
-/// The 99th percentile and the maximum of the keys per node, relative to the mean.
+/// The 99th percentile and the maximum of the number of keys per node, each divided by the mean.
 #[derive(Clone, Copy, Debug)]
 pub struct Loads {
     pub p99: f64,
@@ -244,7 +244,7 @@ pub fn loads(nodes: usize, keys: usize, seed: u64) -> Loads {
     of_loads(loads)
 }
 
-/// Calculates the loads with `each` virtual nodes per node, without running the nodes.
+/// Calculates the loads without running the nodes. `each` is the number of virtual nodes per node.
 pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads {
     let mut random = Random::new(seed);
     let members: BTreeMap<Id, NodeId> =
@@ -258,8 +258,9 @@ pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads
     of_loads(loads)
 }
 
-/// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns two shares of the
-/// lookups: those that miss the key's owner from before the failures, and those that miss its current owner.
+/// Makes some of the nodes fail simultaneously, and lets the others stabilise. Returns two fractions of all
+/// lookups. The first did not find the node that owned the key before the failures. The second did not find
+/// the key's current owner.
 pub fn failures(nodes: usize, percent: u64, lookups: usize, seed: u64) -> (f64, f64) {
     let successors = list_length(nodes);
     let config = |own| Config { tries: 1, timeout_ticks: 3, ..Config::new(own, successors) };

@@ -70,8 +70,8 @@ pub(super) fn catch_up<C: Consensus>(entries: u64) -> RecoveryCost {
     RecoveryCost { messages: traffic.messages, bytes: traffic.bytes, delays }
 }
 
-/// The values that the table and the chart show for the number of uncertain entries (those replicated, but
-/// not known to be committed).
+/// The numbers of uncertain entries that are measured. An uncertain entry is replicated, but not known to be
+/// committed.
 const SIZES: [u64; 5] = [1, 10, 100, 1_000, 10_000];
 
 pub(super) fn table(contenders: &[Contender], head: Vec<String>) -> (Table, Drawing) {

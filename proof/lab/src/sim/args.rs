@@ -146,9 +146,9 @@ impl SimArgs {
         }
     }
 
-    /// Returns true for `--protocol files` and `topics`, under which some faults have special names.
-    /// `--protocol all` also simulates the object store, but gives false here: the names then mean the same
-    /// as in the other worlds, and the object store's world ignores the faults that do not apply to it.
+    /// Returns true for `--protocol files` and `topics`, under which some faults have special names. Returns
+    /// false for `--protocol all`, although that includes the object store. Faults then keep their usual
+    /// names, and the object store's world ignores any fault that does not apply.
     fn is_files(&self) -> bool {
         self.protocol.as_deref().and_then(Protocol::named).is_some_and(Protocol::has_files)
     }

@@ -1,4 +1,4 @@
-//! The fetches that wait for records in a replica. An append wakes only those that wait for its partition.
+//! The fetches that wait for records in a replica. An append wakes only the fetches for its partition.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Fetches {
 }
 
 impl Waiting {
-    /// Ends once one of the partitions has been appended to since the registration.
+    /// Waits for an append to any of the fetch's partitions. Every append since the registration counts.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }

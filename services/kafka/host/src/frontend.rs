@@ -16,7 +16,8 @@ const MAX_STRANGERS: usize = 2048;
 /// See [`Socket::limit_unsent`](quorate_node::ports::Socket::limit_unsent).
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
-/// Clients reconnect at once, so a request that cannot be answered is logged at most once in this time.
+/// The minimum interval between warnings about requests that cannot be answered. Clients reconnect and repeat
+/// such a request at once, which would flood the log.
 const WARNING_INTERVAL_MS: u64 = 10_000;
 
 /// Creates the budget that the connections to all Kafka ports share.

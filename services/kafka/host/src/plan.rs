@@ -1,10 +1,10 @@
-//! Calculates the disk space that the log and the shards' state files can still take, and from that a
-//! member's [allowance](quorate_streams::ShardHost::allowance): the bytes that each shard may hold in its
-//! tails, and in its log since the last checkpoint.
+//! Calculates how much the log and the shards' state files can still grow, and derives the member's
+//! [allowance](quorate_streams::ShardHost::allowance). The allowance limits two sizes in each shard: its
+//! tails, and its log since the last checkpoint.
 //!
-//! Neither kind of file shrinks, and a member that cannot extend one stops. So their sizes are bounded by the
-//! allowance, and blocks leave the space up to those bounds free. When a disk fills up, offloads fail, the
-//! tails reach the allowance, and producers are refused. That does not depend on how fast they are.
+//! Neither kind of file shrinks, and a member stops if it cannot extend such a file. So the allowance bounds
+//! their sizes, and blocks may not use the space that the files need to reach these bounds. When a disk fills
+//! up, offloads fail, the tails reach the allowance, and producers are refused, however fast they write.
 //!
 //! | what | at most, for each shard |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | log before it, for followers that lag | a quarter of the allowance, and `MAX_RETAINED_BYTES` |
 //!
 //! A larger fixed reserve would not do: the bounds for full speed add up to gigabytes. So the allowance
-//! follows the size of the disk, and falls as the disk fills up, which leaves most of it to blocks.
+//! scales with the size of the disk, and falls as the disk fills up. That leaves most of the disk to blocks.
 
 use std::ops::RangeInclusive;
 
@@ -28,29 +28,31 @@ const BASE_ALLOWANCE: u64 = 2 << 20;
 
 const MIN_ALLOWANCE: u64 = 64 << 10;
 
-/// The size of its tails at which a shard's producers wait in any case.
+/// Producers wait once a shard's tails reach this size, whatever the allowance.
 const MAX_TAILS_BYTES: u64 = 64 << 20;
 
-/// A state file can hold the tails of three checkpoints, because the storage engine reuses the pages of one
-/// only after the next two. It also rounds the size of a value up to a power of two.
+/// The worst-case size of a state file, as a multiple of its tails. The engine reuses a checkpoint's pages
+/// only two checkpoints later (a factor of 3), and rounds value sizes up to a power of two (a factor of 2).
 const STATE_FACTOR: u64 = 6;
 
-/// The allowance is at most this fraction of the disk, so that state files leave most of it to blocks.
+/// The allowance is at most the disk's size divided by this number, which leaves most of the disk to blocks.
 const DISK_FRACTION: u64 = 256;
 
-/// Like `DISK_FRACTION`, for the base allowance. The state files can then take a little more than half.
+/// Like `DISK_FRACTION`, for the base allowance. The state files can then take just over half of the disk.
 const BASE_FRACTION: u64 = 128;
 
-/// Blocks leave this fraction of the disk, clamped to `MARGIN_BYTES`, free beyond what the allowance needs.
-/// Otherwise the next writes to a keyspace would lower the allowance on a disk that is full of blocks.
+/// Blocks leave a margin free beyond the space for the allowance: the disk's size divided by this number,
+/// clamped to `MARGIN_BYTES`. Without the margin, the next writes to a keyspace would lower the allowance on
+/// a disk that is full of blocks.
 const MARGIN_FRACTION: u64 = 64;
 const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
 
 /// A group may always retain this much of its log, so that a short lag does not cost a snapshot.
 const MIN_RETAINED_BYTES: u64 = 256 << 10;
 
-/// The limits on the log that a shard retains, and on the log between two of its checkpoints. Both are in
-/// memory, too. Those of twelve busy shards fit into the log's pinned segments, so they are not rewritten.
+/// These two constants limit the log that a shard retains, and the log between two of its checkpoints. Both
+/// parts are also kept in memory. At these limits, the entries of twelve busy shards fit into the segments
+/// that the log may keep from reuse, so no entry has to be rewritten.
 const MAX_RETAINED_BYTES: u64 = 4 << 20;
 const MAX_CHECKPOINT_BYTES: u64 = 12 << 20;
 
@@ -59,7 +61,7 @@ const MAX_CHECKPOINT_BYTES: u64 = 12 << 20;
 pub struct Disk {
     pub device: u64,
     pub usable_bytes: u64,
-    /// `None` if less than the reserve is free.
+    /// The free space beyond the reserve, or `None` if less than the reserve is free.
     pub spare_bytes: Option<u64>,
 }
 
@@ -79,7 +81,7 @@ pub struct Measurement {
     pub segment_bytes: u64,
     /// The disk space of all files of the log, including the spare ones.
     pub log_bytes: u64,
-    /// One for each shard of which the member has a replica.
+    /// The state file of each shard that has a replica on this member.
     pub states: Vec<StateFile>,
 }
 
@@ -93,8 +95,9 @@ pub fn checkpoint_bytes(allowance: u64) -> u64 {
 }
 
 impl Measurement {
-    /// Returns the greatest allowance that needs at most half of the spare space, or else the base allowance.
-    /// If other files have taken the space for that, returns a fraction of it that fits, or else 0.
+    /// Returns the greatest allowance that needs at most half of the spare space, but at least the base
+    /// allowance. If even the base allowance does not fit, it is halved until it fits. Returns 0 if that
+    /// would go below `MIN_ALLOWANCE`.
     pub fn allowance(&self) -> u64 {
         let base = self.base_allowance();
         let greatest = (self.workspace_bytes() / DISK_FRACTION).min(MAX_ALLOWANCE);
@@ -111,7 +114,7 @@ impl Measurement {
         (self.workspace_bytes() / BASE_FRACTION).clamp(MIN_ALLOWANCE, BASE_ALLOWANCE)
     }
 
-    /// Returns what blocks must leave free beyond the reserve.
+    /// Returns how many bytes the blocks must leave free, in addition to the disk's reserve.
     pub fn withheld_bytes(&self, allowance: u64) -> u64 {
         let is_shared = [self.log_disk.device, self.state_disk.device].contains(&self.blocks_device);
         let margin = (self.state_disk.usable_bytes / MARGIN_FRACTION)
@@ -126,9 +129,9 @@ impl Measurement {
         (2 * self.kept_log_bytes(allowance)).div_ceil(self.segment_bytes).clamp(1, MAX_PINNED_SEGMENTS as u64)
     }
 
-    /// Returns how many bytes of its log a group that is not a shard may retain, if there are `groups` such
-    /// groups. Together they must stay well within the pinned segments, or each rewrite of their entries
-    /// would cause the next.
+    /// Returns the limit on the retained log of each non-shard group, in bytes. `groups` is the number of
+    /// such groups. Together they must stay well within the pinned segments, or each rewrite of their entries
+    /// would trigger another rewrite.
     pub fn retained_by_others(&self, allowance: u64, groups: usize) -> u64 {
         match self.pinned_segments(allowance) {
             pinned if pinned == MAX_PINNED_SEGMENTS as u64 => u64::MAX,
@@ -143,7 +146,7 @@ impl Measurement {
         let rewritten = self.kept_log_bytes(allowance).div_ceil(self.segment_bytes).max(1);
         let log_bytes = (self.pinned_segments(allowance) + rewritten + 1) * self.segment_bytes;
         let of_state = |state: &StateFile| {
-            // Tails can be above an allowance that has fallen. They then take no more batches.
+            // Tails can exceed the allowance after it has been lowered. They then accept no more batches.
             let bytes = (STATE_FACTOR * allowance.min(MAX_TAILS_BYTES)).max(2 * state.tail_bytes);
             bytes.saturating_sub(state.reusable_bytes)
         };
@@ -163,7 +166,7 @@ impl Measurement {
         self.states.len() as u64 * (allowance + retained_bytes(allowance))
     }
 
-    /// Returns the size of the state files' disk, without the shortest possible log.
+    /// Returns the usable size of the state files' disk, minus the log's minimum size if it shares that disk.
     fn workspace_bytes(&self) -> u64 {
         let is_shared = self.log_disk.device == self.state_disk.device;
         self.state_disk.usable_bytes.saturating_sub(if is_shared { 3 * self.segment_bytes } else { 0 })

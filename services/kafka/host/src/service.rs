@@ -33,7 +33,7 @@ const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 pub struct KafkaBuilder;
 
 impl ServiceBuilder for KafkaBuilder {
-    /// Each URL is a listener of its own, because a client is told the addresses of the one that it has used.
+    /// Returns one listener per URL, because the broker addresses that a client gets depend on its listener.
     fn listeners(&self, config: &Config) -> Vec<Listener> {
         let listener = |url: &Url| Listener {
             flag: "listen-kafka-urls",

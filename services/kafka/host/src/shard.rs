@@ -29,9 +29,8 @@ use tokio::sync::Semaphore;
 
 use crate::fetches::Fetches;
 
-/// The maximum size of the batches that this member has proposed to one shard and that are not applied yet,
-/// unless they are in a single command. It bounds how long these batches delay other groups in the shared
-/// log.
+/// The maximum size of this member's in-flight (proposed, but not applied) batches for one shard. A single
+/// command may exceed it. The limit bounds how long these batches delay other groups in the shared log.
 const MAX_PROPOSED_BYTES: usize = 2 << 20;
 
 /// How stale a replica may be when it answers a query that need not be linearizable.
@@ -98,7 +97,8 @@ impl ShardReplica {
         if !self.replica.leadership.is_leader() || self.proposer.check().is_err() {
             return Err(Error::NotHere);
         }
-        // A leader that is cut off can commit nothing, but it would go on answering heartbeats.
+        // A leader that is cut off can commit nothing. Without this check, it would keep answering the
+        // heartbeats of consumers.
         if self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
             self.replica.confirm_read().await.map_err(unavailable)?;
         }
@@ -153,9 +153,9 @@ impl KindHost for ShardReplica {
     type Kind = ShardKind<Store>;
     type Outcome = Outcome;
 
-    /// The batches of a busy partition are offloaded within moments. The less often a checkpoint is written,
-    /// the more of them never reach the state's file. Those of slow partitions reach it in any case, so they
-    /// are not kept in memory for long.
+    /// A trade-off. The batches of a busy partition are offloaded within moments, so with rarer checkpoints
+    /// fewer of them are written to the state file. The batches of a slow partition are written there anyway,
+    /// so delaying their checkpoint only costs memory.
     const CHECKPOINTS: Schedule =
         Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(2), follows_compactions: false };
 

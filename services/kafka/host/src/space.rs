@@ -25,13 +25,13 @@ use crate::shard::ShardReplica;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// A member with at least `AMPLE_ALLOWANCE` has gigabytes to spare, and measures less often.
+/// The measurement interval while the allowance is at least `AMPLE_ALLOWANCE`, when gigabytes are free.
 const LONG_INTERVAL: Duration = Duration::from_secs(1);
 const AMPLE_ALLOWANCE: u64 = 64 << 20;
 
-/// A number of measurement intervals. Space is kept free for the greatest allowance of this many intervals,
-/// because the other members use an allowance until they learn of the next. An unchanged allowance is
-/// announced again after this many intervals.
+/// How many recent measurements are remembered. Space is kept free for the greatest allowance among them,
+/// because other members use an old allowance until they learn the new value. An unchanged allowance is
+/// announced again after this many measurements.
 const REMEMBERED: usize = 10;
 
 pub struct SpaceCalls;
@@ -46,7 +46,7 @@ impl Interface for SpaceCalls {
     type Error = Error;
 }
 
-/// The allowance that each member has announced last, including this one.
+/// The latest announced allowance of each member, by member id. The local member is included.
 #[derive(Default)]
 pub struct Allowances(Mutex<BTreeMap<u64, u64>>);
 
@@ -75,8 +75,8 @@ struct Planner {
     recent: VecDeque<u64>,
     announcements: BTreeMap<u64, Announcement>,
     round: usize,
-    /// How many bytes of its log each group that is not a shard may retain, and (in the next field) the
-    /// groups that have been given this limit.
+    /// The limit on the retained log of each non-shard group. `limited` lists the groups that have this
+    /// limit.
     others_bytes: u64,
     limited: BTreeSet<GroupId>,
 }
@@ -149,7 +149,7 @@ impl Planner {
         allowance
     }
 
-    /// Limits the retained entries of the groups that are not shards, while the log is short.
+    /// Limits the retained entries of non-shard groups, while lack of disk space restricts the log's size.
     fn limit_others(&mut self, measurement: &Measurement, allowance: u64) {
         if measurement.retained_by_others(allowance, 1) == u64::MAX && self.others_bytes == u64::MAX {
             return;
@@ -172,7 +172,8 @@ impl Planner {
         self.limited = running.into_keys().collect();
     }
 
-    /// Has at most one call to each member in flight, so that an old allowance cannot overtake a new one.
+    /// Sends the allowance to the other members. At most one call to each member is in flight, so that an old
+    /// allowance cannot overtake a new one.
     fn announce(&mut self, allowance: u64) {
         let own = self.cluster.member();
         let members = self.cluster.members();
@@ -237,14 +238,14 @@ fn state_file(shard: &ShardReplica) -> StateFile {
     };
     let in_use = state.store().storage().size().in_use;
     drop(state);
-    // What is in use includes the tails as of the last checkpoint. Their size is not known, but it is rarely
-    // more than that of the present tails plus the log since then.
+    // `in_use` includes the tails as of the last checkpoint. Their size is unknown, but rarely exceeds the
+    // current tails plus the log since that checkpoint.
     let other_bytes = in_use.saturating_sub(tail_bytes + shard.replica().unsaved_log.bytes());
     let reusable_bytes = allocated_bytes(&shard.replica().files.directory).saturating_sub(other_bytes);
     StateFile { reusable_bytes, tail_bytes }
 }
 
-/// Returns the disk space of the files in a directory. A state file's length includes holes.
+/// Returns the allocated disk space of a directory's files. State files are sparse, so lengths would mislead.
 fn allocated_bytes(directory: &Path) -> u64 {
     let files = fs::read_dir(directory).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()

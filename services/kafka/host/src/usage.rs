@@ -26,15 +26,15 @@ use crate::shard::ShardReplica;
 /// The number of topics, and of consumer groups, that are reported.
 const REPORTED: usize = 20;
 
-/// The pause between two measurements is at least `MIN_PAUSE`, and `PAUSE_FACTOR` times as long as the last
-/// one took, up to `MAX_PAUSE`.
+/// The pause after a measurement is `PAUSE_FACTOR` times the measurement's duration, clamped between
+/// `MIN_PAUSE` and `MAX_PAUSE`.
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 const PAUSE_FACTOR: u32 = 50;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A page ends with the consumer group that makes it exceed this size.
+/// A page of consumer groups ends as soon as it exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The encoded size of a committed offset with its partition.
@@ -105,7 +105,8 @@ fn led(cluster: &Cluster, id: u32) -> Option<Arc<ShardReplica>> {
     cluster.host::<ShardReplica>(id).filter(|shard| shard.replica().leadership.is_leader())
 }
 
-/// Locks the state for one consumer group at a time, so that appends are not held up.
+/// Returns a page of consumer groups with their offsets. Locks the state for one group at a time, so that
+/// appends are not held up.
 fn page(shard: &ShardReplica, after: Option<&String>) -> Vec<Committed> {
     let names = shard.state().read().group_names();
     let mut page = Vec::new();

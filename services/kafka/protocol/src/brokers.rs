@@ -16,9 +16,9 @@ use crate::calls::Call;
 /// How long a request waits for this member's addresses to be recorded.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Like `ANNOUNCEMENT_TIMEOUT`, for the cluster's first client, for which the catalog has yet to elect a
-/// leader. If the wait ends too early, the broker's id changes afterwards, and librdkafka then fails its
-/// administrative calls.
+/// Replaces `ANNOUNCEMENT_TIMEOUT` for the cluster's first client, which must also wait for the new catalog
+/// to elect a leader. If the wait ends too early, the broker's id changes afterwards, and librdkafka then
+/// fails its administrative calls.
 const FIRST_ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The id of this member's broker until the catalog has given it a number.
@@ -35,13 +35,13 @@ pub(crate) struct Placement {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Brokers {
-    /// The brokers with a member that is alive, by id; or all brokers if this member is cut off.
+    /// The brokers that have a live member, by id. If this member is cut off, all brokers are listed.
     pub alive: BTreeMap<i32, Address>,
     /// The id of this member's broker.
     pub own: i32,
     /// The placement of each shard, by number.
     pub shards: Vec<Placement>,
-    /// This member reaches the majority of no shard, so other brokers probably have newer metadata.
+    /// This member cannot reach a majority of any shard, so other brokers probably have newer metadata.
     pub is_cut_off: bool,
 }
 

@@ -119,8 +119,8 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         return Ok(Reply { is_last: is_last || reply.is_last, ..reply });
     }
     let (call, reader) = Call::begin(connection, requests.remove(0))?;
-    // Each method has the name of its call. The `custom` ones build their own reply. The future of a call is
-    // boxed, so that an idle connection does not hold the memory of the largest.
+    // Each method has the name of its call. The `custom` methods build their own reply. Each call's future is
+    // boxed, so that an idle connection does not hold memory for the largest future.
     macro_rules! dispatch {
         (custom: $($custom:ident),*; $($plain:ident),* $(,)?) => {
             match call.header.key {

@@ -1,4 +1,4 @@
-//! Kafka's error codes, and which of them stands for each error of the topics.
+//! Kafka's error codes, and the mapping from the errors of `quorate-streams` to these codes.
 //!
 //! Clients decide by the code whether to retry and what to refresh, and some treat a code that they do not
 //! expect from a call as fatal. So a transient failure has a different code in each family of calls.

@@ -12,10 +12,10 @@ pub const MAX_OPENED_BYTES: usize = 32 << 20;
 const DAMAGED: Malformed = Malformed("batch: its records cannot be decompressed");
 const TOO_LARGE: Malformed = Malformed("batch: its records exceed 32 MiB after decompression");
 
-/// How Java's Snappy library begins a stream. Two version numbers follow, and then blocks with their lengths.
+/// The magic bytes of a Java Snappy stream. Two version numbers follow, and then length-prefixed blocks.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 
-/// Gives compaction the four codecs of Kafka.
+/// Implements Kafka's four compression codecs for use by compaction.
 pub struct Codecs;
 
 impl Compression for Codecs {

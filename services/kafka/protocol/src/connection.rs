@@ -22,18 +22,18 @@ use crate::calls::{self, Reply, Sasl};
 use crate::rights::{Login, Rights};
 use crate::service::Service;
 
-/// The maximum size of a request, and (`MAX_STRANGER_BYTES`) of one from a client that has yet to log in.
+/// The maximum size of a request. Until the client has logged in, `MAX_STRANGER_BYTES` applies instead.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 const MAX_STRANGER_BYTES: usize = 64 << 10;
 
 /// The maximum number of requests that are read ahead.
 const MAX_QUEUED: usize = 64;
 
-/// How much of the budget for bodies a connection's queued requests may take, unless there is only one.
+/// The maximum total size of a connection's queued requests. A single request may exceed it.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
 
-/// The maximum size of the `Produce` requests that are served together. Every other write to the log that all
-/// groups share may have to wait for that much.
+/// The maximum total size of the `Produce` requests that are served together. All groups share the log, so
+/// any other write may have to wait behind this many bytes.
 const MAX_JOINED_BYTES: usize = 2 << 20;
 
 /// How long the request in progress may take once the member is stopping.
@@ -70,10 +70,10 @@ struct Received {
 }
 
 impl Service {
-    /// Serves a connection until it ends, or until shortly after `stopping` has ended.
+    /// Serves a connection until it closes, or until shortly after the future `stopping` completes.
     ///
     /// # Errors
-    /// Fails if the connection breaks, or if the client sends what cannot be answered.
+    /// Fails if the connection breaks, or if the client sends a request that cannot be answered.
     pub async fn serve(
         &self,
         socket: impl AsyncRead + AsyncWrite,
@@ -97,7 +97,7 @@ impl Service {
             () = stopping => None,
             result = connection.read_all(BufReader::new(input), queue) => Some(result),
         };
-        // The requests that have arrived are still served: a producer with `acks=0` closes right after them.
+        // Still serve the queued requests: a producer with `acks=0` may disconnect right after sending.
         connection.is_closed.send_replace(true);
         match ended {
             Some(result) => answering.await.and(result),

@@ -1,7 +1,7 @@
 //! Record batches: checks those of producers, and reads the records of compressed ones.
 //!
-//! A batch is stored as it comes, but its records are checked first, also if they are compressed. Otherwise
-//! one producer could stop all consumers at a malformed batch, or give its records the offsets of later ones.
+//! A batch is stored as it arrives, but its records are checked first, even if they are compressed. Otherwise
+//! one producer could stop all consumers at a malformed batch, or claim the offsets of later records.
 
 use bytes::Bytes;
 use quorate_protocol::codec::Malformed;

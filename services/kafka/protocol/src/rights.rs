@@ -11,7 +11,7 @@ use quorate_streams::Task;
 
 /// The users of the cluster, as this member knows them.
 pub trait Users: Send + Sync {
-    /// Returns `None` while the member does not know them, as when it stops.
+    /// Returns the users and their rights, or `None` if they are unavailable, such as during shutdown.
     fn auth(&self) -> Option<Arc<Auth>>;
 
     /// Compares a password with that of a user in `auth`. Returns `None` if too many comparisons are waiting.
@@ -83,14 +83,14 @@ impl Rights {
         Rights { auth, principal: principal.unwrap_or_default(), has_given_password }
     }
 
-    /// Returns true if the connection should be closed, so that the client connects and logs in again: its
-    /// password was not checked or has changed, or the member does not know the users. A refusal for lack of
-    /// rights would be fatal to the client instead.
+    /// Returns true if the connection should be closed, so that the client reconnects and logs in again. That
+    /// is the case if its password was never checked or has changed, or if the users are unavailable. An
+    /// authorization error would not do, because clients treat it as fatal.
     pub fn needs_new_login(&self) -> bool {
         self.auth.is_none() || self.has_given_password && !self.is_known()
     }
 
-    /// Returns true if the caller is a user, or if the cluster needs none.
+    /// Returns true if the caller is authenticated, or if authentication is off.
     pub fn is_known(&self) -> bool {
         self.auth.as_ref().is_some_and(|auth| auth.access(&self.principal).is_ok())
     }

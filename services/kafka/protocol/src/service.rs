@@ -23,7 +23,7 @@ pub struct Options {
 #[derive(Debug, Default)]
 pub struct CallCounts {
     pub requests: AtomicU64,
-    /// The responses with an error code at any level.
+    /// The number of responses that have an error code, at any level of nesting.
     pub errors: AtomicU64,
 }
 
@@ -74,7 +74,7 @@ impl Service {
         base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Records this member's addresses in the catalog if that exists and lacks them.
+    /// Records this member's addresses in the catalog, if the catalog exists and does not have them yet.
     ///
     /// # Errors
     /// Fails if no majority of the voters answers.

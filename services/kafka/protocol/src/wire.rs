@@ -23,9 +23,10 @@ pub trait Field: Sized {
     fn write(&self, out: &mut Writer);
 }
 
-/// Defines the structs of a message. Each field has its name, in brackets the versions that have it unless
-/// all do, its type, and its default unless that is the type's. A field has its default in all other
-/// versions. A tagged field comes last, after `#` and its tag. It is always written in flexible versions.
+/// Defines the structs of a message. A field is written as `name [versions]: Type = default`. Without
+/// `[versions]`, all versions have the field. Without `= default`, the type's default applies. In a version
+/// that lacks the field, it is read as its default. Tagged fields come last, as `#tag name: Type`. They are
+/// always written in flexible versions.
 macro_rules! structs {
     ($($Name:ident {
         $($field:ident $([$versions:pat])?: $Type:ty $(= $default:expr)?,)*
@@ -129,7 +130,8 @@ impl Reader {
         R::read(&mut self)
     }
 
-    /// Reads a response to `R` as a client does, without its length. Returns it with its correlation id.
+    /// Reads a response to `R` as a client does. `input` excludes the length prefix. Returns the correlation
+    /// id and the response.
     ///
     /// # Errors
     /// Fails if the response is malformed, or is followed by more bytes.
@@ -186,7 +188,7 @@ impl Reader {
     }
 }
 
-/// A client must be able to read the header of `ApiVersions` before it knows the broker's versions.
+/// Returns false only for `ApiVersions`: a client reads that response before it knows the broker's versions.
 fn has_tagged_response_header(api: &Api) -> bool {
     api.key != api_versions::Request::API.key
 }
@@ -195,7 +197,7 @@ fn has_tagged_response_header(api: &Api) -> bool {
 #[derive(Debug)]
 pub struct Frame {
     pub pieces: Vec<Bytes>,
-    /// The message has an error code other than 0, at any level.
+    /// The message has an error code other than 0, at any level of nesting.
     pub has_error: bool,
 }
 

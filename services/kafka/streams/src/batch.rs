@@ -101,7 +101,7 @@ impl Header {
     }
 }
 
-/// Builds a batch from its header and from what follows that. The size in the header is ignored.
+/// Builds a batch from its header and its encoded records. The size in the header is ignored.
 pub fn assemble(header: &Header, records: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(HEADER_BYTES + records.len());
     out.put_i64(header.base_offset);
@@ -145,8 +145,8 @@ pub fn split(mut data: Bytes) -> impl Iterator<Item = (Header, Bytes)> {
     core::iter::from_fn(move || Header::parse(&data).map(|header| (header, data.split_to(header.bytes))))
 }
 
-/// Appends a batch to `out`, with this base offset and the leader epoch 0. Clients use the leader epoch to
-/// detect truncation, which only a recovery causes here. A partition then skips offsets instead.
+/// Appends a batch to `out`, with this base offset and the leader epoch 0. Clients need leader epochs only to
+/// detect truncation. Here only a recovery truncates a partition, and the lost offsets are never reused.
 pub(crate) fn place(batch: &[u8], base_offset: i64, out: &mut BytesMut) {
     out.extend_from_slice(&base_offset.to_be_bytes());
     out.extend_from_slice(&batch[8..PREFIX_BYTES]);

@@ -147,10 +147,9 @@ impl Catalog {
         self.ids.values().filter_map(|id| self.by_id(*id))
     }
 
-    /// Returns the topics whose deletion has begun but not ended, as
-    /// [`CloseTopics`](crate::Command::CloseTopics) takes them: as ranges of ids. Each range begins just
-    /// after the previous topic in the catalog, and ends with the deleted topic. No topic has the other ids
-    /// of the range, or will ever get them.
+    /// Returns one range of ids for each topic that is being deleted, as input for
+    /// [`CloseTopics`](crate::Command::CloseTopics). Each range begins just after the previous topic in the
+    /// catalog, and ends with the deleted topic. The other ids in the range are unused, and will stay so.
     pub fn deleted(&self) -> impl Iterator<Item = (TopicId, TopicId)> {
         let firsts =
             [TopicId(0)].into_iter().chain(self.topics.keys().map(|id| TopicId(id.0.saturating_add(1))));

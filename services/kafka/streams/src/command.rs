@@ -24,7 +24,7 @@ const PROPOSAL_TAG: u8 = 1;
 pub struct Proposal {
     /// The member that waits for the outcome, or 0 for a command of the group coordinator.
     pub origin: u64,
-    /// The number by which that member or the coordinator knows the request.
+    /// The request's id, chosen by the member `origin` or by the group coordinator.
     pub request: u64,
     /// The cluster's time when the command was proposed, in milliseconds since the Unix epoch. It is 0
     /// unless the command [needs it](Command::needs_time).
@@ -43,7 +43,7 @@ pub struct Append {
     pub ticket: Option<Ticket>,
 }
 
-/// Says that the batches from `base_offset` up to `end_offset` are durable in a blob.
+/// States that the batches from `base_offset` up to `end_offset` are durably stored in a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offload {
     pub partition: PartitionId,
@@ -73,7 +73,7 @@ pub struct GroupOffset {
     pub offset: Offset,
 }
 
-/// Each item of a list succeeds or fails by itself.
+/// A command for a shard or the catalog. If it has a list, each item succeeds or fails independently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Appends batches, in this order. The outcome is [`Outcome::Appended`].
@@ -102,7 +102,7 @@ pub enum Command {
     SetOffsets { group: String, offsets: Vec<(PartitionId, Option<Offset>)> },
     /// Deletes a consumer group with all its offsets.
     DeleteGroup(String),
-    /// Adds records to a topic that is being restored, unless it has them. The outcome is [`Outcome::Each`].
+    /// Adds records to a topic that is being restored. Idempotent. The outcome is [`Outcome::Each`].
     Import(Import),
     /// Sets committed offsets of consumer groups from a backup. An offset that is already set is left alone.
     ImportOffsets(Vec<GroupOffset>),
@@ -112,12 +112,13 @@ pub enum Command {
     Transact { id: String, step: Step },
     /// Adds offsets of a consumer group to a transaction. The outcome is [`Outcome::Each`].
     HoldOffsets { ticket: Ticket, group: String, offsets: Vec<(PartitionId, Offset)> },
-    /// Ends a transaction in this shard, unless it has ended.
+    /// Applies a transaction's commit or abort marker, unless the transaction has already ended in this
+    /// shard.
     Mark(Marker),
     /// Replaces segments by their compacted form. It is refused unless all the old segments are listed, and
     /// for a blob that is fenced. The outcome is [`Outcome::Each`].
     Replace(Replacement),
-    /// Records that a compaction is done, and whether it has kept tombstones that a later one should remove.
+    /// Records that a compaction is done, and whether it left tombstones for a later compaction to remove.
     Compacted { done: Due, has_tombstones: bool },
 }
 

@@ -8,9 +8,9 @@
 //! 2. It reads all segments up to there, from the oldest on, and replaces them by what is left of them.
 //!    Aborted batches are dropped, too. Offsets never change.
 //!
-//! Segments are replaced in order, so a tombstone or a marker is never removed before the records that it
-//! refers to. It stays for at least `delete.retention.ms` after the compaction that has first seen it, so
-//! that a consumer which has read those records can still find it.
+//! Segments are replaced in order, so a tombstone or a transaction marker is never removed before the records
+//! that it refers to. Both are kept for at least `delete.retention.ms` after their first compaction. That
+//! gives a consumer that has read those records time to read the tombstone or marker, too.
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -57,8 +57,8 @@ pub struct Due {
     pub tombstones_offset: i64,
 }
 
-/// Says that a compaction at the time `since_ms` has kept tombstones before `end_offset`, or markers of
-/// transactions that have no batches left.
+/// Notes that the compaction at time `since_ms` has kept tombstones before `end_offset`. A transaction marker
+/// counts as a tombstone once its transaction has no batches left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstones {
     pub end_offset: i64,
@@ -98,8 +98,8 @@ pub struct Cleaner {
     newest: BTreeMap<Box<[u8]>, Newest>,
     /// The memory that `newest` may still take.
     room_bytes: usize,
-    /// The producers of which a batch has been kept since their last transaction marker. The next marker of
-    /// such a producer must be kept too.
+    /// The producers that have a surviving batch after their last transaction marker. The next marker of such
+    /// a producer must be kept too.
     unmarked: BTreeSet<i64>,
 }
 
@@ -114,7 +114,7 @@ struct Newest {
 pub struct Job {
     pub(crate) cleaner: Cleaner,
     pub(crate) is_first_pass: bool,
-    /// The batches of the segment. The second pass leaves here what remains of them.
+    /// The batches of the segment. The second pass replaces them by their compacted form.
     pub(crate) batches: Vec<(Header, Bytes)>,
     /// The aborted transactions that overlap the segment.
     pub(crate) aborted: Vec<Aborted>,
@@ -127,7 +127,7 @@ impl Job {
     /// may hold. The caller must check for that case.
     ///
     /// # Errors
-    /// Fails if a batch cannot be opened.
+    /// Fails if a batch cannot be decompressed or decoded.
     pub fn run(mut self, compression: &dyn Compression) -> Result<Job, Malformed> {
         let is_aborted = batch::aborted_by(&self.aborted);
         let mut bytes = 0;
@@ -196,7 +196,8 @@ impl Cleaner {
         )
     }
 
-    /// A record without a key is from before the topic became a compacted one. Nothing supersedes it.
+    /// Returns true if a record survives compaction. A record without a key always does: it was written
+    /// before compaction was enabled, and nothing supersedes it.
     fn keeps(&mut self, record: &Record<'_>) -> bool {
         let Some(key) = record.key.filter(|_| record.offset < self.due.end_offset) else { return true };
         let is_superseded = self.newest.get(key).is_some_and(|newest| newest.offset > record.offset);

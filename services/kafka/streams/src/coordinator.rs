@@ -63,8 +63,8 @@ impl Coordinator {
             groups,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
-            // All commands of earlier leaders are applied by now. Still, this leader uses other request
-            // numbers, so that it does not mistake a late notice of a dropped command for one about its own.
+            // All commands of earlier leaders are applied by now, but a report that one was dropped may still
+            // arrive. Fresh request numbers keep such a report from matching a new command.
             next_request: state.store().meta().applied_index << 20,
         }
     }
@@ -137,7 +137,7 @@ impl Coordinator {
         if group.is_none() {
             missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
         }
-        // While the coordinator has no groups it gets no ticks, and `bytes` may still count former ones.
+        // A coordinator without groups gets no ticks, so `bytes` may still include removed groups.
         let all_bytes = if self.groups.is_empty() { 0 } else { self.bytes };
         if more_bytes > 0
             && (group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
@@ -149,7 +149,8 @@ impl Coordinator {
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
     }
 
-    /// Advances a group's rebalance, stores its record if that has changed, and keeps it unless it is idle.
+    /// Advances a group's rebalance, and proposes the group's record if it has changed. Then puts the group
+    /// back into `groups`, unless it is idle.
     fn settle(
         &mut self,
         name: String,
@@ -228,7 +229,7 @@ impl Coordinator {
     }
 }
 
-/// Refuses a commit that adds offsets to a shard that has as many as it may have.
+/// Once the shard holds `MAX_OFFSETS`, refuses commits that add offsets. Existing offsets can still change.
 fn check_offsets<S: Storage>(state: &ShardState<S>, group: &str, call: &GroupCall) -> Result<(), Error> {
     match call {
         GroupCall::Commit { offsets, .. } | GroupCall::CommitInTransaction { offsets, .. }
@@ -244,8 +245,8 @@ fn check_offsets<S: Storage>(state: &ShardState<S>, group: &str, call: &GroupCal
     }
 }
 
-/// Serves a call. Returns a command if the call's answer must wait for one, together with that answer. In all
-/// other cases the answer is added to `answers`, now or when the group's rebalance has advanced.
+/// Serves a call. If a command must be applied before the call is answered, returns the command and the
+/// answer. Otherwise the answer is added to `answers`, now or when the group's rebalance has advanced.
 fn serve(
     name: &str,
     group: &mut Group,

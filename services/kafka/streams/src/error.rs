@@ -30,7 +30,7 @@ pub enum Error {
     UnknownProducer,
     /// The transactional id has a newer producer, or the transaction has ended.
     TransactionFenced,
-    /// The producer has no ongoing transaction, or that does not include what the request writes to.
+    /// The producer has no ongoing transaction, or has not added the target of this write to it.
     NotInTransaction,
     /// The markers of the producer's previous transaction are still being sent.
     TransactionIsEnding,

@@ -56,7 +56,7 @@ pub struct GroupRecord {
     pub generation: i32,
     /// `consumer`, `connect` or the like; empty for a group that only commits offsets.
     pub protocol_type: String,
-    /// The protocol that the members have agreed on; empty while there are none.
+    /// The protocol that the members have agreed on; empty while the group has no members.
     pub protocol: String,
     /// The id of the member that computes the assignment.
     pub leader: String,
@@ -68,7 +68,7 @@ pub enum GroupState {
     Empty,
     /// The coordinator waits for the members to join the next generation.
     PreparingRebalance,
-    /// The coordinator waits for the leader's assignment, and then for that to be committed.
+    /// The coordinator waits until the leader's assignment has arrived and is committed.
     CompletingRebalance,
     Stable,
 }
@@ -109,7 +109,7 @@ pub enum GroupCall {
         generation: i32,
         offsets: Vec<(PartitionId, Offset)>,
     },
-    /// Adds offsets to a transaction. Producers that name neither a member nor a generation are not checked.
+    /// Adds offsets to a transaction. Membership is checked only if a member or a generation is given.
     CommitInTransaction {
         identity: Identity,
         generation: i32,
@@ -150,8 +150,8 @@ pub struct Listed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupAnswer {
     Done,
-    /// A join or a sync has not ended within a second. The caller repeats it, with this member id. So no call
-    /// between members stays open for the minutes that a rebalance can take.
+    /// A join or a sync has not finished within a second. The caller repeats it with this member id. This
+    /// keeps calls between nodes short, although a rebalance can take minutes.
     Pending(String),
     /// The member must join again with this id.
     IdRequired(String),

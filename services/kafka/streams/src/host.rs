@@ -19,8 +19,8 @@ pub type Call = Task<'static, Result<Response, Error>>;
 /// A member's replicas of the shards and of the catalog. `shard` is the id of such a group. A method that
 /// returns a `Result` fails with [`Error::NotHere`] if the member has no replica, and ends in bounded time.
 pub trait ShardHost: Send + Sync {
-    /// [Answers](crate::ShardState::query) a query. Unless `is_linearizable`, the answer may be stale by a
-    /// few seconds. It may not be staler, or a consumer would wait forever at a member that is cut off.
+    /// [Answers](crate::ShardState::query) a query. Unless `is_linearizable`, the answer may be stale, but
+    /// only by a few seconds. Without that bound, a consumer would wait forever at a member that is cut off.
     fn query(&self, shard: u32, query: Query, is_linearizable: bool) -> Task<'_, Result<Answer, Error>>;
 
     /// Answers a query at once, however stale the replica is, and without waking its group.
@@ -36,8 +36,8 @@ pub trait ShardHost: Send + Sync {
     /// Returns the member that the local replica believes to be the leader, if any.
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error>;
 
-    /// Returns a task that ends once one of these partitions has another end offset than the given one, or
-    /// earlier. Returns `None` if the member has no replica.
+    /// Returns a task that completes once the end offset of any partition differs from its value in `ends`.
+    /// The task may also complete spuriously. Returns `None` if the member has no replica.
     fn appended(&self, shard: u32, ends: Vec<(PartitionId, i64)>) -> Option<Task<'static, ()>>;
 
     /// Asks another member to [serve](crate::Streams::serve) a request. The call starts at once, and
@@ -45,13 +45,13 @@ pub trait ShardHost: Send + Sync {
     /// sent, and with [`Error::OutcomeUnknown`] if no answer came.
     fn call(&self, member: u64, request: Request) -> Call;
 
-    /// [Runs](Job::run) a step of a compaction where it holds up no other task. Fails with
-    /// [`Error::MalformedBatch`] if the job does.
+    /// [Runs](Job::run) a step of a compaction without blocking other tasks. Returns
+    /// [`Error::MalformedBatch`] if the job fails.
     fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>>;
 
-    /// Returns a member's allowance: the most that the tails of one of its replicas may hold, and likewise
-    /// the log since that replica's last checkpoint. Returns `None` until the member has announced it. By
-    /// default, disks have no limit.
+    /// Returns a member's allowance in bytes, or `None` until the member has announced it. The allowance
+    /// limits two sizes in each of the member's replicas: the tails, and the log since the last checkpoint.
+    /// The default is no limit.
     fn allowance(&self, _member: u64) -> Option<u64> {
         Some(u64::MAX)
     }

@@ -12,7 +12,7 @@
 //! written as futures that reach clock, disk and network only through a [`ShardHost`] and the volumes.
 //!
 //! Invariants:
-//! 1. A batch is acknowledged only after its command is committed. Its offsets never change or return, not
+//! 1. A batch is acknowledged only after its command is committed. Its offsets never change or repeat, not
 //!    even after a recovery that loses the batch. Only a shard that an operator resets begins again at 0.
 //! 2. A batch leaves the tail only in the command that lists its segment, or that trims the partition.
 //! 3. A batch of an idempotent producer is appended at most once, and in the order of its sequence numbers.

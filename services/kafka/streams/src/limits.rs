@@ -21,7 +21,8 @@ pub const OFFSET_EXPIRY_MS: u64 = 7 * DAY_MS;
 /// The maximum number of consumer groups in one shard.
 pub const MAX_GROUPS: u64 = 10_000;
 
-/// The number of committed offsets in one shard from which on no new ones are accepted.
+/// The maximum number of committed offsets in one shard. Once it is reached, only existing offsets can
+/// change.
 pub const MAX_OFFSETS: u64 = 200_000;
 
 /// The maximum number of members of one consumer group.
@@ -51,8 +52,8 @@ pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 /// How long a transactional id is kept after its last use.
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
-/// The minimum time for which an unused transactional id is kept in a shard that has more than three quarters
-/// of `MAX_TRANSACTIONAL_IDS`.
+/// The shorter expiry time that may apply once a shard holds more than three quarters of
+/// `MAX_TRANSACTIONAL_IDS`.
 pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
 
 /// The range of timeouts that a transaction may have. The maximum is Kafka's default.

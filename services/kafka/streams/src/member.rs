@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `routing` | creates the shards, and sends requests to their replicas |
 //! | `topics` | reads and changes the catalog |
-//! | `admission` | lets appends wait until all replicas have room |
+//! | `admission` | makes appends wait until all replicas have room |
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
-//! | `transactions` | takes transactions through their steps, and ends those that their producers have left |
+//! | `transactions` | takes transactions through their steps, and ends abandoned transactions |
 //! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
 //! | `derivation` | builds a segment from a follower's own tail |
@@ -67,8 +67,8 @@ const SHARDS_CHECK_MS: u64 = 1_000;
 pub struct Options {
     /// The size at which a tail is offloaded, and the maximum size of a segment with more than one batch.
     pub segment_bytes: u64,
-    /// The size of all tails of a shard above which shorter tails are offloaded, too. Producers wait while
-    /// the tails have twice this size.
+    /// When a shard's tails together exceed this size, even tails below `segment_bytes` are offloaded. At
+    /// twice this size, producers wait.
     pub tails_bytes: u64,
     pub cache_bytes: usize,
     /// The memory for the keys of the partition that this member compacts.
@@ -123,7 +123,7 @@ impl Streams {
         ]
     }
 
-    /// Waits until the shards exist, and then runs `act` for all their numbers at once.
+    /// Waits until the shards exist, and then runs `act` concurrently for each shard number.
     async fn for_each_shard<F: Future>(&self, act: impl FnMut(u8) -> F) {
         while !self.has_shards() {
             self.sleep(SHARDS_CHECK_MS).await;
@@ -136,7 +136,7 @@ impl Streams {
     }
 }
 
-/// Runs `act` for all items at once, and returns the results in the order of the items.
+/// Runs `act` concurrently for all items, and returns the results in the order of the items.
 async fn join_all<T, F: Future>(
     items: impl IntoIterator<Item = T>,
     mut act: impl FnMut(T) -> F,

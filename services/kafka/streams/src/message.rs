@@ -23,7 +23,7 @@ pub enum Request {
         shard: u32,
         request: GroupRequest,
     },
-    /// Asks which member leads the shard, without waking it.
+    /// Asks which member leads the shard, without waking a quiescent shard.
     Leader {
         shard: u32,
     },

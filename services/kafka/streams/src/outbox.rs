@@ -12,9 +12,9 @@
 //!    keys, so a consumer that has read the record finds the new value of the key.
 //! 2. Records with the same key in one partition are appended in the order of their transactions.
 //!
-//! The second needs a lock on each record's key. Without it, a decision that is slow to reach the shard would
-//! be overtaken by that of the next transaction, and the newest record would describe an old value. The locks
-//! exclude only other transactions of this sort.
+//! Invariant 2 needs a lock on each record's key. Without the lock, the next transaction's decision could
+//! overtake a delayed decision, and the newest record would describe an old value. The locks block only other
+//! transactions with keys.
 //!
 //! # Caveats
 //!
@@ -32,8 +32,8 @@ use quorate_protocol::layout;
 use crate::command::Append;
 use crate::topic::PartitionId;
 
-/// The first byte of a shard's result. It distinguishes that result from a keyspace's, which begins with 0
-/// and which the coordinator's host converts to protobuf.
+/// The first byte of a shard's result. A keyspace's result begins with 0 instead. The coordinator's host must
+/// tell them apart, because it converts only the results of keyspaces to protobuf.
 const RESULT_TAG: u8 = 1;
 
 /// The part of a transaction in one shard.
@@ -47,9 +47,10 @@ pub struct Part {
 }
 
 impl Part {
-    /// Returns the shard's work. `keys` has the key of each record in either list, with its partition.
+    /// Returns the shard's locks and payload for atomic commit. `keys` has the partition and the key of each
+    /// record in `success` and `failure`.
     pub fn work<'k>(&self, keys: impl IntoIterator<Item = (PartitionId, &'k [u8])>) -> Work {
-        // A checksum keeps the locks small. Keys with the same checksum only wait for each other.
+        // Lock a checksum of the key, to keep locks small. A collision only causes needless waiting.
         let lock = |(partition, key)| Span::Key(Writer::whole(&(partition, quorate_kv::crc32c(key))));
         let locks: BTreeSet<Span> = keys.into_iter().map(lock).collect();
         Work { reads: Vec::new(), writes: locks.into_iter().collect(), payload: Writer::whole(self) }

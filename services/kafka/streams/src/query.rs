@@ -35,7 +35,8 @@ pub struct Seek {
     pub timestamp: Option<i64>,
 }
 
-/// What a topic keeps of each partition: the records appended from `since_ms` on, and at most `max_bytes`.
+/// A topic's retention limits for each partition. Records from before `since_ms` expire, and so do the oldest
+/// records beyond `max_bytes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     pub topic: TopicId,
@@ -69,7 +70,7 @@ pub enum Query {
     },
     /// Asks for the memory that all tails take, the shard's epoch, and its count of changes to segments.
     Summary,
-    /// Asks for the committed offsets of a consumer group: of these partitions, or else all.
+    /// Asks for a consumer group's committed offsets, for the given partitions or (with `None`) for all.
     Offsets {
         group: String,
         partitions: Option<Vec<PartitionId>>,
@@ -137,7 +138,7 @@ pub struct Segment {
     pub appended_ms: u64,
 }
 
-/// Batches of a partition, or the place where they are.
+/// Batches of a partition, or the segments that hold them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
     Batches(Vec<Bytes>),

@@ -147,8 +147,8 @@ fn build_with(attributes: i16, records: &[Record<'_>], sequence: Option<Sequence
     batch::assemble(&header, &out)
 }
 
-/// Builds a batch without records that ends a gap in a partition's offsets, or returns `None` if the gap is
-/// empty. Consumers continue after such a batch. Without it they would never reach the end of a partition
+/// Builds an empty batch that covers the end of a gap in a partition's offsets. Returns `None` if the gap is
+/// empty. The batch moves consumers past the gap. Without it, they would never reach the end of a partition
 /// that ends with a gap.
 pub fn build_gap(gap: Range<i64>) -> Option<Bytes> {
     // A batch spans at most `i32::MAX` offsets. Covering the end of a longer gap is enough, because a fetch

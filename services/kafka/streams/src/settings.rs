@@ -1,7 +1,7 @@
 //! The settings of a topic, under Kafka's names.
 //!
-//! All of Kafka's settings are accepted, checked and reported, because frameworks set them unasked. Only
-//! those that [`Settings`] has a method for have an effect.
+//! All of Kafka's settings are accepted, checked and reported, because frameworks set them automatically. A
+//! setting has an effect only if [`Settings`] has a method for it.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -208,7 +208,7 @@ impl Settings {
         words(self.get("cleanup.policy")).any(|word| word == policy)
     }
 
-    /// Returns true if records must have keys.
+    /// Returns true if the topic is compacted by key. Its records must then have keys.
     pub fn is_compacted(&self) -> bool {
         self.has_policy("compact")
     }

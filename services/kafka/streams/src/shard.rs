@@ -83,7 +83,7 @@ impl From<Outgoing> for Output {
 
 impl<S: Storage> ShardKind<S> {
     pub fn new(group: GroupId) -> Self {
-        // Nothing reads a shard at a timestamp, so no timestamp is ever closed.
+        // Shards serve no reads at a timestamp, so the periodic closing of timestamps is turned off.
         let config = Config { close_ticks: 0, ..Config::new(SiteId(group.into())) };
         ShardKind { coordinator: None, transactions: Transactions::new(config), storage: PhantomData }
     }

@@ -38,7 +38,7 @@ pub struct Topic {
     /// A random number that completes the [UUID](Self::uuid), which thus differs from cluster to cluster.
     pub salt: u64,
     pub partitions: u32,
-    /// The shard of partition 0. The other partitions follow in turn.
+    /// The shard of partition 0. The other partitions are assigned round-robin from there.
     pub first_shard: u8,
     /// Producers with a smaller id may have written to an earlier topic of the same name. Their first batch
     /// for this topic may therefore have any sequence number.

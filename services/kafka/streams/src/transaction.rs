@@ -47,8 +47,8 @@ pub enum Phase {
 pub struct Transaction {
     /// The only producer that may begin, continue or end a transaction.
     pub producer: Producer,
-    /// The incarnation before `producer`, if it may still ask for its successor's id and epoch. It may if the
-    /// answer that carried them can have been lost, or if its transaction has timed out.
+    /// The incarnation before `producer`, as long as it may still ask for the current id and epoch. That is
+    /// allowed if it may have missed the answer that carried them, or if its transaction has timed out.
     pub previous: Option<Producer>,
     pub timeout_ms: u32,
     /// Grows with each transaction. It also grows with the cluster's time, so a recovery never repeats it.
@@ -106,8 +106,8 @@ pub enum Step {
     /// Decides the transaction with this number. The producer keeps its epoch, so only the number keeps a
     /// delayed command from deciding the next transaction.
     End { producer: Producer, is_commit: bool, number: u64 },
-    /// Decides the producer's transaction, and gives it a new epoch. So none of its delayed requests can join
-    /// or decide the next transaction (KIP-890).
+    /// Decides the transaction, and gives the producer a new epoch. So no delayed request of the producer can
+    /// join or decide the next transaction (KIP-890).
     EndAndRenew { producer: Producer, is_commit: bool, spare_id: Option<i64> },
     /// Aborts the transaction with this number if it is ongoing, and fences its producer.
     Expire(u64),

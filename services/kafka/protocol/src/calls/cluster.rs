@@ -27,8 +27,8 @@ const MAX_CREATED: usize = 1_000;
 /// take the release from `metadata.version`, in which 29 stands for Kafka 4.2.
 const FEATURES: [(&str, i16); 2] = [("metadata.version", 29), ("transaction.version", 2)];
 
-/// Kafka's operations on a topic for each right, as bits: read; write and create; delete, alter and alter
-/// configs; describe and describe configs.
+/// Maps each right to a bit set of Kafka's ACL operations on a topic. Row by row: read; write and create;
+/// delete, alter and alter configs; describe and describe configs.
 const OPERATIONS: [(Right, i32); 4] = [
     (Right::Consume, 1 << 3),
     (Right::Produce, 1 << 4 | 1 << 5),
@@ -77,8 +77,8 @@ impl Call<'_> {
         Ok(self.reply::<Request>(&response))
     }
 
-    /// Checks a client's name (KIP-511), and the cluster that it means to reach. The broker that it means to
-    /// reach does not matter, because any member serves every call.
+    /// Checks the client's software name (KIP-511), and the cluster id that the client expects. The expected
+    /// broker id is ignored, because any member serves every call.
     fn check_client(&self, request: &api_versions::Request) -> Result<(), Code> {
         let is_name = |text: &str| {
             text.trim_matches(['.', '-']) == text
@@ -96,7 +96,7 @@ impl Call<'_> {
 
     pub(super) async fn metadata(self, reader: Reader) -> io::Result<Reply> {
         let (response, is_cut_off) = self.describe_all(decode(reader)?).await;
-        // Clients keep asking on an open connection. Closing it makes them ask another broker.
+        // A member that is cut off closes the connection, so that the client asks another broker.
         Ok(Reply { is_last: is_cut_off, ..self.reply::<metadata::Request>(&response) })
     }
 
@@ -146,8 +146,8 @@ impl Call<'_> {
         (response, brokers.is_cut_off)
     }
 
-    /// Creates those of these topics that do not exist and that the caller may create. Returns true if there
-    /// were any.
+    /// Creates each topic in `keys` that is missing, if the caller may create it. Returns true if any
+    /// creation was attempted.
     async fn create_missing(&self, known: &Topics<'_>, keys: Vec<Key<'_>>) -> bool {
         let new = |key| {
             let Key::Name(name) = key else { return None };

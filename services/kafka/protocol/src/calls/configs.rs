@@ -1,5 +1,5 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`. Topics have settings that can be changed.
-//! Brokers report the few that tools ask for.
+//! Brokers report only the few settings that tools ask for.
 
 use quorate_streams::settings::{self, Edit, Settings, Values};
 use quorate_streams::{CatalogChange, check_topic_name};
@@ -74,7 +74,7 @@ impl Call<'_> {
         describe_configs::Response { results: results.collect(), throttle_ms: 0 }
     }
 
-    /// The empty name asks for the settings that were changed for all brokers, of which there are none.
+    /// Returns a broker's settings. An empty `name` asks for the cluster-wide overrides, and gets none.
     fn broker_configs(&self, known: &Topics<'_>, name: &str) -> Result<Vec<ResponseConfig>, Refusal> {
         // Brokers are numbered without gaps. A member is broker 0 until it has its number.
         if !name.is_empty() && !name.parse().is_ok_and(|id: usize| id <= known.catalog.brokers.len()) {
@@ -186,7 +186,7 @@ fn configure(
     }
     let topic = known.topic(Key::Name(name), Right::Manage)?.id;
     let mut edits = edits?;
-    // Tools reset settings that only other releases of Kafka have.
+    // Ignore resets of unknown settings: tools also reset the settings of other Kafka releases.
     edits.retain(|(name, edit)| *edit != Edit::Reset || settings::find(name).is_some());
     let once = refuse_duplicates(edits.iter().map(|(name, _)| &**name));
     for (name, edit) in &edits {

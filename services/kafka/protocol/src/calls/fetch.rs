@@ -1,5 +1,5 @@
-//! `Fetch`. There are no fetch sessions: the answer to the request for one says so, and the client then sends
-//! all its partitions each time.
+//! `Fetch`. Fetch sessions are not supported. A client that asks for a session gets none, and then lists all
+//! its partitions in every request.
 
 use std::io;
 use std::time::Duration;
@@ -28,8 +28,8 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The longest that a fetch waits before it checks the caller's rights and the shards again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause of a fetch that has found records, but fewer than its minimum. Without it, the fetch would read
-/// them again after each append.
+/// How long a fetch pauses after it has found less data than its minimum. Without the pause, the fetch would
+/// read the same records again after each append.
 const GATHER_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) const READ_COMMITTED: i8 = 1;

@@ -43,7 +43,7 @@ impl Call<'_> {
 
     pub(super) async fn coordinate(&self, group: &str, call: GroupCall) -> Result<GroupAnswer, Code> {
         self.check_group(group)?;
-        // As in Kafka, the empty name can have offsets, but no members.
+        // As in Kafka, the group with the empty name can have offsets, but no members.
         if group.is_empty()
             && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe | GroupCall::Delete)
         {
@@ -231,7 +231,7 @@ impl Call<'_> {
     ) -> describe_groups::Response {
         use describe_groups::{Response, ResponseGroup, ResponseMember};
         let mut response = Response::default();
-        // Each description can have megabytes, so a name that is repeated is answered once.
+        // A description can take megabytes, so each group is described only once.
         keep_first(&mut request.groups, String::clone);
         for name in request.groups {
             let mut answer = ResponseGroup::default();
@@ -272,10 +272,10 @@ impl Call<'_> {
     }
 
     /// Returns the shards whose consumer groups and transactions this broker lists. Clients ask every broker
-    /// and join the lists, so those are the shards that it leads.
+    /// and merge the lists, so each broker covers the shards that it leads.
     pub(super) async fn own_shards(&self) -> Vec<u8> {
         let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
-        // A shard without a majority is asked by all brokers, so that the list is not silently incomplete.
+        // All brokers ask a shard that has no majority, so that clients get an error, not a partial list.
         let is_own =
             |number: &u8| brokers.shards[usize::from(*number)].leader.is_none_or(|id| id == brokers.own);
         (0..quorate_streams::SHARDS).filter(is_own).filter(|_| self.rights.is_known()).collect()

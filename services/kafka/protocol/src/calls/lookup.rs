@@ -56,7 +56,7 @@ impl Call<'_> {
         Topics { call: self, catalog, is_confirmed }
     }
 
-    /// Takes this member's copy of the catalog if it has all these partitions, and otherwise reads it anew.
+    /// Uses the local copy of the catalog if it has all these partitions. Otherwise calls `recent_topics`.
     pub(super) async fn topics_with(&self, partitions: Vec<(Key<'_>, i32)>) -> Topics<'_> {
         let has_all = |catalog: &Arc<Catalog>| {
             let has = |(key, index): &(Key<'_>, i32)| {
@@ -94,7 +94,7 @@ impl Topics<'_> {
         })
     }
 
-    /// Returns a partition of what [`Self::topic`] has returned, with the number of its shard.
+    /// Returns the shard number and the id of a partition. `topic` is the result of [`Self::topic`].
     pub fn partition(&self, topic: Result<&Arc<Topic>, Code>, index: i32) -> Result<(u8, PartitionId), Code> {
         let index = u32::try_from(index).map_err(|_| Code::UNKNOWN_TOPIC_OR_PARTITION);
         topic?.partition(index?).ok_or(self.missing(Code::UNKNOWN_TOPIC_OR_PARTITION))

@@ -22,7 +22,7 @@ const MAX_COMMIT_BYTES: usize = 1 << 20;
 /// Once the offsets in a response have this size, no further group is read for it.
 const MAX_FETCHED_BYTES: usize = 8 << 20;
 
-/// Converts the code for a catalog that cannot be read into the one that clients expect from a coordinator.
+/// Translates the error code for an unreadable catalog into the code that clients expect from a coordinator.
 pub(super) fn for_coordinator(code: Code) -> Code {
     if code == Code::NOT_LEADER_OR_FOLLOWER { Code::COORDINATOR_LOAD_IN_PROGRESS } else { code }
 }
@@ -141,7 +141,7 @@ impl Call<'_> {
         ResponseGroup { group: group.into(), error: code_of(&topics), topics: topics.unwrap_or_default() }
     }
 
-    /// Returns the offsets in these partitions, or else all that the caller may see.
+    /// Returns a group's offsets in the `asked` partitions. `None` asks for all that the caller may see.
     async fn read_offsets(
         &self,
         known: &Topics<'_>,
@@ -156,8 +156,8 @@ impl Call<'_> {
         let all = || {
             asked.into_iter().flatten().flat_map(|it| it.indexes.iter().map(move |index| find(it, *index)))
         };
-        // To say "no offset" for a topic that a stale catalog lacks would make the consumer reset its
-        // position.
+        // Fail if a topic is missing from a catalog that may be stale. Answering "no offset" would make the
+        // consumer reset its position.
         all().find(|found| *found == Err(Code::NOT_LEADER_OR_FOLLOWER)).transpose()?;
         let wanted: BTreeSet<PartitionId> = all().flatten().map(|(_, id)| id).collect();
         let read = self.service.streams.offsets(group, asked.map(|_| wanted.into_iter().collect())).await;

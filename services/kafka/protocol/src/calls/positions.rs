@@ -21,7 +21,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 
-/// Returns the first version of `ListOffsets` that knows a timestamp.
+/// Returns the first version of `ListOffsets` that accepts this value of `timestamp`.
 fn first_version_with(timestamp: i64) -> i16 {
     match timestamp {
         EARLIEST.. => 0,
@@ -100,7 +100,7 @@ impl Call<'_> {
         response
     }
 
-    /// Returns the first record with at least the timestamp of `seek`, or with the greatest timestamp.
+    /// Finds the first record at or after `seek.timestamp`. `None` stands for the greatest timestamp.
     async fn search(&self, shard: u8, mut seek: Seek) -> Result<Position, Error> {
         loop {
             let fetched = self.service.streams.seek(shard, seek).await?;
@@ -172,8 +172,8 @@ impl Call<'_> {
 }
 
 /// Returns the first record at or after `start_offset` whose timestamp is at least `timestamp`. `None` stands
-/// for the greatest timestamp of the batches. A batch that cannot be opened matches with its first offset, so
-/// that a consumer never skips it.
+/// for the greatest timestamp of the batches. A batch that cannot be decoded counts as a match at its first
+/// offset, so that a consumer never skips it.
 fn first_match(batches: &[Bytes], start_offset: i64, timestamp: Option<i64>) -> Option<Position> {
     let headers = || batches.iter().filter_map(|batch| Some((Header::parse(batch)?, batch)));
     let timestamp = timestamp.or_else(|| headers().map(|(header, _)| header.max_timestamp).max())?;

@@ -161,7 +161,7 @@ impl Call<'_> {
         self.check_transactional_id(&enlistment.id)?;
         let ticket = self.service.streams.enlist(enlistment, self.version() >= ENLISTING_VERSION).await;
         ticket.map_err(|error| match Code::of_group(error) {
-            // Producers do not expect a coordinator's codes here, so they get one that they retry.
+            // Producers do not expect coordinator errors here, so they get a retriable code instead.
             Code::COORDINATOR_NOT_AVAILABLE
             | Code::NOT_COORDINATOR
             | Code::COORDINATOR_LOAD_IN_PROGRESS
@@ -173,7 +173,8 @@ impl Call<'_> {
         })
     }
 
-    /// Runs work that decompresses batches one at a time, on another thread and within the member's budget.
+    /// Runs `work` on a blocking thread, with memory from the member's budget. `work` may decompress only one
+    /// batch at a time.
     pub(super) async fn decompressing<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

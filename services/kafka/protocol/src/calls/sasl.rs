@@ -65,8 +65,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Checks a token, and makes its user that of the connection. While authentication is off, every token is
-    /// accepted but names no user. Returns `None` if the password cannot be checked now.
+    /// Checks a token, and logs the connection in as the token's user. While authentication is off, any name
+    /// and password are accepted, but identify no user. Returns `None` if the password cannot be checked now.
     async fn log_in(&self, token: &[u8]) -> Option<Result<(), Refusal>> {
         let failed = |why| Some(Err(Refusal::new(Code::SASL_AUTHENTICATION_FAILED, why)));
         let parts: Vec<&str> = str::from_utf8(token).unwrap_or_default().splitn(4, '\0').collect();

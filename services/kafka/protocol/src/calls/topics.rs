@@ -127,7 +127,7 @@ impl Call<'_> {
             return Err(Code::TOPIC_AUTHORIZATION_FAILED.into());
         }
         check_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
-        // Programs create their topics at each start and ignore this error, so it comes before the others.
+        // Applications create their topics at each start and ignore `TopicExists`, so check for it first.
         if known.is_confirmed && known.catalog.topic(&asked.name).is_some() {
             return Err(Error::TopicExists.into());
         }

@@ -56,7 +56,7 @@ impl Call<'_> {
         }
     }
 
-    /// A producer without a transactional id always gets a new id, also if it asks for a new epoch.
+    /// A producer without a transactional id always gets a new id, even if it asks only for a new epoch.
     async fn init_producer(&self, request: &init_producer_id::Request) -> Result<Producer, Code> {
         let streams = &self.service.streams;
         let current = Producer { id: request.producer_id, epoch: request.producer_epoch };

@@ -10,7 +10,7 @@ use quorate_protocol::Random;
 
 use crate::common::mutated;
 
-/// Returns a message without its length, which is checked.
+/// Checks a frame's length prefix, and returns the bytes after it.
 fn body(frame: Frame) -> Bytes {
     let mut bytes = Bytes::from(frame.pieces.concat());
     assert_eq!(bytes.split_to(4), (bytes.len() as u32).to_be_bytes()[..]);

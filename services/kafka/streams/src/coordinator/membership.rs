@@ -34,7 +34,7 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) struct Session {
     pub member: Member,
-    /// When the member was last heard from, or last answered.
+    /// When the coordinator last heard from the member, or last answered it.
     pub seen_ms: u64,
     /// The member has joined the rebalance in progress.
     pub has_joined: bool,
@@ -51,9 +51,9 @@ pub(super) struct Group {
     pub agreed: GroupRecord,
     /// The members, by id.
     pub sessions: BTreeMap<String, Session>,
-    /// The ids that members have been told but have not joined with yet, each with the time when it expires.
+    /// The member ids that were issued but not yet used in a join, each with its expiry time.
     pub promised: BTreeMap<String, u64>,
-    /// The record must be proposed.
+    /// The group's record has changes that have not been proposed yet.
     pub is_unsaved: bool,
     /// The number of records that have been proposed but not applied.
     saving: usize,
@@ -236,8 +236,8 @@ impl Group {
         expired.iter().for_each(|id| self.remove(id, now_ms, answers));
     }
 
-    /// Returns the names of the topics that the members subscribe to, or `None` if their metadata is not that
-    /// of consumers.
+    /// Returns the names of the topics that the members subscribe to, or `None` if their metadata is not in
+    /// the format of the `consumer` protocol.
     pub fn subscriptions(&self) -> Option<BTreeSet<&[u8]>> {
         let mut topics = BTreeSet::new();
         for (_, metadata) in self.members().flat_map(|member| &member.protocols) {

@@ -56,7 +56,7 @@ impl Group {
                 session.has_joined = true;
                 session.wait(token, now_ms, answers);
             }
-            // A static member learns its new id only once that is stored, so a new coordinator knows it.
+            // Answer a static member only once its new id is stored, so that the id survives a failover.
             (_, Some(session)) if predecessor.is_some() => session.wait(token, now_ms, answers),
             _ => answers.push((token, Ok(self.joined(&id, false)))),
         }
@@ -73,7 +73,7 @@ impl Group {
 
     /// Updates a member that joins again. Returns true if that calls for a rebalance.
     fn update(&mut self, member: Member, now_ms: u64) -> Result<bool, Error> {
-        // The leader joins a stable group again when it has seen a change of the topics.
+        // The leader of a stable group rejoins to request a rebalance, after it has seen the topics change.
         let is_leaders_wish = self.phase == Phase::Stable && member.identity.id == self.agreed.leader;
         let session = self.session(&member.identity)?;
         let has_changed = session.member.protocols != member.protocols;
@@ -133,7 +133,7 @@ impl Group {
         now_ms + u64::from(self.members().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Makes all members join again, unless they are doing so.
+    /// Starts a rebalance, in which all members must rejoin. Does nothing if they are already joining.
     pub fn begin_rebalance(&mut self, now_ms: u64, answers: &mut Answers) {
         if matches!(self.phase, Phase::Joining { .. }) {
             return;

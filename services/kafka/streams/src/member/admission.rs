@@ -1,4 +1,4 @@
-//! Lets appends wait until their shard has room for them, in memory and on the disks of all its replicas.
+//! Makes appends wait until their shard has room for them, in memory and on the disks of all its replicas.
 //!
 //! Each member announces an [allowance](crate::ShardHost::allowance), and keeps the disk space for it free. A
 //! shard goes by the least allowance of its replicas, because a replica cannot refuse what a majority has
@@ -15,15 +15,15 @@ use crate::error::Error;
 use crate::limits::MAX_BATCH_BYTES;
 use crate::query::{Answer, Query};
 
-/// How long an append waits for room, and (`RETRY_MS`) how long it pauses between two checks.
+/// How long an append waits for room. It checks again every `RETRY_MS`.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 10;
 
-/// The least allowance that is assumed for a member that is down. It admits batches of the default size, so
-/// such a member never stops their producers.
+/// The minimum allowance assumed for a member that is down. It is enough for batches of the default size, so
+/// such a member never blocks producers that use the default.
 const MIN_ABSENT_ALLOWANCE: u64 = 2 << 20;
 
-/// Returns the size of a shard's tails above which they are offloaded, however short each of them is.
+/// Returns the total size above which a shard's tails are offloaded, however short each tail is.
 pub(super) fn kept_bytes(allowance: u64) -> u64 {
     allowance.saturating_sub(MAX_BATCH_BYTES as u64).clamp(allowance / 4, allowance / 2)
 }
@@ -59,9 +59,9 @@ impl Streams {
         self.waiting_appends.load(Ordering::Relaxed)
     }
 
-    /// Returns the least allowance of a shard's replicas, or `None` if one that is alive has announced none.
-    /// A member that is down may come back, so it counts too, but not below `MIN_ABSENT_ALLOWANCE`, and not
-    /// at all if it allows nothing.
+    /// Returns the smallest allowance among a shard's replicas, or `None` if a live replica has not announced
+    /// its allowance. A member that is down may come back, so it counts too, with at least
+    /// `MIN_ABSENT_ALLOWANCE`. It is ignored if its allowance is 0 or unknown.
     pub fn allowance(&self, shard: &DirectoryEntry) -> Option<u64> {
         shard.replicas.iter().try_fold(u64::MAX, |least, &member| match self.host.allowance(member) {
             None | Some(0) if !self.is_alive(member) => Some(least),
@@ -70,7 +70,7 @@ impl Streams {
         })
     }
 
-    /// Waits until a shard with a replica on this member has room for batches of this size. The result holds
+    /// Waits until a shard with a local replica has room for `bytes` of batches. The returned guard reserves
     /// the room, and must be kept until the batches are applied.
     pub(super) async fn admit(&self, id: u32, bytes: usize) -> Result<Counted<'_>, Error> {
         let directory = self.volumes.host().directory();
@@ -134,7 +134,7 @@ impl Streams {
         }
     }
 
-    /// Returns false if too few members have room for blocks to form the majority of any volume.
+    /// Returns false if so few members have room for blocks that no volume can write to a majority.
     fn can_offload(&self) -> bool {
         let members = self.volumes.host().members();
         let with_room = members.voters().filter(|member| self.volumes.free_space_of(*member).for_blocks);

@@ -1,8 +1,8 @@
 //! Reads topics for a backup, and restores them with the same offsets.
 //!
-//! A restore creates its topic hidden, imports the records and then the consumers' offsets, and reveals the
-//! topic at last. So no producer can write between the restored records, and no consumer starts without its
-//! offset. Each step can be repeated. All reads are linearizable, and none creates the shards.
+//! A restore creates a hidden topic, imports the records and then the consumers' offsets, and finally reveals
+//! the topic. So no producer can write between the restored records, and no consumer starts without its
+//! offset. Each step can be repeated. All reads are linearizable, and no read creates the shards.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

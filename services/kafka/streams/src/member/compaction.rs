@@ -25,7 +25,8 @@ use crate::transaction::Aborted;
 /// How many times per sweep interval a member looks for partitions that are due.
 const CHECKS_PER_INTERVAL: u64 = 4;
 
-/// How many sweep intervals a partition is left alone after its records have made a compaction fail.
+/// For how many sweep intervals a partition is skipped after its compaction has failed because of its
+/// records.
 const PAUSED_INTERVALS: u64 = 60;
 
 /// The size of the segments that one query lists.
@@ -34,16 +35,14 @@ const LISTING_BYTES: u32 = 64 << 20;
 /// The maximum number of segments that one command replaces.
 const MAX_REPLACED: usize = 256;
 
-/// Time is divided into windows of the topic's `retention.ms` divided by this number, and only segments of
-/// the same window are joined. A segment expires with its newest record, so one that is joined again and
-/// again would never expire.
+/// Segments are merged only within one time window, whose length is `retention.ms` divided by this number. A
+/// segment expires with its newest record, so without windows, repeated merging could keep it forever.
 const PARTS_OF_RETENTION: u64 = 4;
 
 impl Streams {
     pub(super) async fn run_compactions(self) {
         let is_compacted = |topic: &Arc<Topic>| topic.settings.is_compacted();
-        // The partitions that have failed in a way that will repeat itself, each with the time of its next
-        // try.
+        // The partitions whose compaction would fail again, each with the time of its next attempt.
         let mut paused: BTreeMap<PartitionId, u64> = BTreeMap::new();
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
@@ -52,7 +51,7 @@ impl Streams {
                 continue;
             }
             for shard in self.led_shards() {
-                // The error is ignored here, because the shard's sweep reports that it does not answer.
+                // Ignore the error: if the shard does not answer, its sweep reports that.
                 for due in shard.due_compactions().await.unwrap_or_default() {
                     if !paused.contains_key(&due.partition)
                         && let Err(Error::SegmentTooLarge | Error::MalformedBatch) =
@@ -69,7 +68,7 @@ impl Streams {
     }
 }
 
-/// Returns when a topic is compacted, or `None` if it never is.
+/// Returns a topic's compaction rule, or `None` if the topic is not compacted.
 fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
     let settings = &topic.settings;
     settings.is_compacted().then(|| Rule {
@@ -147,14 +146,15 @@ impl Shard {
         self.execute(Command::Compacted { done, has_tombstones }).await.map(drop)
     }
 
-    /// Replaces the joined segments by one with their remaining batches. Does nothing if there is only one
-    /// segment and no record was dropped from it.
+    /// Merges the segments in `joined` into one segment with their surviving batches. Does nothing if there
+    /// is only one segment and no record was dropped from it.
     async fn replace(&self, joined: Joined, due: &Due) -> Result<(), Error> {
         let Joined { old, batches, has_dropped, .. } = joined;
         let Some(&Segment { end_offset, .. }) = old.last().filter(|_| has_dropped || old.len() > 1) else {
             return Ok(());
         };
-        // A consumer reaches the next segment only by way of a batch that ends where this segment does.
+        // The last batch must end where the segment ends, or consumers never advance to the next segment. Add
+        // an empty batch if necessary.
         let is_short = batches.last().is_none_or(|(last, _)| last.end_offset() < end_offset);
         let gap = build_gap(end_offset - 1..end_offset).filter(|_| is_short);
         let data: Bytes =

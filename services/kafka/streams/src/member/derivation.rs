@@ -10,8 +10,8 @@ use crate::batch::HEADER_BYTES;
 use crate::query::{Answer, Data, Query, Read, Tail};
 use crate::topic::PartitionId;
 
-/// How long a follower waits until it has applied the segment's batches. It usually lacks only the news of
-/// their commit. After this time the leader sends it the segment.
+/// How long a follower waits for the segment's batches to be applied locally. Usually it has the entries, and
+/// lacks only the new commit index. After this time the leader sends it the segment.
 const CATCH_UP_MS: u64 = 200;
 
 /// Identifies consecutive batches of a tail.

@@ -54,8 +54,8 @@ impl Streams {
         Ok(groups)
     }
 
-    /// Reads a consumer group's committed offsets linearizably: those of these partitions, or else all.
-    /// Partitions without an offset are left out.
+    /// Reads a consumer group's committed offsets linearizably, for the given partitions or (with `None`) for
+    /// all. Partitions without an offset are left out.
     ///
     /// # Errors
     /// Fails if the group's shard does not answer.
@@ -70,7 +70,7 @@ impl Streams {
     }
 
     /// Overwrites offsets of a consumer group for an operator. Unlike a commit, this also works while the
-    /// group has members, as it does for a session timeout after its consumers were killed.
+    /// group has members. That matters because killed consumers remain members until their sessions time out.
     ///
     /// # Errors
     /// Fails if the group's shard does not answer. The offsets may have been set all the same.

@@ -25,7 +25,7 @@ impl Streams {
         mut offset: i64,
     ) -> Result<(Vec<Range<i64>>, Option<i64>), Error> {
         let shard = self.shard(number)?;
-        // A read of one byte returns the first segment, but no batch. So a tail is not copied in vain.
+        // Probe with a one-byte read, which can return a segment but no batch. This avoids copying a tail.
         if shard.segments_of(Read { partition, offset, max_bytes: 1, is_committed: false }).await?.is_empty()
         {
             return Ok((Vec::new(), None));
@@ -34,7 +34,8 @@ impl Streams {
         let segments = shard.segments_of(read).await?;
         let unreadable = self.volumes.unreadable(shard.id, segments.iter().map(|segment| segment.blob)).await;
         if !unreadable.is_empty() {
-            // This fails if retention has removed segments meanwhile, whose blocks are gone but not lost.
+            // Retention may have removed the segments meanwhile. This read then fails, so they are not
+            // reported as lost.
             shard.segments_of(Read { max_bytes: 1, ..read }).await?;
         }
         let mut lost = Vec::new();

@@ -18,7 +18,8 @@ impl Streams {
     }
 }
 
-/// No failure of a query means that the shard is deleted, so none permits the removal of a block.
+/// Maps every error to `Unavailable`. A failed query never proves that the shard is deleted, so it must not
+/// allow blocks to be removed.
 fn unavailable(_: Error) -> VolumesError {
     VolumesError::Unavailable
 }
@@ -30,7 +31,7 @@ impl Owner for Shard {
 
     fn epoch(&mut self) -> Task<'_, Result<u32, VolumesError>> {
         Box::pin(async {
-            // A stale epoch is safe for a new blob: it only makes the blob fenced sooner.
+            // A stale epoch is safe for a new blob: at worst, the blob is fenced sooner.
             match self.streams.host.query_local(self.id, &Query::Summary) {
                 Ok(Answer::Summary { epoch, .. }) => Ok(epoch),
                 _ => Ok(self.changes().await?.1),

@@ -21,7 +21,7 @@ use crate::query::{Answer, Bounds, Data, Found, Query, Read, Seek};
 use crate::topic::PartitionId;
 use crate::transaction::Aborted;
 
-/// How often a fetch that waits for records asks a shard of which this member has no replica.
+/// The interval at which a waiting fetch polls a shard that has no replica on this member.
 const POLL_MS: u64 = 50;
 
 /// Consecutive whole batches of a partition. The first may begin before the offset that was asked for.
@@ -118,15 +118,15 @@ impl Streams {
         .await
     }
 
-    /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The newest batches may
-    /// be missing, but [`Error::OffsetOutOfRange`] is linearizable: a wrong one would make a consumer skip
-    /// records.
+    /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The read may be stale,
+    /// and miss the newest batches. But [`Error::OffsetOutOfRange`] is confirmed by a linearizable read,
+    /// because a false error would make a consumer skip records.
     pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
         let mut all = unanswered(reads.len());
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
         // One shard after the other, because they share the limit.
         for (number, (positions, reads)) in divide(reads) {
-            // Waiting for a shard without a majority would hold up all that follow.
+            // Waiting for a shard without a majority would hold up the remaining shards.
             let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable);
             let results = async { shard?.fetch(reads, &mut limit).await }.await;
             scatter(&positions, results, &mut all);
@@ -134,7 +134,7 @@ impl Streams {
         all
     }
 
-    /// Waits until one of these partitions may have another end offset than the given one, for at most `ms`.
+    /// Waits at most `ms` until a partition's end offset differs from its value in `ends`. May return early.
     pub async fn wait_for_records(&self, ends: Vec<(u8, (PartitionId, i64))>, mut ms: u64) {
         let mut appends = Vec::new();
         for (number, (_, ends)) in divide(ends) {
@@ -251,7 +251,7 @@ impl Shard {
     }
 }
 
-/// What a fetch may still return.
+/// The remaining size limit of a fetch.
 struct Limit {
     bytes: usize,
     /// Nothing has been returned yet, and the first batch may exceed the limits.

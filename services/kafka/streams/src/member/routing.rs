@@ -14,7 +14,7 @@ use crate::message::{Request, Response};
 use crate::query::{Answer, Query};
 use crate::topic::{CATALOG, SHARDS};
 
-/// How long a request keeps trying replicas, and (`RETRY_MS`) how long it pauses after trying all of them.
+/// How long a request keeps trying replicas. It pauses for `RETRY_MS` after each pass over all replicas.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 20;
 
@@ -36,8 +36,8 @@ impl Streams {
         self.named(CATALOG).is_ok()
     }
 
-    /// Creates the volumes, the shards and the catalog, unless they exist. This also replaces a shard that an
-    /// operator has given up, by an empty one.
+    /// Creates the volumes, the shards and the catalog, unless they exist. If an operator has given up a
+    /// shard, this also creates an empty replacement.
     ///
     /// # Errors
     /// Fails if the directory cannot be changed, or the cluster's level is below 6.
@@ -104,7 +104,7 @@ impl Streams {
     /// Serves a request with this member's replica.
     ///
     /// # Errors
-    /// Returns [`Error::NotHere`] if there is none, for example.
+    /// Fails if the request does, or with [`Error::NotHere`] if this member has no replica.
     pub async fn serve(&self, request: Request) -> Result<Response, Error> {
         match request {
             Request::Query { shard, query, is_linearizable } => {
@@ -204,8 +204,8 @@ impl Shard {
         }
     }
 
-    /// Sends a request to the replicas in turn until one serves it. Only a query is sent again after it may
-    /// have been served.
+    /// Sends a request to the replicas in turn until one serves it. After an unknown outcome, only queries
+    /// are retried.
     async fn request(&self, request: Request) -> Result<Response, Error> {
         let volumes = &self.streams.volumes;
         let deadline_ms = volumes.now_ms() + TIMEOUT_MS;

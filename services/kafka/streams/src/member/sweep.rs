@@ -5,8 +5,8 @@ use crate::error::Error;
 use crate::topic::SHARDS;
 
 impl Streams {
-    /// Applies retention and begins a new epoch in every shard. Records that were deleted before one call
-    /// leave the disks in the round of repair that follows the next call.
+    /// Applies retention and begins a new epoch in every shard. Freeing the space of deleted records takes
+    /// two calls, followed by a round of repair.
     ///
     /// # Errors
     /// Fails if a shard does not answer. The others are swept all the same.
@@ -14,8 +14,8 @@ impl Streams {
         if !self.has_shards() {
             return Ok(());
         }
-        // Repair first: an unlisted blob is kept for some more epochs, which count from the round of repair
-        // that first finds it unlisted.
+        // Repair first. A garbage blob is kept for some epochs, and the count starts only when a round of
+        // repair finds that its shard no longer lists it.
         self.volumes.repair_all().await;
         let sweep = |number| async move { self.shard(number)?.sweep().await };
         join_all(0..SHARDS, sweep).await.into_iter().collect()

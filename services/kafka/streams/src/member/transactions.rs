@@ -14,14 +14,14 @@ use crate::query::{Answer, Query};
 use crate::topic::{PartitionId, shard_of_group};
 use crate::transaction::{ActiveProducer, Enlistment, Marker, Phase, Producer, Step, Ticket, Transaction};
 
-/// How often a leader looks for transactions that have timed out. It also leaves the markers of a decided
-/// transaction to the deciding member for this long.
+/// How often a leader looks for transactions that have timed out. The leader also waits this long before it
+/// sends the markers of a decided transaction, because the member that asked for the decision usually does.
 const CHECK_MS: u64 = 1_000;
 
 /// The number of transactions that a shard's leader ends at a time.
 const ENDED_AT_ONCE: usize = 64;
 
-/// How often a producer's request ends an earlier transaction and is repeated, before it fails.
+/// The maximum number of attempts at a producer's request that must first end an earlier transaction.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The coordinator of one transactional id.
@@ -35,8 +35,7 @@ impl Streams {
         Ok(Coordinator { shard: self.shard(shard_of_group(id))?, id })
     }
 
-    /// Executes [`Step::Init`], and returns the new producer. Its predecessor's transaction has ended by
-    /// then.
+    /// Executes [`Step::Init`], and returns the new producer once its predecessor's transaction has ended.
     ///
     /// # Errors
     /// Fails if `current` has been fenced, or if a shard does not answer.
@@ -126,8 +125,8 @@ impl Streams {
         self.for_each_shard(|number| self.watch_transactions_of(number)).await;
     }
 
-    /// Failures are not logged: the next round tries again, and the sweeps report a shard that does not
-    /// answer.
+    /// Ends the abandoned transactions of a shard while this member leads it. Failures are not logged: the
+    /// next check tries again, and the sweeps report a shard that does not answer.
     async fn watch_transactions_of(&self, number: u8) {
         loop {
             self.sleep(CHECK_MS).await;
@@ -156,7 +155,7 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Executes a step, and once more with a new producer id if it needs one.
+    /// Executes a step. If the step needs a new producer id, allocates an id and repeats the step.
     async fn step_with_id(&self, step: impl Fn(Option<i64>) -> Step) -> Result<Transaction, Error> {
         match self.step(step(None)).await {
             Err(Error::NoProducerId) => self.step(step(Some(self.shard.streams.new_producer().await?))).await,
@@ -179,7 +178,7 @@ impl Coordinator<'_> {
 
     async fn end_if_left(&self, transaction: &Transaction, now_ms: u64) -> Result<(), Error> {
         match transaction.phase {
-            // `abs_diff` also expires a transaction whose beginning a wrong clock has dated in the future.
+            // With `abs_diff`, a transaction also expires if a wrong clock has put its start in the future.
             // Otherwise consumers would wait until that time.
             Phase::Ongoing if now_ms.abs_diff(transaction.began_ms) > transaction.timeout_ms.into() => {
                 self.complete(&self.step(Step::Expire(transaction.number)).await?).await
@@ -194,8 +193,8 @@ impl Coordinator<'_> {
 
 impl Shard {
     /// Ends the open transactions whose coordinators will send no marker. Such *orphans* exist only after a
-    /// recovery has lost writes, or after a write with a ticket was delayed for an hour. An orphan would
-    /// block the consumers that read only committed records of its partitions.
+    /// recovery has lost writes, or after a transactional write was delayed for an hour. An orphan would
+    /// block the `read_committed` consumers of its partitions.
     pub(super) async fn end_orphans(&self) -> Result<(), Error> {
         let Answer::Tickets(open) = self.streams.host.query_local(self.id, &Query::OpenTransactions)? else {
             return Err(Error::Internal);

@@ -60,9 +60,9 @@ impl Shard {
     }
 
     pub(super) async fn sweep(&self) -> Result<(), Error> {
-        // The time is one that a majority of the clocks has reached, so a clock that is ahead deletes
-        // nothing. It is read before the settings: what expires had already expired under settings that were
-        // in force.
+        // Use a time that a majority of the clocks has reached, so that one fast clock deletes nothing. Read
+        // the time before the settings. Then every deleted record had already expired when these settings
+        // were read, even if they have changed since.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| retention(it, now_ms)).collect();
         let expired = ask!(self, Query::Expired(rules), Answer::Expired(offsets) => offsets)?;
@@ -70,7 +70,7 @@ impl Shard {
             self.execute(Command::Trim(expired)).await?;
         }
         self.execute(Command::Sweep { now_ms }).await?;
-        // This fails while a coordinator does not answer, which that shard's own sweep reports.
+        // Ignore the error: if a coordinator's shard does not answer, that shard's own sweep reports it.
         _ = self.end_orphans().await;
         Ok(())
     }

@@ -132,7 +132,7 @@ impl<S: Storage> ShardState<S> {
         base_offset
     }
 
-    /// Like `store_batch`, for a batch that has its base offset.
+    /// Like `store_batch`, for a batch whose base offset is already assigned.
     pub(super) fn store_placed(&mut self, id: PartitionId, batch: &[u8], time_ms: u64, writes: &mut Writes) {
         self.store_value(id, [&time_ms.to_le_bytes()[..], batch].concat().into(), time_ms, writes);
     }

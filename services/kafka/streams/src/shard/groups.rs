@@ -16,8 +16,8 @@ use crate::topic::PartitionId;
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
     record: GroupRecord,
-    /// The time of the first sweep that found the group without members after its last change, or 0. So only
-    /// the time of sweeps, on which a majority of the clocks agree, decides when a group expires.
+    /// When a sweep first found the group without members; 0 if none has since the group's last change. Only
+    /// sweeps decide when a group expires, because a majority of the clocks confirms their time.
     idle_since_ms: u64,
 }
 
@@ -73,7 +73,7 @@ impl<S: Storage> ShardState<S> {
                 None => writes.remove(keys::offset(group, id)),
             }
         }
-        // The idle time comes last in the value, so the members need not be decoded for each commit.
+        // Reset `idle_since_ms` unless it is 0. It is encoded last, so the check need not decode the members.
         let value = self.value(&keys::group(group));
         if value.is_none_or(|value| keys::number_in(&value) != Some(0)) {
             self.store_group(group, self.group(group).unwrap_or_default(), writes);
@@ -85,11 +85,11 @@ impl<S: Storage> ShardState<S> {
         writes.remove(keys::group(name));
     }
 
-    /// Deletes the groups that have had no members and no commits for too long, or that have nothing to keep.
+    /// Deletes the groups without members that have been idle for too long, or that have no offsets.
     ///
-    /// `now_ms` is only a lower bound of the time, and is far too early if a clock that is behind was needed
-    /// for its majority. So it is safe for deciding that a group has expired, but an idle period begins no
-    /// earlier than `time_ms`, the time at which the sweep was proposed.
+    /// `now_ms` is a time that a majority of the clocks has reached. It is far too early if that majority
+    /// includes a slow clock. An early time is safe for deciding that a group has expired, but not for
+    /// starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was proposed.
     pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         for name in self.group_names() {
             let key = keys::group(&name);

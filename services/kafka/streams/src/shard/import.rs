@@ -68,7 +68,7 @@ impl<S: Storage> ShardState<S> {
         // Advance the end offset first, so that `push_batch` does not record the batches' producers.
         let head = &mut self.partitions.entry(id).or_default().head;
         head.end_offset = end_offset;
-        // No consumer has read the hidden topic, so a rebuild has lost no offset that must be skipped.
+        // No consumer has read the hidden topic, so no offsets need to be skipped after a recovery.
         head.rebuilds = self.counters.rebuilds;
         for (header, batch) in batches {
             if let Some(first_offset) = self.first_offset_of(id, header.producer)
@@ -85,9 +85,9 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    /// Returns the batches that stand in for lost ones. The open transactions are aborted, because their
-    /// markers may have been lost, and their producers' next commits would then commit them, too. A batch
-    /// without records spans the rest, so that consumers pass over it.
+    /// Returns placeholders for batches that the backup has lost. First comes an abort marker for each open
+    /// transaction: its real marker may be lost, and the producer's next commit would then commit it, too. An
+    /// empty batch spans the remaining offsets, so that consumers skip them.
     fn fill_gap(&self, import: &Import, time_ms: u64) -> Result<Vec<(Header, Bytes)>, Error> {
         let mut offsets = import.first_offset..import.end_offset;
         let mut batches = BytesMut::new();

@@ -10,7 +10,7 @@
 //! | `r` | partition, base offset | the time of the append, and a batch of the tail |
 //! | `a` | partition, offset of the marker | an aborted transaction |
 //! | `e` | transactional id | its producer and its latest transaction |
-//! | `n` | producer id | its open transaction, with the offsets that this holds |
+//! | `n` | producer id | its open transaction, with its pending offsets |
 //! | `u` | producer id | the number of its last transaction that has ended |
 //! | `g` | name | a consumer group |
 //! | `o` | length of the name, name, partition | an offset of a consumer group |

@@ -19,8 +19,9 @@ use crate::record::build_marker;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Aborted, Marker, Producer, Ticket};
 
-/// How long the number of a producer's last transaction is kept. A ticket is used within seconds. One that
-/// comes even later opens a transaction that its coordinator does not know, which the next sweep aborts.
+/// How long the number of a producer's last transaction is kept, in order to refuse late tickets. Tickets are
+/// normally used within seconds. A ticket that arrives after this expiry reopens its transaction without the
+/// coordinator's knowledge, and the next sweep aborts that transaction.
 const ENDED_EXPIRY_MS: u64 = 60 * 60 * 1000;
 
 /// The size of a pending offset, without its group's name and its metadata.
@@ -49,7 +50,7 @@ impl Open {
     }
 }
 
-/// The latest transaction of a producer whose marker has arrived.
+/// A producer's most recent transaction that has ended in this shard.
 #[derive(Debug)]
 pub(super) struct Ended {
     number: u64,
@@ -57,7 +58,7 @@ pub(super) struct Ended {
 }
 
 impl<S: Storage> ShardState<S> {
-    /// Opens the transaction of a ticket, unless it is open. Fails if it has ended.
+    /// Opens a ticket's transaction in this shard, unless it is already open. Fails if it has already ended.
     pub(super) fn open_transaction(
         &mut self,
         ticket: &Ticket,
@@ -109,8 +110,8 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    /// Takes offsets of a consumer group out of the open transactions, because a later change overrides them:
-    /// those of these partitions, or else all.
+    /// Removes a consumer group's pending offsets from all open transactions, because a later change
+    /// overrides them. If `partitions` is `None`, this applies to all partitions.
     pub(super) fn release_offsets(
         &mut self,
         group: &str,

@@ -22,9 +22,8 @@ const PAGE_SEGMENTS: usize = 64;
 /// The memory that a batch of the tail takes besides its bytes, mostly for its key in the store's index.
 const BATCH_OVERHEAD_BYTES: u64 = 300;
 
-/// The part of a partition that cannot be derived from its tail and its segments. It is not written with each
-/// append: when the state is loaded from the store, the head is brought up to date from the batches from
-/// `end_offset` on.
+/// The part of a partition that cannot be derived from its tail and its segments. The head is not written
+/// with each append. Instead, loading the state replays the batches after the stored `end_offset`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     pub start_offset: i64,
@@ -49,7 +48,7 @@ pub struct Unmarked {
 }
 
 impl Head {
-    /// Opens or ends the transaction of a batch that has its base offset.
+    /// Opens or ends a batch's transaction. The batch's base offset must already be assigned.
     pub fn track_transaction(&mut self, batch: &Header, is_imported: bool) {
         if batch.is_control() {
             self.open.remove(&batch.producer);
@@ -142,8 +141,9 @@ impl Partition {
         self.tail.range(self.tail.partition_point(|batch| batch.end_offset <= offset)..)
     }
 
-    /// Adds a batch that has its base offset to the tail, and returns its weight. `head` is updated unless it
-    /// includes the batch already, as it can while the state is loaded from the store.
+    /// Adds a batch to the tail, and returns its weight. Its base offset must already be assigned. Updates
+    /// `head` unless that covers the batch already, which can happen while the state is loaded from the
+    /// store.
     pub fn push_batch(&mut self, header: &Header, appended_ms: u64) -> u64 {
         let batch = TailBatch {
             base_offset: header.base_offset,
@@ -193,7 +193,7 @@ impl Partition {
         removed
     }
 
-    /// Replaces the consecutive segments with the blobs `old` by one that ends where the last of them does.
+    /// Replaces the consecutive segments whose blobs are `old` by `new`, which must end at the same offset.
     /// Returns the pages that have changed, or `None` if there are no such segments.
     pub fn replace_segments(&mut self, old: &[BlobId], new: Segment) -> Option<BTreeSet<u64>> {
         let end = self.segments_until(new.end_offset);
@@ -230,9 +230,9 @@ impl Partition {
 
     /// Returns the offset up to which records have expired, if any have.
     ///
-    /// Only whole segments and batches expire. Their age counts from the later of their append and their
-    /// greatest timestamp, so records with old timestamps are kept for the whole retention time, too. By
-    /// size, at least `max_bytes` are kept.
+    /// Only whole segments and batches expire. Their age counts from their append time or their greatest
+    /// timestamp, whichever is later. So records with old timestamps are kept for the whole retention time,
+    /// too. The size limit never shrinks a partition below `max_bytes`.
     pub fn expired(&self, retention: &Retention) -> Option<i64> {
         let segments = self
             .segments

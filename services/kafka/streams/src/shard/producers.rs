@@ -43,9 +43,9 @@ impl Producers {
 
     /// Checks whether a batch may be appended. Returns its earlier base offset if it is a duplicate.
     ///
-    /// A producer's first batch must have the sequence number 0. Otherwise a second batch could overtake a
-    /// first that was refused. The exception is a producer that may have written before: one that may have
-    /// been forgotten, or whose id is less than `first_new_producer`.
+    /// A producer's first batch must have the sequence number 0. Otherwise, if the first batch is refused,
+    /// the second could overtake it. A producer is exempt if it may have written before: that is, if it may
+    /// have been forgotten, or if its id is less than `first_new_producer`.
     pub fn check(&self, batch: &Header, first_new_producer: i64) -> Result<Option<i64>, Error> {
         let expected = match self.known.get(&batch.producer) {
             None if batch.producer < first_new_producer.max(self.first_unforgotten).max(0) => {

@@ -100,13 +100,13 @@ impl<S: Storage> ShardState<S> {
         }
         let limit = bounds.readable_offset(read.is_committed);
         let mut left = u64::from(read.max_bytes);
-        // The end of what is returned.
+        // The offset after the last record that is returned.
         let mut end = read.offset;
         let mut segments = partition.segments_from(read.offset).peekable();
         let data = if segments.peek().is_some() {
             let wanted = segments.take_while(|segment| {
-                // A segment is read whole, however little of it the caller needs. So it counts with its whole
-                // size, but the first is returned as long as anything is left of the budget.
+                // A segment is read whole, however little of it the caller needs, so its full size counts.
+                // The first segment may exceed the budget, unless the budget is already used up.
                 let take = if end == read.offset { Budget::overdraw } else { Budget::take };
                 let is_taken = end < limit && take(budget, &mut left, segment.blob.size);
                 end = if is_taken { segment.end_offset } else { end };
@@ -192,7 +192,7 @@ impl<S: Storage> ShardState<S> {
     }
 }
 
-/// What a [`Query::Read`] may still return.
+/// The remaining size limit of a [`Query::Read`].
 struct Budget {
     bytes: u64,
     /// True if the next batch is returned even if it exceeds the limits. Only the first batch can be.

@@ -1,8 +1,9 @@
 //! Keeps a shard from reusing offsets after a recovery.
 //!
 //! A shard that has lost its majority is rebuilt from one replica, which may lack the last writes. Consumers
-//! may have read those, and would skip new records that got the same offsets. So the next batch of each
-//! partition begins far above them, after a gap. Until then, an offset in that gap is not out of range.
+//! may have read the lost records, and would skip new records that got the same offsets. So the next batch of
+//! each partition begins at a much higher offset, after a gap. Even before that batch exists, a fetch within
+//! the gap is not out of range.
 //!
 //! Kafka's leader epochs serve the same purpose, but only for clients that check them.
 
@@ -23,9 +24,9 @@ const OFFSET_STEP: i64 = 1_000_000_000_000;
 const UNKNOWN_TOPIC: TopicId = TopicId(u64::MAX);
 
 impl<S: Storage> ShardState<S> {
-    /// At the first command with a time after a rebuild, records the rebuild and the least id of a topic
-    /// created since. Such topics have lost nothing. Unless `is_recent`, the time may precede the rebuild, so
-    /// that id stays unknown.
+    /// Records a rebuild, when the first timestamped command after it is applied. Also derives
+    /// `first_new_topic` from the time: topics from that id on were created after the rebuild, and have lost
+    /// nothing. If `is_recent` is false, the time may precede the rebuild, so the id stays unknown.
     pub(super) fn note_rebuilds(&mut self, index: u64, time_ms: u64, is_recent: bool) {
         let rebuilds = Rebuild::count_before(index);
         if time_ms > 0
@@ -54,7 +55,8 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    /// Prepares a partition for its first batch after a rebuild. Does nothing for later ones.
+    /// Inserts the gap in the offsets before a partition's first batch after a rebuild. Otherwise does
+    /// nothing.
     pub(super) fn skip_lost_offsets(&mut self, id: PartitionId, time_ms: u64, writes: &mut Writes) {
         let rebuilds = self.counters.rebuilds;
         if self.partitions.get(&id).map_or(0, |partition| partition.head.rebuilds) == rebuilds {

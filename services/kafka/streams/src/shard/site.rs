@@ -29,12 +29,12 @@ pub(super) struct Data<S> {
     state: ShardState<S>,
     /// The index of the entry that is being applied.
     index: u64,
-    /// The partitions to which that entry has appended.
+    /// The partitions to which the entry at `index` has appended.
     grown: Vec<PartitionId>,
 }
 
 impl<S: Storage> ShardSite<S> {
-    /// Returns the groups of the transactions with keys that are undecided in this shard.
+    /// Returns the groups that take part in this shard's undecided transactions with keys.
     pub fn undecided_groups(&self) -> Vec<GroupId> {
         self.site.undecided_sites().map(group_of).collect()
     }

@@ -32,18 +32,18 @@ use crate::transaction::Transaction;
 /// A shard needs no history, so the store is compacted whenever it has this many revisions.
 const COMPACTION_REVISIONS: i64 = 1_000;
 
-/// It is also compacted after a command that writes more than this, not counting batches. Otherwise small
-/// requests that rewrite one large value could fill the memory with its old revisions.
+/// The store is also compacted after a command that writes more than this, not counting batches. Otherwise
+/// small requests that rewrite one large value could fill the memory with its old revisions.
 const COMPACTION_BYTES: usize = 16 << 10;
 
-/// The size of the time that precedes a batch in its value.
+/// The size of the append time, which is stored in front of each batch.
 pub(super) const TIME_BYTES: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
     /// The epoch of the shard's blobs.
     pub epoch: u32,
-    /// The number of commands that have listed or unlisted blobs.
+    /// The number of commands that have added blobs to the shard or removed blobs from it.
     pub changes: u64,
     /// Greater than the id of every producer so far. Only the catalog allocates these ids.
     pub next_producer: u64,
@@ -58,7 +58,7 @@ pub struct ShardState<S> {
     pub(super) store: State<S>,
     pub(super) counters: Counters,
     pub(super) catalog: Arc<Catalog>,
-    /// The ids of closed topics, as ranges: the last id of each range by its first.
+    /// The ids of deleted topics, as ranges. Maps the first id of each range to its last id.
     pub(super) closed: BTreeMap<u64, u64>,
     /// The partitions that have been written to. All others are empty.
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
@@ -82,7 +82,7 @@ impl<S: Storage> ShardState<S> {
         Reader::whole(self.value(key)?).ok()
     }
 
-    /// Returns the keys with a prefix for which `is_wanted` holds, in ascending order.
+    /// Returns the keys that begin with `prefix` and satisfy `is_wanted`, in ascending order.
     pub(super) fn keys(&self, prefix: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
         self.store.scan_keys(prefix, prefix, self.store.revision(), &mut |key| {

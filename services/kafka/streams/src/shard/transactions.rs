@@ -16,7 +16,7 @@ use crate::query::Answer;
 use crate::topic::PartitionId;
 use crate::transaction::{Enlistment, Phase, Producer, Step, Transaction};
 
-/// No producer is given this epoch. It is left for fencing one that has the epoch before it.
+/// No producer is given this epoch. It is reserved for fencing a producer that has the highest usable epoch.
 const FENCING_EPOCH: i16 = i16::MAX;
 
 /// A page of transactions ends once their ids take this many bytes, or after this many transactions.
@@ -234,8 +234,8 @@ impl<S: Storage> ShardState<S> {
         Answer::Transactions(page)
     }
 
-    /// Forgets the transactional ids that have not been used for too long. If the shard has many, the least
-    /// recently used go early, so that producers which take ever new ids do not lock out the others.
+    /// Forgets the transactional ids that have been idle for too long. If the shard has many ids, the least
+    /// recently used expire early, so that producers that keep taking new ids do not lock out the others.
     pub(super) fn expire_transactions(&self, now_ms: u64, writes: &mut Writes) {
         let all = self.keys(&[keys::TRANSACTION], |_| true);
         let surplus = all.len().saturating_sub(MAX_TRANSACTIONAL_IDS as usize / 4 * 3);

@@ -1,4 +1,4 @@
-//! Commands that a wrong clock has dated in the future hold nothing up once the clocks are right again.
+//! Tests that commands with a future timestamp from a wrong clock block nothing once the clock is corrected.
 
 use quorate_streams::Append;
 use quorate_streams::record::build;

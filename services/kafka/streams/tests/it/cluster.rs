@@ -22,7 +22,7 @@ pub const MEMBERS: [u64; 4] = [1, 2, 3, 4];
 pub const SWEEP_MS: u64 = 2_000;
 const TICK_MS: u64 = 20;
 
-/// A bug that the test's host has.
+/// A bug that can be planted in the test's host.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Plant {
     AcknowledgesWithoutCommit,
@@ -59,7 +59,7 @@ pub struct World {
     /// The replicas, by member and group.
     replicas: BTreeMap<(u64, u32), Shard>,
     members: BTreeMap<u64, Streams>,
-    /// The tasks that were started in this tick. A member's workers come with its id, all others with 0.
+    /// The tasks that were started in this tick. Each has its member's id if it is a worker, and otherwise 0.
     started: Vec<(u64, Task<'static, ()>)>,
 }
 
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// Checks that each group's state is what a restart makes of its store.
+    /// Checks that each group's state equals the state that a restart would load from its store.
     pub fn check_restores(&self) {
         assert!(self.logs.values().all(|log| *log.shard.restored().state == *log.shard.state));
     }

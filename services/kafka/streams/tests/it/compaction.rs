@@ -70,7 +70,7 @@ async fn produce(cluster: Cluster, place: Place, model: Arc<Mutex<Model>>) {
     }
 }
 
-/// Runs transactions of one record. After any failure, it finds the outcome by reading.
+/// Runs transactions of one record each. After a failure, reads the partition to learn the outcome.
 async fn transact(cluster: Cluster, place: Place, model: Arc<Mutex<Model>>) {
     let mut writer = Writer::new(&cluster, "id", true).await;
     while !model.lock().unwrap().is_stopped {

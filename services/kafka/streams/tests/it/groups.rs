@@ -18,7 +18,7 @@ fn instance(id: &str, instance: &str) -> Identity {
     Identity { id: id.into(), instance: Some(instance.into()) }
 }
 
-/// Returns the first join of a member that is to get this identity.
+/// Returns a member's first join request, which asks to be given this identity.
 fn first_join(member: &Identity) -> GroupCall {
     GroupCall::Join(join(&Identity { id: String::new(), ..member.clone() }, &member.id))
 }

@@ -27,7 +27,7 @@ pub struct Process {
     cache: Mutex<SegmentCache>,
 }
 
-/// Leaves data as it is, except that gzip pads it, and so makes a batch larger.
+/// A fake compression. Its gzip only adds padding, and so makes a batch larger.
 pub struct Padding;
 
 const GZIP_PADDING: [u8; 100] = [0; 100];
@@ -51,7 +51,7 @@ impl Process {
         Process { cluster, id, members, state: Mutex::default(), cache: Mutex::default() }
     }
 
-    /// Has another member serve a request in the next tick. The answer may be lost.
+    /// Sends a request that another member serves in the next tick. The answer may be lost.
     fn send<T: Send + 'static, E: From<volumes::Error> + Send + 'static>(
         &self,
         member: u64,

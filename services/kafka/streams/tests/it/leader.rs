@@ -1,7 +1,7 @@
 //! The leader of a shard, with its group coordinator. The test decides what becomes of each proposal.
 //!
-//! Two promises are checked all the time: no request is answered twice, and no commit lands after one of a
-//! newer generation. For the second, a commit's offset is the generation of its consumer.
+//! Two invariants are checked all the time: no request is answered twice, and no commit is applied after a
+//! commit of a newer generation. To check the second, each consumer commits its generation as the offset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,7 +22,7 @@ pub type Reply = Result<GroupAnswer, Error>;
 
 type Coordinator = ShardKind<MemoryStorage>;
 
-/// A bug that the test's host has.
+/// A bug that can be planted in the test's host.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Plant {
     AnswersTwice,
@@ -135,7 +135,7 @@ impl Leader {
         }
     }
 
-    /// Drops the newest proposal, as an orderer does that is overloaded.
+    /// Drops the newest proposal, as an overloaded orderer does.
     pub fn drop_last(&mut self) {
         if let Some(entry) =
             self.proposed.pop_back().filter(|_| self.plant != Some(Plant::HidesDroppedProposals))
@@ -144,7 +144,7 @@ impl Leader {
         }
     }
 
-    /// Lets another replica lead. Of the proposals that are not applied, the first `kept` are in its log.
+    /// Fails over to another replica, whose log has only the first `kept` of the unapplied proposals.
     pub fn change_leader(&mut self, kept: usize) {
         self.run(false, |kind, state, context| kind.on_role(state, context));
         assert!(self.open.is_empty(), "a request is never answered");
@@ -161,7 +161,7 @@ impl Leader {
         self.run(true, |kind, state, context| kind.on_role(state, context));
     }
 
-    /// Lets time pass. Like a machine, it ticks the kind only while that is active.
+    /// Advances time. Like the real machine, this ticks the kind only while the kind is active.
     pub fn pass(&mut self, ms: u64) {
         for _ in 0..ms / TICK_MS {
             self.now_ms += TICK_MS;

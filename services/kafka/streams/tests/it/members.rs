@@ -14,7 +14,8 @@ use crate::common::{Batch, DAY_MS, mark_of};
 /// The number of times that a member goes down in one run.
 const OUTAGES: u64 = 5;
 
-/// The marks, which identify batches, begin here for the idempotent producer, and at 0 for the other one.
+/// A *mark* is a number that identifies a batch. The idempotent producer's marks begin at this value, and the
+/// plain producer's at 0.
 const IDEMPOTENT: u64 = 1 << 32;
 
 /// A partition with the number of its shard.
@@ -128,7 +129,7 @@ fn run(seed: u64, plant: Option<Plant>) -> usize {
     runner.suffer(OUTAGES);
     clients.iter().for_each(|(_, history)| history.lock().unwrap().is_stopped = true);
     runner.pass(6 * SWEEP_MS);
-    // All records must be readable without any one member.
+    // All records must stay readable after one member has lost its disk.
     cluster.world().disks.insert(1 + seed % 4, Default::default());
     for (place, history) in clients {
         runner.run(check(&cluster, place, &history.lock().unwrap()));
@@ -202,7 +203,7 @@ fn run_with_wrong_clocks(plant: Option<Plant>) {
         Vec::from_iter(bounds.into_iter().map(|bounds| bounds.unwrap().start_offset))
     };
     const YEAR_MS: u64 = 365 * DAY_MS;
-    // Two of four clocks are no majority, and these two members lead all shards.
+    // Members 1 and 2 lead all shards, but their two fast clocks are not a majority of four.
     for ahead_ms in [[YEAR_MS, 0, 0, 0], [YEAR_MS, YEAR_MS, 0, 0], [6 * DAY_MS; 4]] {
         assert!(starts_with(ahead_ms) == [0; 3], "records are deleted before their time");
     }

@@ -35,7 +35,8 @@ enum Plant {
     RecordsLockNoKeys,
 }
 
-/// The marks of the committed transactions, in their order. The comparison fails for every third number.
+/// The numbers of the committed transactions, in order. `FAILED` is added if the comparison has failed, as it
+/// does for every multiple of 3.
 #[derive(Default)]
 struct Key(Vec<u64>);
 
@@ -241,7 +242,7 @@ impl World {
         batches.iter().map(|batch| mark_of(batch)).collect()
     }
 
-    /// Checks that each record that can be read is of a transaction that has changed or locked the key.
+    /// Checks that every readable record belongs to a transaction that has changed or locked the key.
     fn check_reads(&self) -> Result<(), &'static str> {
         let written = &self.key.resource().0;
         let locking: Vec<u64> =

@@ -14,14 +14,14 @@ use quorate_volumes::{Blob, BlobId};
 use crate::common::{Batch, DAY_MS, START_MS, Shard, partition};
 use crate::model::{Content, Model, Piece, next_sequence};
 
-/// The name of one group is a prefix of another's, as the keys of their offsets might be.
+/// One name is a prefix of another, to check that the keys of their offsets are kept apart.
 const GROUPS: [&str; 3] = ["g", "g1", "h"];
 const VOLUMES: [u32; 3] = [2, 3, 5];
 
 /// Producers with a smaller id may begin with any sequence number.
 const FIRST_NEW_PRODUCER: i64 = 2;
 
-/// A bug that the test's host has.
+/// A bug that can be planted in the test's host.
 #[derive(Clone, Copy, PartialEq)]
 enum Plant {
     RestoresWithoutProducers,
@@ -48,7 +48,7 @@ impl Run {
         self.random.below(limit as u64) as i64
     }
 
-    /// Returns a partition. Half of all commands go to one, whose topic is never closed.
+    /// Draws a partition. Half of all draws give the same partition, whose topic is never closed.
     fn partition(&mut self) -> PartitionId {
         match self.random.percent(50) {
             true => partition(0, 0),
@@ -184,7 +184,7 @@ impl Run {
         self.expect(Command::SetOffsets { group: group.into(), offsets: vec![(id, offset)] }, Outcome::Done);
     }
 
-    /// The catalog has no model. These changes test its restore, and that names and ids agree.
+    /// The catalog has no model. These changes test that it reloads correctly, and that names and ids agree.
     fn change_catalog(&mut self) {
         let Answer::Catalog(catalog) = self.shard.state.query(&Query::Catalog) else { unreachable!() };
         let name = format!("t{}", self.below(3));

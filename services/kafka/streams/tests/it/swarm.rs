@@ -64,7 +64,7 @@ impl Consumer {
             Ok(GroupAnswer::Done) | Err(Error::NotHere | Error::OutcomeUnknown | Error::Overloaded) => {}
             Err(Error::RebalanceInProgress | Error::IllegalGeneration) => self.step = Step::Join,
             Err(Error::UnknownMember) => self.restart(),
-            // No two consumers have the same instance id, so this includes `FencedInstance`.
+            // `FencedInstance` is a failure too, because no two consumers have the same instance id.
             reply => panic!("a consumer fails with {reply:?}"),
         }
     }

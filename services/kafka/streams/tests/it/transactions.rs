@@ -322,8 +322,8 @@ fn a_restored_topic_has_the_transactions_that_were_committed_when_it_was_saved()
     let cluster = runner.cluster.clone();
     let mut open = runner.run(Writer::new(&cluster, "open", true));
     let copy = NewTopic { name: "copy".into(), partitions: 1, settings: Default::default() };
-    // The filler puts the copy into the shard of the original, where the open transaction ends during the
-    // restore.
+    // The filler topic makes the copy land in the same shard as the original. The open transaction will end
+    // in that shard during the restore.
     runner.create("filler", u32::from(SHARDS) - 1, &[]);
     let copy = runner.run(streams.begin_restore(copy, "origin".into())).unwrap().unwrap();
     let target = copy.partition(0).unwrap();
