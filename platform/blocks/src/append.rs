@@ -22,8 +22,8 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// A pack's header records up to which entry of the slot table all blocks are durable. The header is updated
-/// after every `CHECKPOINT_BYTES` written, which bounds the data that must be checked on opening.
+/// A pack's header records the first slot that is not known to be durable. The header is updated each time
+/// this many bytes have been written, which bounds the data that must be checked on opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.
@@ -217,9 +217,8 @@ impl<D: Disk> Blocks<D> {
         synced
     }
 
-    /// Completes a sync. The sync covered the entries of the pack's slot table before `durable`: their blocks
-    /// are added to the index, and their writers are told of the success. After a `failure`, abandons the
-    /// pack instead.
+    /// Completes a sync that covered all slots before slot number `durable`. Adds their blocks to the index,
+    /// and reports success to their writers. If there is a `failure`, abandons the pack instead.
     fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
         if let Some(error) = failure {
             return self.abandon(tail, error);

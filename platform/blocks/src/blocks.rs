@@ -158,8 +158,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Marks a suspect block as sound again. `data` is the whole block, and has passed its check. If the
-    /// block may exist only in the page cache, it is first rewritten and synced.
+    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. If the block may
+    /// exist only in the page cache, it is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {
@@ -175,9 +175,9 @@ impl<D: Disk> Blocks<D> {
         self.index().clear_doubt(&key, location);
     }
 
-    /// Removes the blocks with these keys, sound or not, and frees their space. Unknown keys are ignored.
-    /// Even if an error is returned, the blocks are gone from the index, but they may then reappear intact
-    /// after a restart.
+    /// Removes the blocks with these keys, intact or not, and frees their space. Unknown keys are ignored.
+    /// The blocks leave the index even if this fails, but after a failure they may reappear intact at the
+    /// next start.
     pub fn remove(&self, keys: &[Key]) -> Result<(), BlockError> {
         let unlist = |key| {
             let mut index = self.index();

@@ -50,9 +50,9 @@ impl DiskBlocks {
         blocks
     }
 
-    /// Finds packs whose files were deleted externally, marks their blocks as [in
-    /// doubt](crate#nothing-is-freed-on-a-guess) (possibly lost), and returns the number of these blocks.
-    /// Without this check, each such block would count as stored until it is read.
+    /// Finds packs whose files were deleted externally, and marks their blocks as
+    /// [in doubt](crate#nothing-is-freed-on-a-guess). Returns the number of these blocks. Without this check,
+    /// each such block would count as stored until it is read.
     pub fn doubt_vanished_packs(&self) -> Result<usize, BlockError> {
         // Get the packs from the index before listing the folder. In the other order, a pack created in
         // between would look deleted.

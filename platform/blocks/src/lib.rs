@@ -48,10 +48,10 @@
 //!
 //! # Caveats
 //!
-//! Several slots share a sector. So the format assumes that a torn write does not damage the bytes that it
-//! was not meant to change, and an unreadable sector hides the blocks of all slots in it. Where the file
-//! system cannot punch holes, space is freed only when a whole pack is deleted. Which blocks are in doubt is
-//! recorded in memory only, so after a restart a damaged block is not noticed until it is read again.
+//! Several slots share a sector, so an unreadable sector hides several blocks. The format assumes that a torn
+//! write damages only the bytes that it was meant to change. Where the file system cannot punch holes, space
+//! is freed only when a whole pack is deleted. Doubts are recorded in memory only, so after a restart a
+//! damaged block is not noticed until it is read again.
 //!
 //! ```
 //! use quorate_blocks::{Blocks, MemoryDisk, Options};

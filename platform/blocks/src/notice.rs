@@ -15,8 +15,8 @@ pub enum Finding {
     LeftOut { cause: String },
     /// A retry has loaded a pack that could not be read before.
     Loaded { blocks: usize },
-    /// The number of slots (entries in the pack's table of blocks) that cannot be read or decoded, or that
-    /// hold a duplicate which could not safely be freed.
+    /// Slots (entries in the pack's table of blocks) that cannot be read or decoded. A slot also counts here
+    /// if its block is a duplicate that could not safely be freed.
     Unknown { slots: usize },
     /// Blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
@@ -29,8 +29,8 @@ pub enum Finding {
 }
 
 impl Notice {
-    /// Returns true if the notice deserves a warning, and false for a successful retry and for the cleanup
-    /// that any crash can make necessary.
+    /// Returns true if the notice deserves a warning. A successful retry does not, and neither does the
+    /// routine cleanup after a crash.
     pub fn is_warning(&self) -> bool {
         !matches!(self.finding, Finding::Loaded { .. } | Finding::Freed { .. } | Finding::Deleted)
     }

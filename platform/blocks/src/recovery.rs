@@ -171,8 +171,8 @@ impl<D: Disk> Blocks<D> {
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
-    /// Frees the space that is known to be unused. Also marks the pack file as closed if every slot of its
-    /// table of blocks could be decoded, and `is_confirmed` says that all its blocks are intact and durable.
+    /// Frees the space that is known to be unused. Then marks the pack as closed, if all its slots could be
+    /// decoded and `is_confirmed` is true. `is_confirmed` means that all its blocks are intact and durable.
     fn finish(
         &self,
         name: PackName,

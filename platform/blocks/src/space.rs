@@ -34,7 +34,7 @@ pub fn has_room(path: &Path) -> bool {
     Capacity::of(path).is_none_or(|capacity| capacity.spare_bytes.is_some())
 }
 
-/// The size and the free space of a file system, both without its [reserve](has_room).
+/// The size and the free space of a file system. The [reserve](has_room) is subtracted from both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
     pub usable_bytes: u64,

@@ -68,9 +68,9 @@ struct Activity {
     requests: usize,
     /// When the last request ended.
     idle_since: Instant,
-    /// For each [`Direction`] in which the member is waiting for the client: the start of the wait, minus the
-    /// time by which the transfer was already behind the minimum rate. The time elapsed since this instant is
-    /// the current lag.
+    /// For each [`Direction`], the instant from which the transfer's lag behind the minimum rate is measured.
+    /// It is the start of the current wait, minus any earlier lag. `None` while the member is not waiting for
+    /// the client.
     behind_since: [Option<Instant>; 2],
 }
 

@@ -22,8 +22,8 @@ use crate::client::{Client, Timeouts};
 /// How often a connection that waits for admission looks for another connection to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An authenticated client's connection may be evicted only while there are fewer unauthenticated connections
-/// than the port's limit divided by this number (and fewer than `max_strangers`).
+/// Authenticated clients are safe from eviction while unauthenticated clients hold at least
+/// `limit / NEWCOMERS_DIVISOR` connections, or at least `max_strangers`.
 const NEWCOMERS_DIVISOR: usize = 8;
 
 /// The open connections of a port, and their limit. See the [module](self).
@@ -94,8 +94,8 @@ impl Connections {
     }
 
     /// Admits a connection without evicting. Returns `None` if the port is full or has too many
-    /// unauthenticated connections. A warning is logged when the port becomes full. It is not repeated until
-    /// a quarter of the slots have been free in between.
+    /// unauthenticated connections. A warning is logged when the port becomes full. The next warning comes
+    /// only after a quarter of the slots have become free.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;

@@ -194,14 +194,14 @@ pub struct Config {
     pub read_lease_drift_percent: Option<u8>,
     /// The maximum rate at which snapshots are sent, in bytes per second; 0 for no limit.
     pub snapshot_rate_bytes: u64,
-    /// This member lost its disk: replace it by a new member.
+    /// Declares that this member has lost its disk, so that it rejoins the cluster under a new id.
     pub replace_lost_disk: bool,
     /// Keep the data, and become the only member of the cluster.
     pub force_new_cluster: bool,
     /// With `force_new_cluster`: the names or ids of the members that are not lost. They stay in the cluster.
     pub surviving_members: Vec<String>,
-    /// New peer URLs, by member id, that replace the stored ones. They are for a cluster whose addresses
-    /// change while all its members are stopped.
+    /// New peer URLs by member id, which replace the stored URLs. Use them if the members' addresses have
+    /// changed while the whole cluster was stopped.
     pub moved_members: BTreeMap<u64, Vec<Url>>,
     pub client_tls: Tls,
     pub peer_tls: Tls,

@@ -27,7 +27,7 @@ impl Protocol {
         }
     }
 
-    /// Returns true if a write may need a number of voters other than a majority.
+    /// Returns true if the protocol allows a write quorum other than a majority.
     pub const fn has_flexible_quorums(self) -> bool {
         matches!(self, Protocol::Paxos)
     }

@@ -14,7 +14,7 @@ pub enum GroupKind {
     /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
     /// group, but no group runs for it.
     Volume,
-    /// A shard of the topics, which holds partitions and consumer groups; or their catalog. Requires level 6.
+    /// A shard, which holds partitions and consumer groups, or the catalog of topics. Requires level 6.
     Shard,
 }
 

@@ -193,8 +193,8 @@ impl Directory {
         self.last_id
     }
 
-    /// Returns the id of this cluster's object store. The id differs from that of every other cluster, even
-    /// if the other cluster was founded or restored with the same flags.
+    /// Returns the id of this cluster's object store. No two clusters share this id, even if they were
+    /// founded or restored with the same flags.
     pub fn store_id(&self) -> Option<u64> {
         self.store_id
     }

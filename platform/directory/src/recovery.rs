@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::{Directory, DirectoryEntry};
 
-/// A rebuilt log continues at a multiple of this number, far above any index that a replica holds.
+/// The log of a rebuilt group continues at the next multiple of this number, far above any replica's index.
 const INDEX_STEP: u64 = 1 << 40;
 
 /// An *order*: the instruction to rebuild a group from the replica on one member.

@@ -46,7 +46,7 @@ pub fn group_of(site: SiteId) -> GroupId {
 /// A message between members, addressed to a group.
 #[derive(Clone, Debug)]
 pub enum TxnMessage {
-    /// A protocol message between the sites of a transaction.
+    /// A protocol message between the sites of a transaction. The `SiteId` is the sender.
     Message(SiteId, Message),
     /// A client's transaction, sent to its coordinator.
     Begin(Begin),
@@ -105,7 +105,7 @@ pub struct Transactions {
 struct Client {
     member: NodeId,
     is_outcome_enough: bool,
-    /// Which branch was taken, once the transaction is committed, and the tick at which that became known.
+    /// Set once the commit is known: whether the first branch was taken, and the tick at that time.
     committed: Option<(bool, u64)>,
 }
 
@@ -180,15 +180,16 @@ impl Transactions {
         self.carry_out(effects, context);
     }
 
-    /// Begins the group's [retirement](Retirement) from transactions, if this replica leads.
-    /// The proposal can be lost, so the host repeats the call.
+    /// Begins the group's [retirement](Retirement), if this replica leads: the group refuses new transactions
+    /// and finishes the earlier ones. The proposal can be lost, so the host repeats the call.
     pub fn retire(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
         let effects = self.commits.step(site, Event::Floor(FINAL_FLOOR), context);
         self.carry_out(effects, context);
     }
 
-    /// Forgets the decisions that are much older than `txn`. A site refuses the transactions of all epochs
-    /// that it has forgotten. So it goes by the earlier of two clocks: its own, and the one that dated `txn`.
+    /// Forgets the decisions that are much older than `txn`. A site refuses all transactions of a forgotten
+    /// epoch, so one fast clock must not make it forget too much. The age is therefore measured from the
+    /// earlier of two epochs: that of the local clock, and that of `txn`.
     fn forget_older(
         &mut self,
         site: &State<impl Resource>,

@@ -129,8 +129,8 @@ fn a_member_without_a_report_never_improves_a_state() {
     }
 }
 
-/// The directory forgets a removed member at once. Judged by the directory, this group would seem to have
-/// only one member, which would be a quorum by itself.
+/// The directory forgets a removed member at once. According to the directory alone, this group would have a
+/// single member, and thus a quorum.
 #[test]
 fn a_group_is_judged_by_its_own_membership() {
     let mut cluster = Cluster::of(5);

@@ -260,9 +260,8 @@ impl<S: Storage> State<S> {
         Ok(Outcome::Keyspace)
     }
 
-    /// Makes all directory entries count their moves, once the cluster is at level 5 or higher. An entry
-    /// counts the moves of its replicas in `generation`, where 0 means that they are not counted. So this
-    /// function raises every `generation` of 0 to 1.
+    /// Starts numbering the moves of all directory entries, once the cluster is at level 5 or higher. A
+    /// `generation` of 0 means that an entry's moves are not numbered, so this raises every 0 to 1.
     fn begin_generations(&mut self) {
         if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
             Arc::make_mut(directory)

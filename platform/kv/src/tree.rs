@@ -31,9 +31,9 @@ const FANOUT: usize = 32;
 /// The numbers of live and of stale keys: of one entry (0 or 1 each), or summed over a subtree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weight {
-    /// 1 if the key exists at the newest revision.
+    /// The number of keys that exist at the newest revision.
     pub live: u32,
-    /// 1 if the key has versions that a compaction may remove.
+    /// The number of keys with versions that a compaction may remove.
     pub stale: u32,
 }
 

@@ -50,8 +50,8 @@ pub trait FirstGroup: Send + Sync {
     /// Returns the users and roles of the cluster, as applied on this member.
     fn users(&self) -> Arc<Auth>;
 
-    /// Returns true if `auth` has a user with this name and password. That takes about as long whether or not
-    /// the user exists. Returns `None` if too many callers are waiting for such a check.
+    /// Returns true if `auth` has a user with this name and password. The check takes about the same time
+    /// whether or not the user exists. Returns `None` if too many callers are waiting for such a check.
     fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>>;
 }
 

@@ -20,7 +20,7 @@ const YEAR: Duration = Duration::days(365);
 /// Certificates are backdated by this much, to allow for clock skew.
 const EARLIER: Duration = Duration::hours(1);
 
-/// The owner of a certificate.
+/// The names and the validity period of a certificate to be issued.
 #[derive(Debug, Clone)]
 pub struct Subject {
     common_name: String,

@@ -47,7 +47,7 @@ pub enum Kind {
     Pong = 7,
     /// The last frame on its connection. After it, the connection carries relayed client calls over HTTP/2.
     Tunnel = 8,
-    /// The rest of the connection carries requests of the object store. Needs cluster level 5.
+    /// The rest of the connection carries the RPCs of the volumes and the services. Needs cluster level 5.
     FileTunnel = 9,
 }
 

@@ -7,7 +7,7 @@
 //! | `Request`, `Response` | member ↔ member | see [`peer_request`](crate::peer_request); a token pairs them |
 //! | `Ping`, `Pong` | member ↔ member | round-trip time and liveness of the connection |
 //! | `Tunnel` | member → member | the last packet on its connection: the receiver answers with one byte, and then both sides switch to HTTP/2 |
-//! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of the object store follow |
+//! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of RPCs follow |
 //!
 //! The body of a `Message` or a `Request` is the rest of the payload. The host passes the body on to its
 //! recipient without decoding it. A request that this release does not know is answered with
@@ -22,7 +22,7 @@ use crate::{Hello, PeerRequest, PeerResponse};
 /// A part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// The number that the sender has given to this snapshot transfer.
+    /// Identifies the transfer. Members set it to the id of the snapshot's group.
     pub stream: u64,
     /// The byte offset of this chunk within the transfer. The receiver uses it to detect missing chunks.
     pub offset: u64,

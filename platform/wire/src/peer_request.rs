@@ -58,8 +58,8 @@ pub enum PeerRequest {
     },
     /// Asks for the status of a keyspace. The receiver must have a replica of it.
     Keyspace,
-    /// Asks for the hash of all records up to `revision`, once all entries up to `applied` are applied. The
-    /// answer can take long.
+    /// Asks for the hash of all records up to `revision`, which can take a long time. The receiver answers
+    /// `NotFound` if it has not yet applied the entry with index `applied`.
     HashKv {
         applied: u64,
         revision: i64,
@@ -69,7 +69,7 @@ pub enum PeerRequest {
     /// Asks whether the member has enough file descriptors and threads for one more replica. Needs cluster
     /// level 6.
     Room,
-    /// Asks how far the member's log of the first group reaches. Needs cluster level 6.
+    /// Asks where the member's log of the first group ends. Needs cluster level 6.
     Progress,
     /// Tells a keyspace to refuse new transactions across groups, before its deletion. Needs cluster level 6.
     Retire,
@@ -108,7 +108,7 @@ pub enum PeerResponse {
         /// The granted time to live in seconds.
         ttl: i64,
     },
-    /// The answer to [`PeerRequest::LeaseRemaining`].
+    /// The answer to [`PeerRequest::LeaseRemaining`]: the remaining and the granted time to live in seconds.
     Remaining { remaining: i64, granted: i64 },
     /// There is no such lease, or no such member.
     NotFound,

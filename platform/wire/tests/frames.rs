@@ -379,8 +379,8 @@ fn a_stranger_may_only_ask() {
     assert!(!asked(PeerRequest::InSync { id: 1 }));
 }
 
-/// A member believes a hello that says it was removed only if that hello comes from the member's own cluster
-/// and is addressed to this member.
+/// A member trusts the `removed` flag of a hello only if the hello comes from the member's own cluster and is
+/// addressed to this member.
 #[test]
 fn a_removed_node_is_informed() {
     let told = Hello { removed: true, ..greeting() };

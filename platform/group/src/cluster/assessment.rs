@@ -175,9 +175,8 @@ impl Assessor<'_> {
         let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
         let mut left = all.clone();
         left.retain(|member, _| !self.gone.contains(member));
-        // The next leader will be the remaining replica with the longest log. But a member that is assumed to
-        // stop (`gone`) may have a newer membership, and replicate it first. So require a quorum in both
-        // memberships.
+        // The next leader will be the remaining replica with the longest log. But a member in `gone` may have
+        // a newer membership, and may replicate it before stopping. So require a quorum in both memberships.
         let [Some(next), Some(latest)] =
             [&left, &all].map(|replicas| replicas.values().max_by_key(|replica| replica.last).copied())
         else {

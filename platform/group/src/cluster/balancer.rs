@@ -83,8 +83,7 @@ pub struct Moves {
 #[derive(Debug, Default)]
 pub struct Balancer {
     timing: Timing,
-    /// For each unreachable member, the tick since which the first group's leader has been
-    /// unable to reach it.
+    /// For each unreachable member, the tick at which the first group's leader first failed to reach it.
     silent: BTreeMap<u64, u64>,
     transferred_at: u64,
 }

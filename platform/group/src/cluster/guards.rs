@@ -136,10 +136,11 @@ impl Survey {
         groups
     }
 
-    /// Returns the groups that stand against deleting a keyspace which has not retired from transactions. The
-    /// keyspace itself does, if it has the quorum to begin a transaction, or if one of its transactions is
-    /// undecided. So does every keyspace or shard that might have such a transaction, but lacks the quorum to
-    /// tell. Groups without any replica do not count, because they will never decide anything.
+    /// Returns the groups that make it unsafe to delete a keyspace that may still take part in transactions
+    /// across groups. The keyspace itself is returned if it has the quorum to begin a transaction, or if one
+    /// of its transactions is undecided. Any other keyspace or shard is returned if it has no quorum, because
+    /// it might hold such a transaction without being able to report it. Groups without any replica do not
+    /// count, because they will never decide anything.
     pub fn against_deletion(&self, keyspace: &str) -> Vec<Health> {
         let Some(entry) = self.directory.keyspace(keyspace).filter(|it| !self.has_no_replica(it)) else {
             return Vec::new();

@@ -52,8 +52,8 @@ pub struct Affected {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The members that were declared lost. Also the members that the cluster has removed, if a group that
-    /// must be rebuilt still lists them.
+    /// The members that were declared lost. This also includes former members of the cluster that are still
+    /// in the membership of a group to be rebuilt.
     pub lost: BTreeSet<u64>,
     pub affected: Vec<Affected>,
 }

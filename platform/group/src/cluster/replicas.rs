@@ -24,7 +24,7 @@ use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId, Recovered};
 
 use crate::GroupId;
 
-/// The deletion mark: the log of a deleted group is reset to this entry id. The group's id is never reused.
+/// The log of a deleted group is reset to this entry id, as a deletion mark. Group ids are never reused.
 pub const DELETED: LogId = LogId { ballot: Ballot { round: 0, node: NodeId(0) }, index: Index(1 << 62) };
 
 /// What a starting member finds on its disk for one group.

@@ -22,7 +22,7 @@ pub struct MemberReport {
     pub data_disk: DiskSpace,
     /// The file system that holds the blocks. It may be the same as `data_disk`.
     pub files_disk: DiskSpace,
-    /// The groups that take part in a transaction which is undecided in one of the member's replicas.
+    /// The groups that take part in any transaction that is still undecided on this member.
     pub undecided: BTreeSet<GroupId>,
 }
 

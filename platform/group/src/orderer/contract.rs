@@ -81,8 +81,8 @@ pub enum Input<M> {
     /// Retains at most this many bytes of applied entries from now on, and never more than
     /// [`Limits::retain_bytes`].
     Retain(usize),
-    /// Gives up the older three quarters of the retained entries, because the log is short of room. Later
-    /// entries are retained as before.
+    /// Stops retaining the oldest three quarters of the retained entries, because the log is short of space.
+    /// The limits for future entries stay the same.
     Shed,
 }
 

@@ -1,4 +1,4 @@
-//! Batches linearizable reads. In this module, a *group* is such a batch.
+//! Batches linearizable reads. In this module's identifiers, `group` means a batch of reads.
 //!
 //! The consensus core is given only one read request at a time, and that request stands for a whole batch.
 //! Reads that arrive meanwhile form the next batch. If the core's request fails (the leadership ended, or no

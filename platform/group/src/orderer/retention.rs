@@ -7,14 +7,15 @@ use alloc::collections::VecDeque;
 
 use quorate_protocol::{Entry, Index};
 
-/// Shedding leaves this much, so that a quiet group does not need snapshots because of a busy one.
+/// `shed` never trims to a limit below this size. Otherwise a busy group that fills the shared log would cost
+/// a quiet group its few retained entries, and that group's followers would need snapshots.
 const MIN_SHED_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Retention {
     max_entries: usize,
     max_bytes: usize,
-    /// The index and size of each retained entry: the latest applied ones that fit into both limits.
+    /// The index and size of each retained entry. These are the newest applied entries within both limits.
     kept: VecDeque<(Index, usize)>,
     bytes: usize,
     /// The log may be compacted up to this index.

@@ -126,7 +126,7 @@ mod tests {
         assert!(!covers(&[], "a", "") && !covers(&[("b", "c")], "a", ""));
     }
 
-    /// `contains_all`, which looks only between the intervals, agrees with checking each key.
+    /// Checks that `contains_all`, which examines only the gaps, agrees with a check of each key.
     #[test]
     fn a_set_of_keys_is_compared_gap_by_gap() {
         let sets =

@@ -118,8 +118,8 @@ impl<S: Storage> State<S> {
 
     /// Returns true if the record of `key` at `revision` survives all compactions that have been applied.
     ///
-    /// At or below the compaction's revision, only the key's newest record survives, unless it is a
-    /// tombstone. A tombstone exactly at the compaction's revision is kept for watchers that start there.
+    /// Of a key's records at or below the compaction's revision, only the newest can survive. If it is a
+    /// tombstone, it survives only at exactly that revision, for the sake of watchers that start there.
     pub(super) fn survives(&self, revision: Revision, key: &[u8]) -> bool {
         let compact = self.meta.compact_revision;
         if revision.main > compact {

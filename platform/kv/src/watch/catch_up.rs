@@ -117,7 +117,8 @@ impl Hub {
     }
 
     /// Sends a watcher its batch, which comes from a scan that ended before revision `next`. Marks the
-    /// watcher as synced (no longer lagging) if it has caught up.
+    /// watcher as synced (no longer lagging) if it has caught up. `first` is true for the watcher at the head
+    /// of the queue, which is requeued if it still lags.
     fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
         let published = self.published;
         let Some(watcher) = self.watcher_mut(who) else { return };

@@ -31,8 +31,7 @@ pub type WatchEvent = (Event, Option<KeyValue>);
 pub struct WatchCreate {
     /// The keys to watch. If the client sent an empty start key, the caller must replace it with `\0`.
     pub range: KeyRange,
-    /// The first revision to receive; 0 means that only changes after the last revision passed to
-    /// `Hub::publish` are received.
+    /// The first revision to receive. With 0, the watcher starts after the last published revision.
     pub start_revision: i64,
     /// If true, the watcher gets periodic progress notifications while there are no events.
     pub progress_notify: bool,
@@ -84,8 +83,8 @@ pub struct HubOptions {
     pub stream_bytes: usize,
     /// The maximum number of revisions in one batch of past events for a lagging watcher.
     pub batch_revisions: usize,
-    /// A lagging watcher is sent past events in batches. Once a batch has this many bytes, it ends with the
-    /// current revision.
+    /// A lagging watcher is sent past events in batches. Once a batch has this many bytes, no events of
+    /// further revisions are added.
     pub batch_bytes: usize,
 }
 

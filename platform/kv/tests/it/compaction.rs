@@ -50,8 +50,8 @@ fn versions_superseded_within_one_revision() {
     assert_eq!(store.state.index_len(), 2);
 }
 
-/// A second compaction arrives while a pass over the keys is still removing the records of the first. The
-/// second is finished only after another pass.
+/// A second compaction arrives while a pass over the keys is still removing the first compaction's records.
+/// The second compaction needs another pass to finish.
 #[test]
 fn a_second_compaction_during_a_pass() {
     let mut store = Store::new();

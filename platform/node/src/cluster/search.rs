@@ -41,9 +41,9 @@ impl Cluster {
         Err(CallError::NotSent)
     }
 
-    /// Sends an encoded message of a [transaction](quorate_group::transactions) to the leader of a group of
-    /// any kind, by way of a replica that is here or on a connected member. The message may be lost. Returns
-    /// false if the group has been removed from the directory, which is final.
+    /// Sends an encoded [transaction](quorate_group::transactions) message to the leader of group `to`. One
+    /// of the group's replicas forwards it, either on this member or on a connected member. The message may
+    /// be lost. Returns false if the group has been deleted, so that retrying is pointless.
     pub fn send_commit(&self, to: GroupId, message: Bytes) -> bool {
         let request = PeerRequest::Commit { message, to_leader: true };
         let replica = if to == self.first.id {

@@ -66,8 +66,7 @@ pub(super) struct Surveys {
     running: tokio::sync::Mutex<()>,
     /// The last survey, and when it began.
     last: Mutex<Option<(Instant, Arc<Assessed>)>>,
-    /// Held while the file systems are asked for their space, so that a hung file system blocks only one
-    /// thread.
+    /// Held while the disk space is measured, so that a hung file system blocks only one thread.
     measuring: Arc<tokio::sync::Mutex<()>>,
     /// The disk space for the data directory and for the blocks, as last measured.
     disks: Mutex<[DiskSpace; 2]>,

@@ -1,4 +1,4 @@
-//! Limits by which a service keeps the log and the blocks within a disk that is small or nearly full.
+//! Limits that a service can set, so that the log and the blocks fit on a small or nearly full disk.
 //!
 //! The space that a member keeps free on each disk, the *reserve*, is enough for groups that write little. A
 //! service whose groups write faster must plan the space itself. These limits have no effect until a service
@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 pub use quorate_blocks::Capacity;
 
-/// An idle group may keep this many of the log's newest segments from being reused. If it still needs an
-/// older segment, its entries are written again at the end of the log.
+/// An idle group may *pin* (prevent the reuse of) this many of the log's newest segments. If the group still
+/// needs an older segment, its entries are written again at the end of the log.
 pub const MAX_PINNED_SEGMENTS: usize = 4;
 
 #[derive(Debug)]

@@ -22,9 +22,9 @@ pub trait GroupHandle: Send + Sync {
     /// so the group should process the report on its own thread, not on the calling log thread.
     fn durable(&self, seq: Seq, more_to_write: bool);
 
-    /// Asks the group to send all entries that its log still holds to the log thread, in a
-    /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite). With `sheds_entries`, the group first
-    /// gives up entries that it retains only for followers that fall behind.
+    /// Asks the group to send its remaining log entries to the log thread, in a
+    /// [`LogInput::Rewrite`](super::log_input::LogInput::Rewrite). If `sheds_entries` is true, the group
+    /// first drops some of the entries that it retains only for lagging followers.
     fn rewrite_log(&self, sheds_entries: bool);
 
     /// Limits the size of the applied entries that the group retains for followers that fall behind.

@@ -39,7 +39,8 @@ const IDLE: Duration = Duration::from_millis(10);
 /// No further writes are added to a commit (a batch with one fdatasync) once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
-/// A rewrite of this size is first checked for whether it is still needed. The check visits all groups.
+/// Before a rewrite of at least this size, the thread checks that the rewrite is still needed. Smaller
+/// rewrites skip the check, because it visits all groups.
 const LARGE_REWRITE_BYTES: u64 = 64 << 10;
 
 #[derive(Default)]
@@ -47,8 +48,7 @@ struct Pending {
     /// The sequence number of the group's last write in the frame that is being filled.
     written: Option<Seq>,
     outbox: Outbox<GroupMessage>,
-    /// True if the group has been asked for its entries, so that they can be rewritten, and has not answered
-    /// yet.
+    /// True while the log thread waits for the group to send its entries for a rewrite.
     rewriting: bool,
 }
 
@@ -61,7 +61,7 @@ pub struct LogWriter {
     written: Vec<GroupId>,
     /// Wakes the thread that runs [`prepare_segments`].
     prepare: crossbeam_channel::Sender<()>,
-    /// The limit on the segments that a group may keep from being reused, as of the log's last commit.
+    /// How many segments a group may pin (keep from being reused). The limit is reread at each commit.
     pinned_segments: usize,
     rewrites: RewriteBudget,
 }

@@ -1,13 +1,14 @@
-//! Limits the share of the log's writes that goes into writing old entries again.
+//! Limits the write amplification that comes from rewriting old entries at the end of the log.
 //!
-//! Groups retain applied entries for followers that lag. If all of them together retain more than the log's
-//! pinned segments hold, each rewrite pushes the entries of another group out of those segments, and the log
-//! does little else. So once this budget is spent, groups give up retained entries instead.
+//! Groups retain applied entries for lagging followers. A group's entries are rewritten once they are no
+//! longer within the newest few segments. If the groups together retain more than these segments hold, each
+//! rewrite makes another group's rewrite necessary, and the log does little else. So once this budget is
+//! spent, groups drop retained entries instead.
 
-/// The log may rewrite one byte for each this many that it writes for the first time.
+/// The number of newly written bytes that earn the log one byte of rewriting.
 const FRESH_PER_REWRITTEN: u64 = 8;
 
-/// The greatest balance, and the greatest debt, as a fraction of a segment.
+/// Both the credit and the debt are limited to the size of a segment divided by this number.
 const SEGMENT_FRACTION: u64 = 2;
 
 /// A token bucket of bytes, which can be overdrawn.

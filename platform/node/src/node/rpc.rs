@@ -39,7 +39,7 @@ const MAX_SMALL: usize = 1024;
 /// in flight, and then for the tunnel to open.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A tunnel with requests in flight is closed if it is silent for the request timeout plus this margin.
+/// If a request is not answered within the request timeout plus this margin, its tunnel is closed.
 const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 
 /// Describes the calls that members make to each other for one service.

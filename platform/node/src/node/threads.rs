@@ -131,9 +131,9 @@ fn number(path: impl AsRef<Path>) -> Option<usize> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Returns how many threads this process may have. That is the lowest of three limits: the user's limit, the
-/// limit of the control groups, and the number of threads for which there are enough memory mappings. The
-/// user's limit is applied to root too, although Linux exempts root.
+/// Returns how many threads this process may have. That is the lowest of three limits: the user's, that of
+/// the control groups, and the limit that follows from the maximum number of memory mappings. The user's
+/// limit is applied to root too, although Linux exempts root.
 fn system_limit() -> usize {
     let of_user = getrlimit(Resource::Nproc).current.and_then(|limit| usize::try_from(limit).ok());
     let mappings = number("/proc/sys/vm/max_map_count");

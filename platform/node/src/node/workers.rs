@@ -27,7 +27,7 @@ pub struct WorkerStatus {
 #[derive(Default)]
 pub struct Workers(Mutex<BTreeMap<&'static str, Arc<Mutex<WorkerStatus>>>>);
 
-/// Counts a task as running while it exists.
+/// A guard that keeps a task counted as running until the guard is dropped.
 struct Running(Arc<Mutex<WorkerStatus>>);
 
 impl Drop for Running {

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 pub struct DrainGuard {
     closing: watch::Receiver<bool>,
     held: mpsc::Sender<Infallible>,
-    /// The connection's place in the port's limit on the number of connections.
+    /// The connection's permit, which counts against the port's connection limit.
     slot: Option<Arc<Slot>>,
     _busy: Option<Arc<Busy>>,
 }
@@ -23,8 +23,8 @@ impl DrainGuard {
         WeakDrainGuard { closing: self.closing.clone(), open: self.held.downgrade() }
     }
 
-    /// Returns a guard for a connection. The guard holds `slot`, a place in the port's connection limit,
-    /// until the connection ends.
+    /// Returns a guard for a connection. The guard holds the connection's permit, `slot`, until the
+    /// connection ends.
     pub fn with_slot(&self, slot: Slot) -> DrainGuard {
         DrainGuard { slot: Some(Arc::new(slot)), ..self.clone() }
     }

@@ -27,8 +27,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
 /// are closing.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The interval at which idle and stalled connections are ended while the ports for long transfers (such as
-/// S3's) are closing.
+/// While the ports for long transfers (such as S3's) are closing, their idle and stalled connections are
+/// ended at this interval.
 const INACTIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The open client ports of a member. Dropping this tells all listeners and connections to close.
@@ -43,7 +43,7 @@ pub struct ClientPorts {
 struct Phase {
     ports: Drain,
     connections: Drain,
-    /// New ports can be opened only while these guards are held.
+    /// One guard of `ports` and one of `connections`. New ports can be opened only while these are held.
     guards: Option<[DrainGuard; 2]>,
 }
 

@@ -25,8 +25,8 @@ enum Listener {
     Unix(UnixListener, PathBuf),
 }
 
-/// A program for the system's packet filter (BPF): it drops packets that open a connection, and passes the
-/// rest.
+/// A socket filter (classic BPF) that drops SYN packets and passes all others. Each instruction is
+/// `(opcode, jump if true, jump if false, operand)`.
 const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
     // Load byte 13 of the TCP header, the flags (RFC 9293, section 3.1).
     (0x30, 0, 0, 13),

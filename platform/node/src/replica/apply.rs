@@ -76,8 +76,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Carries out the outputs, which includes [completing](Proposer::complete) the proposals.
     fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
 
-    /// Returns the groups that take part in the transactions that are undecided in this replica. It is called
-    /// only while the kind [is active](Kind::is_active).
+    /// Returns the groups that take part in this replica's undecided transactions. Called only while the kind
+    /// [is active](Kind::is_active).
     fn undecided_groups(&self) -> Vec<GroupId> {
         Vec::new()
     }

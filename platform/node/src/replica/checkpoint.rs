@@ -17,7 +17,7 @@ use quorate_storage::{StorageError, Store};
 use super::Replica;
 use super::handles::AnyMachine;
 
-/// When the checkpoints of a kind of group are due.
+/// The conditions under which a checkpoint is due. Each kind of group has its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
     /// A checkpoint is due once this many bytes of records are not yet in the file.

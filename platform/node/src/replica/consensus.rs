@@ -29,8 +29,8 @@ use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
 
-/// A log above this size is not rewritten to free old segments, because all groups would wait for the
-/// rewrite.
+/// If a group's entries exceed this size, they are not rewritten to free old segments, because all groups
+/// would wait for the rewrite.
 const MAX_REWRITTEN_BYTES: usize = 64 << 20;
 
 /// A consensus core that any thread can run.

@@ -18,8 +18,8 @@ use super::waiters::{Inbox, Sent, Waiter, Waiters};
 use super::{MAX_REQUESTS, Replica, RequestError};
 use crate::node::entropy;
 
-/// If a former leader has not accepted some proposals, this is the time allowed for forwarding them to the
-/// new leader. The time begins when the new leader's first entry is applied here.
+/// The time allowed for resending to the new leader the proposals that the former leader has not accepted. It
+/// begins when the new leader's first entry is applied here.
 const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 
 /// New writes are refused while more than this many entries are committed but not applied.

@@ -38,9 +38,9 @@ impl Replica {
         }
     }
 
-    /// Waits until [`has_caught_up`](Self::has_caught_up) is true, and performs a linearizable read if it is
-    /// not true yet. Except for the first group, a replica calls this only when a client first uses it.
-    /// Otherwise a member's start would wake thousands of quiescent groups.
+    /// Performs a linearizable read, unless [`has_caught_up`](Self::has_caught_up) is already true. For
+    /// groups other than the first, this is called only when a client first uses the replica. Calling it at
+    /// startup would wake thousands of quiescent groups.
     ///
     /// # Errors
     /// Fails if, for example, the group has no majority.

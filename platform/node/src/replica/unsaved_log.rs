@@ -1,5 +1,5 @@
-//! Counts the bytes of a group's log that no checkpoint covers, for a service that has to bound them. They
-//! can be far more than the unsaved changes of the state, because later entries may undo earlier ones.
+//! Counts the bytes of a group's log that no checkpoint covers yet, so that a service can limit them. This
+//! count can far exceed the size of the state's unsaved changes, because later entries may undo earlier ones.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -36,7 +36,8 @@ impl UnsavedLog {
         self.due_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Makes the next checkpoint due now, because the log is short of room, unless it would free little.
+    /// Makes a checkpoint due now, if at least `MIN_URGENT_BYTES` are unsaved. Called when the log is short
+    /// of space.
     pub(super) fn urge(&self) {
         self.is_urgent.store(self.bytes() >= MIN_URGENT_BYTES, Ordering::Relaxed);
     }
@@ -53,7 +54,7 @@ impl UnsavedLog {
         self.applied_bytes.load(Ordering::Relaxed)
     }
 
-    /// Records a checkpoint that began when `applied_bytes` returned this value.
+    /// Records a finished checkpoint. `applied_bytes` is the counter's value when that checkpoint began.
     pub(super) fn set_saved(&self, applied_bytes: u64) {
         self.is_urgent.store(false, Ordering::Relaxed);
         self.saved_bytes.store(applied_bytes, Ordering::Relaxed);

@@ -49,7 +49,7 @@ impl Disk {
         FreeSpace { for_records, for_blocks: has_room(&self.directory) && self.has_room_for(1) }
     }
 
-    /// Returns false if this many blocks might take space that is [withheld](DiskLimits::withhold).
+    /// Returns true if this many full-size blocks fit without using [withheld](DiskLimits::withhold) space.
     fn has_room_for(&self, blocks: usize) -> bool {
         let withheld = self.limits.withheld_bytes();
         let needed = withheld.saturating_add((blocks * MAX_BLOCK_BYTES) as u64);
@@ -72,7 +72,7 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // Log an error only if the block still counts as stored. After a failed read it no longer does. So
+        // Log an error only if the block still counts as stored, which ends with its first failed read. So
         // each unreadable block is logged once, and nothing is logged if the whole folder is gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;

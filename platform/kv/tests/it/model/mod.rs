@@ -107,7 +107,7 @@ impl Model {
             Command::Member(change) => {
                 self.members.change(change).map(|()| Outcome::Members(self.members.sorted()))
             }
-            // The model has no users and roles: other tests compare those with a real etcd.
+            // The model has no users and roles: other tests check authentication against a real etcd.
             Command::Auth(_) => unreachable!("no random command is about users"),
             Command::Alarm(AlarmChange { alarm, raise, .. }) => {
                 let was_active = self.alarms.contains(alarm);

@@ -59,8 +59,7 @@ impl GroupHandle for AnyGroup {
     fn removed_by_peers(&self) {}
 }
 
-/// Returns the `Peers` of a member whose group is an `AnyGroup`, and which accepts `max_connections`
-/// connections.
+/// Creates `Peers` with an `AnyGroup` as the only group, and a limit of `max_connections` connections.
 pub fn peers(max_connections: usize) -> Arc<Peers> {
     let groups = Arc::new(Groups::default());
     groups.register(FIRST_GROUP, Arc::new(AnyGroup(tempfile::tempdir().expect("a directory"))));

@@ -2,8 +2,7 @@
 //!
 //! A snapshot sent at full speed would starve the heartbeats and entries that share the network. Each chunk
 //! reserves a time slot in proportion to its size, after all earlier slots, and waits until its slot begins.
-//! After a pause, chunks may be sent faster to make up for the idle time, but for at most `BURST` of that
-//! time.
+//! After a pause, chunks may be sent faster, to make up for at most `BURST` of idle time.
 
 use std::time::{Duration, Instant};
 

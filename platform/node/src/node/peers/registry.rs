@@ -210,8 +210,8 @@ impl Peers {
         self.images.lock().staged.insert((group, to), image);
     }
 
-    /// Drops a snapshot that will not be sent. As long as a snapshot is kept, the state file cannot reuse
-    /// space that is freed after the snapshot was taken.
+    /// Drops a snapshot that will not be sent. An open snapshot keeps the state file from reusing any space
+    /// that has been freed since the snapshot was taken.
     pub fn drop_staged_image(&self, group: GroupId, to: NodeId) {
         let dropped = self.images.lock().staged.remove(&(group, to));
         drop(dropped);
