@@ -26,7 +26,8 @@ const PROPERTY: &str = "LeaderCompleteness";
 /// The number of elections whose logs are kept, to check commits that are learned late.
 pub const LEADERS_KEPT: usize = 16;
 
-/// The checker. It keeps the commits with their rounds, and the elected leaders with their logs.
+/// The checker of LeaderCompleteness. It keeps the commits with their rounds, and the elected leaders with
+/// their logs.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderCompleteness {
     /// For each index, the earliest round in which it was seen committed, and the entry.

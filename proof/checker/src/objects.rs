@@ -144,7 +144,8 @@ fn list(objects: &Objects, prefix: &str, has_folders: bool) -> Vec<(String, Opti
 
 /// Checks the operations on one bucket.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
-    // Each stack entry holds the operations that are not ordered yet, and the objects after the ordered ones.
+    // Each stack entry is a pair: the operations that are not ordered yet, and the bucket's objects after the
+    // operations that are.
     let mut stack = vec![((0..operations.len()).collect::<Vec<_>>(), Objects::new())];
     let (mut seen, mut furthest) = (BTreeSet::new(), stack[0].clone());
     while let Some((left, objects)) = stack.pop() {
@@ -152,8 +153,8 @@ pub fn check(operations: &[Operation]) -> Result<(), Violation> {
         let ready = left.iter().filter(|at| operations[**at].invoked <= deadline);
         let mut next: Vec<_> =
             ready.filter_map(|at| Some((*at, operations[*at].step.after(&objects)?))).collect();
-        // If an operation that changes nothing fits now, take it and try no alternative: ordering it later
-        // gains nothing.
+        // If a read or a refused change can come next, take it and try no alternative. It changes nothing, so
+        // ordering it later cannot help.
         if let Some(read) = next.iter().position(|(at, _)| !matches!(operations[*at].step, Step::Changed(_)))
         {
             next = vec![next.swap_remove(read)];

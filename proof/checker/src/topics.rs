@@ -1,4 +1,4 @@
-//! The promises of topics, as a check of what producers and consumers have seen.
+//! Checks the guarantees of topics against what producers and consumers have seen.
 //!
 //! The records of a partition are totally ordered by their offsets, so no search is needed. All answers
 //! together give one log, and each answer is then compared with that log and with the answers before it.
@@ -6,20 +6,22 @@
 //! | property | what it demands |
 //! |---|---|
 //! | RecordSent | a consumer gets only records that a producer has sent to that partition |
-//! | OffsetStable | an offset never changes its record |
+//! | OffsetStable | the record at an offset never changes |
 //! | StoredOnce | a record has one offset, however often it was sent |
-//! | ProducerOrder | a producer's records are stored in its order, and a batch that is next in that order is not refused |
-//! | NothingLost | a fetch skips no record; the end never moves back; the start passes only records that a trim or the retention has released; every acknowledged record that remains is fetched |
-//! | RangeTrue | an offset is reported as out of range only if it was, at some moment of the request |
-//! | CommitKept | a consumer group reads back its latest committed offset, including those of committed transactions |
+//! | ProducerOrder | a producer's records are stored in sequence order, and the next batch in that order is not refused |
+//! | NothingLost | a fetch skips no record; a partition's end never moves back; its start moves only past records that a trim or the retention has released; every acknowledged record that remains is fetched |
+//! | RangeTrue | an offset is reported as out of range only if it was out of range at some moment of the request |
+//! | CommitKept | a consumer group reads back its latest committed offset, including an offset that a transaction has committed |
 //! | NoAbortedRead | a committed read finds no record or offset of a transaction whose commit has not been requested, or was refused |
 //! | TransactionKept | a committed fetch skips no record of a transaction whose commit is acknowledged |
-//! | AllOrNothing | like TransactionKept, once a committed read has found a transaction's record or offset |
+//! | AllOrNothing | once a committed read has found a record or offset of a transaction, no committed fetch skips a record of that transaction |
 //! | MarkerFinal | no batch of a transaction is appended after the transaction has ended |
-//! | NewestKept | compaction removes only aborted records, old tombstones, and records that a committed one supersedes |
-//! | DeletedStays | a fetch that lacks a tombstone also lacks the earlier records of its key |
+//! | NewestKept | compaction removes only aborted records, old tombstones, and records that a later committed record supersedes |
+//! | DeletedStays | a fetch that skips a tombstone also skips the earlier records with the same key |
 //!
-//! A fetch may be stale: it need not return the newest records. All other answers must be linearizable.
+//! A *committed fetch* has the isolation level `read_committed`. A *committed read* is such a fetch, or a
+//! read of a consumer group's offset. A fetch may be stale: it need not return the newest records. All other
+//! answers must be linearizable.
 //!
 //! The history must end with a [`Step::Bounds`] of each partition and with committed fetches of all its
 //! records.
@@ -44,14 +46,14 @@ pub struct Record {
     pub sequence: u64,
     pub key: u64,
     pub is_tombstone: bool,
-    /// The id of its [`Transaction`].
+    /// The id of the record's [`Transaction`], if it was written in one.
     pub transaction: Option<u64>,
 }
 
 /// The answer to one attempt to append a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Produced {
-    /// The batch is acknowledged, with this offset of its first record.
+    /// The batch is acknowledged. The value is the offset of its first record.
     At(u64),
     /// The batch was refused, because it does not continue the producer's sequence numbers.
     OutOfSequence,
@@ -70,15 +72,16 @@ pub struct Commit {
 /// A fetch with its answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// From the offset that was asked for up to the consumer's next position.
+    /// The offsets that the fetch covers: from the requested offset up to the consumer's next position.
     pub offsets: Range<u64>,
     /// The records that the application gets, with their offsets. They may begin before `offsets`.
     pub records: Vec<(u64, Record)>,
-    /// The isolation level is `read_committed`.
+    /// True if the isolation level is `read_committed`.
     pub is_committed: bool,
 }
 
-/// A request with its answer. Requests that have certainly had no effect and told nothing are left out.
+/// A request with its answer. The history omits a request if it certainly had no effect and its answer
+/// reveals nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     Produce {
@@ -90,14 +93,14 @@ pub enum Step {
     OutOfRange {
         offset: u64,
     },
-    /// A read of the partition's start and end.
+    /// A read of the partition's start offset and end offset.
     Bounds(Range<u64>),
     /// A request to remove the records before `offset`, whatever its outcome.
     Trim {
         offset: u64,
     },
-    /// Unless `is_acknowledged`, the commit may take effect at any later time, or never. Within a
-    /// transaction, only the transaction's outcome counts.
+    /// A consumer group commits an offset. Unless `is_acknowledged`, the commit may take effect at any later
+    /// time, or never. Within a transaction, only the transaction's outcome counts.
     Commit {
         group: u64,
         commit: Commit,
@@ -109,7 +112,7 @@ pub enum Step {
     },
 }
 
-/// `invoked` and `answered` are readings of one clock that all clients share.
+/// A [`Step`] with the times of its request and its answer. All clients read these times from one clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     pub invoked: u64,
@@ -124,8 +127,7 @@ pub enum Retention {
     All,
     /// At least this many of the newest records.
     Newest(u64),
-    /// The newest committed record of each key. If that is a tombstone, it must be kept only if
-    /// `has_tombstones`.
+    /// The newest committed record of each key. A tombstone must be kept only if `has_tombstones` is true.
     Compacted { has_tombstones: bool },
 }
 
@@ -135,14 +137,14 @@ pub struct Partition {
     pub operations: Vec<Operation>,
 }
 
-/// The history of each partition, by a number that the caller chooses.
+/// The histories of all partitions and transactions. The caller chooses the numbers that identify them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     pub partitions: BTreeMap<u64, Partition>,
     pub transactions: BTreeMap<u64, Transaction>,
 }
 
-/// The record at each offset that any answer has named.
+/// A partition's records by offset, as far as the answers reveal them.
 type Log = BTreeMap<u64, Record>;
 
 /// Checks all properties of the [module](self).
@@ -159,7 +161,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
 }
 
 impl Operation {
-    /// Returns the records whose offsets the answer names.
+    /// Returns the records that the answer acknowledges or delivers, each with its offset.
     fn placed(&self) -> Vec<(u64, Record)> {
         match &self.step {
             Step::Produce { records, outcome: Produced::At(first) } => {
@@ -170,7 +172,7 @@ impl Operation {
         }
     }
 
-    /// Returns an offset that the partition's end had reached by the time of the answer.
+    /// Returns a lower bound of the partition's end offset at the time of the answer.
     fn end(&self) -> u64 {
         match &self.step {
             Step::Bounds(bounds) => bounds.end,
@@ -319,7 +321,7 @@ impl Partition {
         if found.is_some_and(|found| !invoked.contains_key(&found)) {
             return fail("the group has not made this commit".into());
         }
-        // The commits that had taken effect before the read, each with a time by which it had.
+        // The commits that took effect before the read, each with an upper bound on when it did so.
         let effective = |other: &Operation| match other.step {
             Step::Commit { group: of, commit, is_acknowledged: true }
             | Step::ReadCommit { group: of, found: Some(commit) } => {

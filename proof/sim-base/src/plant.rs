@@ -51,7 +51,7 @@ use quorate_protocol::{Ballot, Index, Recovered};
 /// result that the rule has under that bug.
 macro_rules! broken_rules {
     ($core:ident: $(fn $rule:ident($($argument:ident: $type:ty),*) -> $result:ty { $bug:ident => $broken:expr })*) => {
-        /// The published rules, except for the one that the planted bug breaks.
+        /// The protocol's correct rules, except for the one that the planted bug breaks.
         #[derive(Debug)]
         pub struct Broken;
 
@@ -66,7 +66,7 @@ macro_rules! broken_rules {
             )*
         }
 
-        /// The core as published.
+        /// The core without a planted bug.
         pub type Correct = $core;
 
         /// The core with the planted bug.

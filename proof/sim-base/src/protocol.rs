@@ -19,7 +19,7 @@ pub enum Protocol {
     Chord,
     /// The object store, whose buckets use one of the consensus protocols.
     Files,
-    /// Topics beside the object store, with shards that use the same consensus protocol as the buckets.
+    /// Kafka topics in addition to the object store. Shards use the same consensus protocol as buckets.
     Topics,
 }
 

@@ -461,7 +461,8 @@ impl World {
             Fault::BlocksUnreadable | Fault::BlocksReadOnly | Fault::BlocksFull => is_one_of_three,
             fault => is_masked(fault),
         };
-        // Topics add bursts of proposals to the first group. If these are reordered, they can time out.
+        // Runs with topics are exempt: their bursts of proposals to the first group can time out if
+        // reordered.
         !self.settings.store.has_topics && self.faults_so_far().all(is_harmless)
     }
 

@@ -71,8 +71,8 @@ impl World {
         }
     }
 
-    /// Returns the blocks of `blobs`, to which the group `id` refers now, each with the moment of the group's
-    /// first reference to it. Also returns those of the blocks that are not in `before`.
+    /// Takes the `blobs` that the group `id` refers to now. Returns all their blocks, each with the moment of
+    /// the group's first reference to it, and a list of the new blocks (those not in `before`).
     pub fn name_blocks(
         &mut self,
         id: u32,
@@ -149,8 +149,8 @@ impl World {
         Some(blocks)
     }
 
-    /// Returns true if a fault may destroy one more copy of the block. That is allowed only if a volume with
-    /// three replicas must tolerate the loss.
+    /// Returns true if a fault may destroy one more copy of the block. Faults cause only losses that a volume
+    /// with three replicas is required to survive.
     pub fn can_lose_copy(&self, block: BlockId) -> bool {
         let is_first_of_upload = self.losses_of(block) == 0 && !self.is_named(block);
         let has_spare = self.holders(block).len() >= 2

@@ -37,7 +37,7 @@ use crate::base::{Base, SimNode};
 use crate::faults::{FaultClass, Faults};
 use crate::story::trace::{Trace, log};
 
-/// The code of the event "a task was polled" in the hash of the run's trace.
+/// The number that stands for the event "a task was polled" in the trace hash.
 const POLL: u8 = 70;
 
 /// How long a process stays down during an immediate restart.

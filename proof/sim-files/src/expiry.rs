@@ -30,8 +30,8 @@ fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
 
-/// Returns the write time of the last (oldest) version in the slice. That is the actual time of the write or
-/// the time in its record, whichever is later.
+/// Returns the write time of the last (oldest) version in the slice: the true time of the write, or the time
+/// in the version's record, whichever is later.
 fn latest(versions: &[Version]) -> u64 {
     versions.last().map_or(0, |version| version.written_ms.max(version.summary.modified_ms))
 }

@@ -24,9 +24,9 @@ use crate::plant::Plant;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 1_000;
 
-/// Part of the message of the violation that is reported if a member refuses to start with its folder of
-/// blocks (the property `Available`). The module `driver` deliberately starts members with a wrong data
-/// directory. A refusal is then correct, so `driver` ignores violations with this text.
+/// Text that identifies one violation of `Available`: a member refuses to start with its folder of blocks.
+/// The module `driver` deliberately starts members with a wrong data directory. A refusal is then correct, so
+/// `driver` ignores violations with this text.
 pub const NO_START: &str = "does not start";
 
 type Reply = Result<Response, Error>;
@@ -36,7 +36,7 @@ struct Process {
     id: u64,
     started_ms: u64,
     shared: Mutex<MemberState>,
-    /// The unsynced blocks that the member claims to have stored because of a planted bug.
+    /// Blocks that are not synced, although a planted bug has made the member report them as stored.
     unsynced: Arc<Mutex<BTreeSet<BlockId>>>,
 }
 

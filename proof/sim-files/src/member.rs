@@ -22,7 +22,7 @@ pub struct Member {
     /// The running object store. This and `blocks` are `None` while the member's process is down.
     pub files: Option<ObjectStore>,
     pub blocks: Option<Blocks<MemoryDisk>>,
-    /// The member's logic for topics, if the run has topics and the process is up.
+    /// The member's service for topics. `None` if the run has no topics or the process is down.
     pub streams: Option<Streams>,
     /// The logical timestamp of the member's last start. `agreed_at` is the timestamp at which the member
     /// last answered a `PrepareRemoval` request with success.

@@ -11,13 +11,14 @@ use quorate_kv::{DirectoryChange, GroupKind, NodeSettings, Placement};
 
 use super::world::{Order, Sim, World};
 
-/// How often `identify` checks whether the store has its id.
+/// How often `identify` checks whether the object store has an id yet.
 const CHECK_MS: u64 = 250;
 
 /// The maximum number of members that are added in a run, besides the founding members.
 const MAX_NEW_MEMBERS: u64 = 3;
 
-/// Gives the store its id once there are volumes, as the leader of the first group does.
+/// Gives the object store a random id once there are volumes. In the server, the leader of the first group
+/// does this.
 pub async fn identify(sim: Sim) {
     while sim.with(|world| world.view().directory.store_id().is_none()) {
         let due = sim.with(|world| {

@@ -98,8 +98,8 @@ async fn recover(sim: &Sim) -> Verdict {
     read_everything(sim).await
 }
 
-/// Restarts the members that could not read some entries of a file of blocks. A member retries such entries
-/// only at its next start, and says so in its log.
+/// Restarts the members that could not read some entries of a pack file. A member retries such entries only
+/// at its next start, and says so in its log.
 async fn restart_incomplete(sim: &Sim) {
     let incomplete = |world: &mut World| {
         world.up().into_iter().filter(|id| world.members[id].has_dormant()).collect::<Vec<_>>()

@@ -18,8 +18,8 @@ use crate::plant::Plant;
 /// The longest time between two comparisons of the members' reported status with their disks.
 const LOOK_MS: u64 = 800;
 
-/// The time allowed for a member to notice that a block is late at its last replica. It is also the time
-/// allowed for a member to act on a move.
+/// The time within which an uploading member must notice that a replica is late in storing a block. A member
+/// must act on a move within the same time.
 const UNNOTICED_MS: u64 = 2_100;
 
 pub async fn audit(sim: Sim) {

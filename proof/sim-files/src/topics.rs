@@ -1,4 +1,4 @@
-//! Topics beside the buckets, for `--protocol topics`. Each member also runs
+//! Adds Kafka topics to the simulated object store, for `--protocol topics`. Each member also runs
 //! [`Streams`](quorate_streams::Streams) with its background tasks, on the volumes of its object store. So
 //! the faults and the checks of blocks cover segments too.
 //!

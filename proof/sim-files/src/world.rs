@@ -128,7 +128,7 @@ pub struct BucketGroup {
 pub struct ShardGroup {
     /// The partitions to which batches were sent.
     pub partitions: BTreeSet<PartitionId>,
-    /// The blocks of the segments, each with the moment at which it was listed.
+    /// The blocks of the shard's segments, each with the moment at which the shard first referred to it.
     pub named: BTreeMap<BlockId, Moment>,
     /// Like [`BucketGroup::hidden_sweeps`], under [`Plant::FencedBlobListed`].
     pub hidden_sweeps: u32,
@@ -186,8 +186,8 @@ pub struct World {
     pub proposed_ms: BTreeMap<u64, u64>,
     /// The clients' requests in progress, by the number of their task.
     pub requests: BTreeMap<usize, Progress>,
-    /// When a member has lost its replica of a bucket: the logical timestamp at which it got a new replica,
-    /// by bucket and member. The value is `u64::MAX` while the member still has none.
+    /// Has an entry, by bucket and member, if the member has ever lost its replica of the bucket. The value
+    /// is the logical timestamp at which the member got a new replica, or `u64::MAX` while it has none.
     pub absent_until: BTreeMap<(u32, u64), u64>,
     /// The logical timestamp at which a replica last stopped with a command in progress, by bucket and
     /// member.

@@ -54,7 +54,7 @@ use recovery::Recovery;
 /// cut links).
 const WELL_KNOWN: usize = 0;
 
-/// See the [module](self).
+/// The simulated world of a Chord ring. See the [module](self).
 pub struct ChordWorld<R: Rules> {
     base: Base<Member<R>>,
     /// The keys that must not be lost.
@@ -140,9 +140,9 @@ impl<R: Rules + Clone> ChordWorld<R> {
         self.check_ring(node);
     }
 
-    /// Removes from the set of keys that must survive every key that only the node `lost` holds. If another
-    /// node is handing a key over to `lost`, its copy does not count: that node may still get the
-    /// acknowledgement and delete the copy.
+    /// Exempts the keys that only the node `lost` holds from the check that no key is lost. A copy on a node
+    /// that is handing the key over to `lost` does not count: that node may still get the acknowledgement and
+    /// delete its copy.
     fn forget_keys_of(&mut self, lost: usize) {
         let others = self.base.nodes.iter().filter(|node| node.place() != lost);
         let others: BTreeSet<u64> = others.flat_map(|node| node.keys_not_offered_to(node_id(lost))).collect();

@@ -23,7 +23,7 @@ use crate::protocol::Protocol;
 use crate::story::label::{Label, Value};
 use crate::story::trace::Reader;
 
-/// Returns the function that names the messages of a protocol.
+/// Returns the function that labels the messages of a protocol.
 pub fn reader(protocol: Protocol) -> Reader {
     match protocol {
         Protocol::Raft => |bytes| of_packet(raft::read, bytes),
@@ -36,7 +36,7 @@ pub fn reader(protocol: Protocol) -> Reader {
     }
 }
 
-/// Names the message in a packet. Returns `None` if it cannot be decoded.
+/// Labels the message in a packet. Returns `None` if it cannot be decoded.
 fn of_packet(read: fn(Bytes) -> Option<Label>, bytes: &Bytes) -> Option<Label> {
     let mut frames = FrameDecoder::default();
     frames.feed(bytes);

@@ -63,9 +63,9 @@ use ids::node_id;
 /// frame.
 const RECENT_BYTES: u64 = 4096;
 
-/// See the [module](self).
+/// A simulated node, which may be up, down or lost. See the [module](self).
 pub struct Node<C: Consensus> {
-    /// The position in the list of all nodes. The id of the node is one more.
+    /// The node's index in the list of all nodes. Its id is `place + 1`.
     pub place: usize,
     pub life: u64,
     stall: Stall,
@@ -79,7 +79,7 @@ pub struct Node<C: Consensus> {
 }
 
 impl<C: Consensus> Node<C> {
-    /// Creates a node of a group, with an empty log and this state.
+    /// Creates a node of the site `group`, with an empty log and `checkpoint` as its state.
     pub fn new(place: usize, group: usize, checkpoint: MemoryStorage, env: &mut Env) -> Self {
         env.checks.add_node(group);
         let permille = if env.swarm.skew { env.swarm.draw_rate(&mut env.random.host) } else { 1000 };

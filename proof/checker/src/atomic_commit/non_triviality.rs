@@ -16,7 +16,7 @@ const PROPERTY: &str = "AC4";
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,
-    /// The transactions in `polls` that were never open during a failure. Only these are required to commit.
+    /// The transactions in `polls` that were never open during a failure. AC4 applies only to these.
     unexcused: BTreeSet<Txn>,
     aborted: BTreeMap<Txn, u64>,
     broken: bool,

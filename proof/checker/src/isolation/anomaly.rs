@@ -70,7 +70,7 @@ pub enum Time {
     Realtime,
 }
 
-/// An observation that no order of the transactions explains.
+/// An observation that no serial order of the transactions explains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
     pub kind: Kind,

@@ -66,8 +66,8 @@ pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
 struct Search<'g> {
     graph: &'g Graph,
     inside: Vec<bool>,
-    /// For each node, the number of the search that last reached it. For the same node, `from` holds the node
-    /// and the edge by which that search reached it.
+    /// For each node, the number of the last search that reached it. The field `from` holds the node's
+    /// predecessor in that search, and the edge between the two.
     stamp: Vec<u32>,
     now: u32,
     from: Vec<(u32, u32)>,

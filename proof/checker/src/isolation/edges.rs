@@ -44,8 +44,7 @@ struct KeyEdges<'a, 'h> {
     index: &'a Index<'h>,
     key: &'a Key<'h>,
     at: u32,
-    /// For each version of the key, the access of the transaction that read this version and then wrote the
-    /// key (a read-modify-write).
+    /// The read-modify-writes of the key, indexed by the version that each of them read.
     next: BTreeMap<Version, Touch>,
     graph: &'a mut Graph,
 }
@@ -159,8 +158,8 @@ impl KeyEdges<'_, '_> {
     }
 }
 
-/// Adds the edges that order each process's own transactions. A transaction of unknown outcome gets no such
-/// outgoing edge, because it may take effect after later transactions of its process.
+/// Adds the edges that order each process's own transactions. No such edge leaves a transaction of unknown
+/// outcome, because that transaction may take effect after later ones of its process.
 fn processes(index: &Index, graph: &mut Graph) {
     let mut of: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for at in (0..index.history.len()).filter(|at| index.happened[*at]) {

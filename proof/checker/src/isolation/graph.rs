@@ -19,11 +19,11 @@ pub(super) enum Why {
     /// The source transaction wrote the value that the target transaction read.
     Wr { key: u32, value: u64 },
     /// The source transaction read a version that precedes the target's write of the value `next`. If `next`
-    /// is `None`, the target is an auxiliary node that stands for the key's later writers whose order is
+    /// is `None`, the target is the key's helper node. That node stands for the later writers whose order is
     /// unknown.
     Rw { key: u32, seen: Version, next: Option<u64> },
-    /// The second half of an `Rw` edge that passes through a key's auxiliary node. The target transaction
-    /// wrote the key, but the position of that write in the order of versions is unknown.
+    /// The second half of an `Rw` edge that passes through a key's helper node. The target transaction wrote
+    /// the key, but the position of that write in the order of versions is unknown.
     After { key: u32, value: u64 },
     /// A single client process completed the source transaction before it invoked the target transaction.
     Process,
@@ -62,7 +62,7 @@ impl Mask {
             Why::Time => Mask::TIME,
         };
         // `After` edges are always allowed. Such an edge is only the second half of an `Rw` edge that passes
-        // through an auxiliary node, and the mask has already been applied to the first half.
+        // through a helper node, and the mask has already been applied to the first half.
         (self.0 | Mask::AFTER.0) & kind.0 != 0
     }
 }

@@ -56,7 +56,7 @@ pub(super) struct Key<'h> {
     pub writes: BTreeMap<u64, Written>,
     pub touches: Vec<Touch>,
     pub chain: Vec<u64>,
-    /// The longest value that was read from the list, and the transaction that read it.
+    /// The longest read of the list: the elements that it returned, and the reading transaction.
     longest: (&'h [u64], u32),
     /// The versions of the register for which the store has reported a position in the order of writes. Each
     /// pair is a position and a value.
@@ -143,8 +143,8 @@ impl<'h> Index<'h> {
         }
     }
 
-    /// Finds the longest value that was read from each list. Also marks a transaction of unknown outcome as
-    /// having happened if one of its writes was read.
+    /// Finds the longest read of each list. Also marks a transaction of unknown outcome as having happened if
+    /// one of its writes was read.
     fn collect_lists(&mut self) {
         let mut open: Vec<usize> = (0..self.history.len()).filter(|at| self.happened[*at]).collect();
         // `open` is a stack, so reverse it to process the transactions in history order. Then a read of a
@@ -252,8 +252,8 @@ impl<'h> Index<'h> {
     }
 
     /// Checks the version that a transaction read. For a list, `value` is the last element that was read. The
-    /// earlier elements are checked elsewhere, once for all readers, as part of the longest value read from
-    /// that list.
+    /// earlier elements are checked elsewhere, once for all readers, as part of the longest read of that
+    /// list.
     fn judge_seen(&mut self, key: usize, by: u32, value: u64) {
         if !self.keys[key].list {
             self.judge_values(key, by as usize, &[value]);

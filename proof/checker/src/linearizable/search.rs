@@ -335,7 +335,7 @@ fn classes(order: &Order<'_>, ambiguous: &[&Operation]) -> Vec<Class> {
 }
 
 /// Returns, for each value that was read, the revisions that only an unanswered write can explain. These are
-/// the modification revisions that reads returned with the value, minus the revisions of answered writes.
+/// the `mod_revision`s with which the value was read, except those of answered writes.
 fn unexplained(order: &Order<'_>) -> BTreeMap<usize, BTreeSet<u64>> {
     let answered: BTreeSet<u64> =
         order.steps.iter().filter(|step| step.action.writes()).map(|step| step.revision).collect();

@@ -1,4 +1,4 @@
-//! Checks that a fetch has a reason for each record that it skips.
+//! Checks that a fetch skips only records that it is allowed to skip.
 //!
 //! One fetch reads one state of its partition, but a later fetch may read an earlier state. So the order in
 //! which compaction removes records is checked within each fetch only.
@@ -39,7 +39,8 @@ impl Fetch {
         Ok(())
     }
 
-    /// Returns the property that is violated, if any, by the removal of a committed record.
+    /// Checks that compaction was allowed to remove a committed record. Returns the violated property, if
+    /// any.
     fn broken_by_compaction(
         &self,
         log: &Log,

@@ -21,10 +21,10 @@ pub struct Transaction {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Ending {
-    /// The commit was never requested, or its only request was refused.
+    /// The commit was never requested, or was requested once and refused.
     #[default]
     Abort,
-    /// `invoked` is the time of the first request.
+    /// The producer has requested the commit. `invoked` is the time of its first request.
     Commit { invoked: u64, is_acknowledged: bool },
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Verdicts<'a> {
 }
 
 impl<'a> Verdicts<'a> {
-    /// Fails if NoAbortedRead is violated.
+    /// Finds the transactions that committed reads have seen. Fails if NoAbortedRead is violated.
     pub(super) fn of(history: &'a History) -> Result<Self, Violation> {
         let transactions = &history.transactions;
         let mut seen = BTreeSet::new();
@@ -84,9 +84,10 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// Returns a copy of a partition's history in which each offset commit within a transaction lasts from
-    /// the transaction's commit request to its end. Those of aborted transactions are left out. As in Kafka,
-    /// a plain commit overrides the offset that an open transaction holds.
+    /// Returns a copy of a partition's history, with the offset commits of transactions turned into plain
+    /// commits. Each then lasts from its transaction's commit request to that transaction's end. The commits
+    /// of aborted transactions are left out. As in Kafka, a plain commit overrides the pending offset of an
+    /// open transaction. So a commit that may have been overridden counts as unacknowledged.
     pub(super) fn resolve_commits(&self, partition: &Partition) -> Partition {
         let resolve = |operation: &Operation| {
             let Step::Commit { group, commit, .. } = operation.step else { return Some(operation.clone()) };
@@ -112,7 +113,8 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// Checks MarkerFinal, given that a read which began at `invoked` has found the partition's `end`.
+    /// Checks MarkerFinal against a read that began at `invoked` and returned the end offset `end`. If a
+    /// transaction ended before that read, all its records must lie below `end`.
     pub(super) fn check_end(&self, log: &Log, invoked: u64, end: u64) -> Result<(), Violation> {
         let ended = |record: &Record| self.transactions.get(&record.transaction?)?.ended;
         match log.range(end..).find(|(_, record)| ended(record).is_some_and(|ended| ended < invoked)) {

@@ -70,8 +70,8 @@ pub struct Stream {
     pub start_revision: u64,
     /// The messages received, in order of arrival.
     pub received: Vec<Received>,
-    /// The watcher must have received every event up to this revision, because the test has waited for it to
-    /// catch up. 0 means no such requirement.
+    /// The watcher must have received every event up to this revision, because the test has waited for the
+    /// watcher to catch up. 0 means no such requirement.
     pub complete_through: u64,
 }
 

@@ -86,7 +86,8 @@ fn plans(most: usize) -> impl Strategy<Value = Vec<Plan>> {
     prop::collection::vec(plan, 2..=most)
 }
 
-/// Executes a plan, with reads served from `states`. Returns the operations, and the writes by key.
+/// Executes a planned transaction. Its reads are served from `states`, the store's states so far. Returns the
+/// operations, and the written values by key. `value` is the counter that makes these values unique.
 fn carry_out(plan: &Plan, states: &[Store], lists: bool, value: &mut u64) -> (Vec<Op>, Store) {
     let (mut ops, mut own) = (Vec::new(), Store::new());
     for (kind, key, back) in &plan.ops {

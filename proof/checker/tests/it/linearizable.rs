@@ -246,8 +246,8 @@ fn versions_borrowed_from_too_few_ambiguous_writes_fail() {
         check(&history).unwrap();
         let is_lost = |o: &&Operation| o.outcome == Completion::Ambiguous && o.call.value().is_some();
         let lost = history.iter().filter(is_lost).count();
-        // Add one to the versions in the later reads, as if the key had had one more put. Do so for several
-        // lifetimes of the key (from creation to deletion): more than the ambiguous writes can explain.
+        // Add one to the versions in the later reads, as if the key had had one more put. Do so in more
+        // lifetimes of the key (from creation to deletion) than the ambiguous writes can explain.
         let mut bumped = std::collections::BTreeSet::new();
         for operation in history.iter_mut().skip(6_000) {
             let Completion::Ok(Return::Get { record: Some(record), .. }) = &mut operation.outcome else {

@@ -1,4 +1,4 @@
-//! The checks on replicas: commits, state hashes, elections, logs.
+//! Tests the checkers that observe replicas: their commits, state hashes, elections and logs.
 
 use crate::common::broken;
 use quorate_checker::chosen::ChosenStays;

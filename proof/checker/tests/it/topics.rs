@@ -1,4 +1,4 @@
-//! Each promise of topics fails on a bad history, and holds on the nearest good one.
+//! Tests the checker of topics. Each property must fail on a bad history, and hold on a similar good one.
 
 use quorate_checker::topics::{
     Commit, Ending, Fetch, History, Operation, Partition, Produced, Record, Retention, Step, Transaction,
@@ -15,7 +15,7 @@ fn produce(sequence: u64, outcome: Produced) -> Step {
     Step::Produce { records: vec![record(sequence)], outcome }
 }
 
-/// `records` are pairs of an offset and a sequence number.
+/// Returns a fetch from `offset` that finds `records`, each given as an offset and a sequence number.
 fn fetch(offset: u64, records: &[(u64, u64)]) -> Step {
     let end = records.last().map_or(offset, |(last, _)| last + 1);
     let records = records.iter().map(|&(at, sequence)| (at, record(sequence))).collect();
@@ -37,7 +37,8 @@ fn violated_under(retention: Retention, steps: &[Step]) -> Option<&'static str> 
     verdict(retention, Transaction::default(), &[&first, steps].concat())
 }
 
-/// Runs the steps at the times 0, 1 and so on. `transaction` has the id `TRANSACTION`.
+/// Checks a history in which the steps happen at times 0, 1 and so on. Returns the violated property, if any.
+/// `transaction` gets the id `TRANSACTION`.
 fn verdict(retention: Retention, transaction: Transaction, steps: &[Step]) -> Option<&'static str> {
     let operation = |(step, at): (&Step, u64)| Operation { invoked: at, answered: at, step: step.clone() };
     let operations = steps.iter().zip(0..).map(operation).collect();
@@ -106,7 +107,7 @@ fn transactional(sequence: u64) -> Record {
     Record { transaction: Some(TRANSACTION), ..record(sequence) }
 }
 
-/// Returns a transaction whose commit is requested at the time 1, and that has ended at the time 2.
+/// Returns a transaction that requests its commit at time 1 and has ended by time 2.
 fn committing(is_acknowledged: bool) -> Transaction {
     Transaction { ending: Ending::Commit { invoked: 1, is_acknowledged }, ended: Some(2) }
 }
@@ -115,7 +116,8 @@ fn store(log: &[Record]) -> Step {
     Step::Produce { records: log.to_vec(), outcome: Produced::At(0) }
 }
 
-/// Returns a committed fetch of all of `log` that finds the records at these offsets.
+/// Returns a `read_committed` fetch that covers all of `log`, but finds only the records at the offsets in
+/// `found`.
 fn scan(log: &[Record], found: &[u64]) -> Step {
     let records = found.iter().map(|&offset| (offset, log[offset as usize])).collect();
     Step::Fetch(Fetch { offsets: 0..log.len() as u64, records, is_committed: true })

@@ -92,8 +92,7 @@ pub struct Env {
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
     pub releases: Releases,
-    /// The notifications that the simulated object store has yet to receive, each with the index of the node
-    /// that it concerns.
+    /// The notices that the simulated object store has yet to receive. Each comes with the index of its node.
     pub notices: Vec<(usize, Notice)>,
     queue: BinaryHeap<Scheduled>,
     scheduled: u64,

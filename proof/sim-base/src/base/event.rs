@@ -139,7 +139,7 @@ pub enum Request {
     Write(Command),
     Read(Range),
     KeepAlive(LeaseId),
-    /// A request of the guest, a user with few permissions.
+    /// A request of the user `guest`, who has few permissions.
     AsGuest(Box<Request>),
     /// A transaction across keyspaces.
     Transact(Box<transactions::Begin>),

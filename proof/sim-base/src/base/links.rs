@@ -10,7 +10,8 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 
 impl<N: SimNode> Base<N> {
-    /// Replaces the current cuts with new ones, which are repaired after a while.
+    /// Repairs all cut links, and then cuts each link for which `is_cut(from, to)` is true. Schedules the
+    /// repair of these links. `what` names the fault in the trace.
     pub fn cut(&mut self, what: &'static str, random: &mut Random, is_cut: impl Fn(usize, usize) -> bool) {
         self.env.repair_links();
         let mut links = Vec::new();

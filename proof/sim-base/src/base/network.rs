@@ -179,7 +179,7 @@ impl Env {
         delay + bytes as u64 * US_PER_KIB / 1024
     }
 
-    /// Schedules the arrival of a packet and returns its time.
+    /// Schedules the arrival of a packet and returns the arrival time.
     fn deliver(&mut self, from: usize, to: usize, bytes: Bytes, state: PacketState) -> u64 {
         let mut at = self.now + self.delay(from, to, bytes.len());
         let fifo = self.swarm.timing.fifo;

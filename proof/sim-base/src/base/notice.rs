@@ -67,9 +67,9 @@ pub enum Notice {
 
 /// A notice from the node's replica of a shard or of the catalog.
 pub enum ShardNotice {
-    /// The replica has restored this state, or has reached it by applying entries.
+    /// The replica's new state, after a restore or after applying entries.
     State(MemoryStorage),
-    /// The replica believes that this member is the leader.
+    /// The id of the member that the replica believes to be the leader, if any.
     Leader(Option<u64>),
     /// This node is the first to apply a command. `state` is the shard's state after the command.
     Committed {

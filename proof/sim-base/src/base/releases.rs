@@ -14,7 +14,8 @@ use crate::faults::Fault;
 const OLD: Levels = Levels::UNSAID;
 const NEW: Levels = Levels::OWN;
 
-/// The cluster levels that each node supports, for the nodes that have started and are not lost.
+/// The range of cluster levels that each node supports. Only nodes that have started and are not lost are
+/// listed.
 #[derive(Debug)]
 pub struct Releases {
     random: Random,

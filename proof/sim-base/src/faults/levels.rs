@@ -5,8 +5,8 @@ use quorate_protocol::Random;
 use super::{Chance, FaultClass, Group};
 use crate::draw::{intensity, one_of};
 
-/// The fault classes whose probabilities [`Faults::draw`] draws first, in this order. Some of them are drawn
-/// by special rules. The probabilities of all other classes are drawn afterwards.
+/// [`Faults::draw`] draws the probabilities of these fault classes first, in this order, and some of them by
+/// special rules. It draws the probabilities of all other classes afterwards.
 const DRAWN: [FaultClass; 11] = [
     FaultClass::Loss,
     FaultClass::Duplicates,

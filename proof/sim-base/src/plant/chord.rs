@@ -6,7 +6,7 @@ use super::{Plant, is_planted};
 
 pub use quorate_chord::Corrected;
 
-/// The corrected rules, except for the one that the planted bug breaks.
+/// Chord's rules as corrected by Zave, except for the one that the planted bug breaks.
 #[derive(Clone, Debug)]
 pub struct Broken;
 

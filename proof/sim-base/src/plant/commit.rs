@@ -5,7 +5,7 @@
 
 use quorate_commit::{Paper, Rules};
 
-/// The published rules, except for the one that the planted bug breaks.
+/// The correct rules of atomic commit, except for the one that the planted bug breaks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Broken;
 

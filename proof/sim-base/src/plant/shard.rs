@@ -7,18 +7,18 @@ use quorate_streams::batch::Header;
 
 use super::Plant;
 
-/// The prefix of the keys that hold the batches of tails.
+/// A shard's store keeps the batches of all tails under keys with this prefix.
 const BATCHES: &[u8] = b"r";
 
-/// The value of a batch's key begins with a timestamp of this size, which the batch follows.
+/// A stored batch is preceded by a timestamp of this size.
 const TIME_BYTES: usize = 8;
 
-/// The position of the producer's id in the value of a batch's key.
+/// The position of the producer id in a stored value (the timestamp followed by the batch).
 const PRODUCER: std::ops::Range<usize> = 51..59;
 
-/// Implements [`Plant::SequencesForgotten`] on a state that was just restored. The state is derived again,
-/// from a copy of its store in which the batches of the tails have no producers, except in transactions. The
-/// store itself stays.
+/// Implements [`Plant::SequencesForgotten`] on a state that was just restored. Copies the store, and erases
+/// the producer ids from the non-transactional batches in the copy's tails. Then rebuilds the in-memory state
+/// from that copy. The original store is kept unchanged.
 pub fn forget_sequences(plant: Option<Plant>, state: &mut ShardState<MemoryStorage>) {
     if plant != Some(Plant::SequencesForgotten) {
         return;

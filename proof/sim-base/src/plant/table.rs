@@ -253,7 +253,7 @@ bugs! {
     MoveWithoutGeneration: "move-without-generation", ANY,
         "docs/etcd/keyspaces.md: a report settles one move",
         "a voter removes its data";
-    /// A node removes a replica as soon as its own copy of the directory does not name it.
+    /// A node removes a replica as soon as the node's own copy of the directory does not list that replica.
     OldDirectoryFollowed: "old-directory-followed", ANY,
         "docs/etcd/keyspaces.md: a replica leaves when the others are complete",
         "a voter removes its data";

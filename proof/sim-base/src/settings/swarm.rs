@@ -23,7 +23,7 @@ use super::files::Store;
 use crate::draw::one_of;
 use crate::faults::Faults;
 
-/// See the [module](self).
+/// The settings of one run, as drawn from its seed. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Swarm {
     /// The number of replicas, in all groups together.
@@ -35,7 +35,7 @@ pub struct Swarm {
     /// The number of random steps that the operator takes in a run that tests operator commands; 0 in all
     /// other runs.
     pub operations: usize,
-    /// The number of buckets in a run that tests operator commands. With any, the run also has a shard.
+    /// The number of buckets in a run that tests operator commands. If it is not 0, the run also has a shard.
     pub buckets: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,

@@ -16,13 +16,13 @@ use super::label::Label;
 /// Receives the events of a run in their order.
 pub type Sink<'a> = &'a mut dyn FnMut(&TraceEntry);
 
-/// Names the message in a packet, if it can be decoded.
+/// A function that returns the label of the message in a packet, or `None` if it cannot be decoded.
 pub type Reader = fn(&Bytes) -> Option<Label>;
 
 /// The numbers of the messages that have not arrived yet, by sender, receiver and digest.
 type InFlight = BTreeMap<(usize, usize, u64), VecDeque<u64>>;
 
-/// See the [module](self).
+/// The hash of a run and, if recording is on, its events. See the [module](self).
 pub struct Trace {
     hash: u64,
     events: u64,

@@ -44,7 +44,7 @@ pub struct ReplicaId {
     node: u64,
 }
 
-/// See the [module](self).
+/// The checkers that observe all replicas of a run. See the [module](self).
 pub struct Checks {
     sparse: bool,
     groups: BTreeMap<usize, Group>,
@@ -201,7 +201,7 @@ impl Checks {
         }
     }
 
-    /// Returns the ballot that identifies a leader's period in office. In a dense log a round has only one
+    /// Returns the ballot that identifies one period of leadership. In a dense log a round has only one
     /// leader, so the ballot's node is set to 0.
     fn leader_ballot(&self, ballot: Ballot) -> LogBallot {
         LogBallot { round: ballot.round, node: if self.sparse { ballot.node.0 } else { 0 } }
@@ -322,7 +322,7 @@ impl Checks {
     }
 
     /// Checks TransferBeforeRemoval after a leader has taken a step towards the desired membership. `before`
-    /// is its status before that step, `now` its membership after it.
+    /// is the leader's status before the step, and `now` is its membership afterwards.
     pub fn reconciled(&mut self, before: &Status, now: &Membership, has_transferred: bool) {
         let votes = |node| [&before.membership, now].map(|membership| membership.voters().contains(node));
         let successor = before.peers.iter().find(|peer| peer.active && votes(peer.node) == [true, true]);

@@ -1,4 +1,5 @@
-//! Encodes the batches of the simulated clients, and reads fetched ones in the way of Kafka's consumers.
+//! Encodes the record batches of the simulated producers, and decodes fetched batches as Kafka's consumers
+//! do.
 //!
 //! Each record has one header, which identifies the record in the history. The record's value cannot serve
 //! for that, since a tombstone has no value.
@@ -14,10 +15,10 @@ use quorate_streams::compaction::Compression;
 use quorate_streams::record::{self, Sequence};
 use quorate_streams::{Fetched, Read};
 
-/// The maximum size of a record, including the record in a transaction's commit or abort marker.
+/// The maximum size of a record. The limit also covers the control record in a commit or abort marker.
 pub const RECORD_BYTES: usize = 20;
 
-/// The simulated producers compress nothing.
+/// A stand-in for the compression codecs: the simulated producers compress nothing.
 pub struct Uncompressed;
 
 impl Compression for Uncompressed {
@@ -30,7 +31,8 @@ impl Compression for Uncompressed {
     }
 }
 
-/// Returns the batch for these records, which are all in the same transaction or all in none.
+/// Encodes these records as one batch. Either all of them belong to the same transaction, or none is
+/// transactional.
 pub fn encode(sequence: Sequence, records: &[Record], timestamp_ms: u64) -> Bytes {
     let fields = |record: &Record| {
         let numbers = [record.sequence, record.transaction.unwrap_or(0)].map(|it| (it as u32).to_be_bytes());
@@ -61,8 +63,9 @@ fn decode(real: &record::Record<'_>) -> Option<Record> {
     })
 }
 
-/// Returns what an application gets of a fetch. A producer's batches are dropped from the first offset of its
-/// aborted transaction up to its next marker.
+/// Decodes a fetch response into the records that a consumer delivers to its application. Drops the batches
+/// of each aborted transaction: its producer's batches from the transaction's first offset up to the next
+/// marker.
 pub fn consume(read: Read, Fetched { batches, mut aborted, .. }: Fetched) -> Fetch {
     let offset = read.offset as u64;
     let mut fetch = Fetch { offsets: offset..offset, records: Vec::new(), is_committed: read.is_committed };

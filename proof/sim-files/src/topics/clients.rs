@@ -23,7 +23,8 @@ const DEADLINE_MS: u64 = 120_000;
 /// The longest pause before a client repeats a request.
 pub const RETRY_MS: u64 = 200;
 
-/// The number of records that `retention.bytes` keeps even if each is a batch of its own.
+/// The minimum number of records that the topic `sized` retains. Its `retention.bytes` has room for this many
+/// batches of one record each.
 const KEPT_RECORDS: u64 = 6;
 
 /// The maximum number of records in a batch.
@@ -41,8 +42,9 @@ struct Plan {
     retention: Retention,
 }
 
-/// Runs are shorter than the default retention of a week, so only a wrong clock could expire records of
-/// `kept`. The skew of healthy clocks exceeds the retention of `timed`, so that topic promises nothing.
+/// The topics of every run. `kept` has the default retention of a week, which is longer than any run, so only
+/// a wrong clock could expire its records. The retention of `timed` is shorter than the skew of healthy
+/// clocks, so its records may expire at any time.
 const TOPICS: [Plan; 5] = [
     Plan { name: "kept", partitions: 2, setting: None, retention: Retention::All },
     Plan {
@@ -86,7 +88,7 @@ pub struct Client {
     pub sim: Sim,
     pub number: u64,
     pub partitions: Arc<[Partition]>,
-    /// The client waits for each answer until the member gives it or crashes.
+    /// If true, the client waits up to `DEADLINE_MS` for each answer, so in effect it never times out.
     pub is_patient: bool,
     deadline_ms: u64,
 }

@@ -96,7 +96,8 @@ impl Consumer {
         }
     }
 
-    /// Fetches from `offset`, and returns the next position. That is the start if `offset` is out of range.
+    /// Fetches from `offset`, and returns the offset for the next fetch. If `offset` is out of range, returns
+    /// the partition's start offset.
     async fn fetch(&self, partition: Partition, offset: u64, max_bytes: u32) -> Result<u64, Error> {
         let Partition { shard, id, .. } = partition;
         let read = Read { partition: id, offset: offset as i64, max_bytes, is_committed: self.is_committed };

@@ -34,10 +34,10 @@ struct Process {
 }
 
 impl Sim {
-    /// Starts a member's logic for topics, on the volumes of its object store.
+    /// Starts a member's service for topics. It stores its segments on the volumes of the object store.
     pub fn start_streams(&self, id: u64, files: &ObjectStore) {
         let mut world = self.world();
-        // In the size of a tail, each batch counts with an overhead of a few hundred bytes.
+        // These limits hold only a few batches: each counts a few hundred extra bytes towards a tail's size.
         let options = Options {
             segment_bytes: one_of(&mut world.random, &[100, 600, 2_000]),
             tails_bytes: one_of(&mut world.random, &[1_500, 1 << 20]),
@@ -63,8 +63,8 @@ impl Sim {
         });
     }
 
-    /// Queues an [`Order`] for the nodes, with a new request number. The task yields the reply, or the error
-    /// `lost` after a timeout.
+    /// Queues an [`Order`] for the nodes, with a new request number. The returned future yields the reply, or
+    /// `Err(lost)` after a timeout.
     fn ask<O: FnOnce(u64) -> Order>(&self, order: O, lost: Error) -> Task<'static, Reply> {
         let (end, reply) = channel();
         let mut world = self.world();
@@ -103,8 +103,9 @@ impl Process {
         Ok(self.with_hidden_sweeps(shard, answer))
     }
 
-    /// Implements [`Plant::BatchAfterMarker`]: tries an append. If the shard refuses a batch because its
-    /// transaction has ended, increments the transaction number in the batch's ticket.
+    /// Implements [`Plant::BatchAfterMarker`]. Tries the append once. If the shard refuses a batch because
+    /// its transaction has ended, changes `command` so that the batch claims to belong to the next
+    /// transaction.
     async fn reopen_ended(&self, shard: u32, command: &mut Command, time_ms: u64) -> Result<(), Error> {
         let trial = ShardRequest::Execute { command: command.clone(), time_ms };
         if let Command::Append(appends) = command
@@ -117,9 +118,9 @@ impl Process {
         Ok(())
     }
 
-    /// Under [`Plant::FencedBlobListed`], adds the sweeps that were never proposed to the epoch in an answer.
-    /// New blobs and the removal of garbage then use a later epoch than the one with which the shard fences
-    /// blobs.
+    /// Under [`Plant::FencedBlobListed`], `Sweep` commands are not proposed, so the shard's epoch falls
+    /// behind. This function adds the number of these commands to the epoch in an answer. Uploads and garbage
+    /// collection then use a later epoch than the shard uses for fencing.
     fn with_hidden_sweeps(&self, shard: u32, mut answer: Answer) -> Answer {
         if let Answer::Summary { epoch, .. } | Answer::Unlisted { epoch, .. } = &mut answer {
             *epoch += self.sim.world().topics.shards.get(&shard).map_or(0, |shard| shard.hidden_sweeps);

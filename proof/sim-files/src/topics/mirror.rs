@@ -1,5 +1,5 @@
-//! A copy of a replica's state, for the methods of the host that answer at once. Tasks cannot borrow the
-//! nodes, where the replica itself is.
+//! A copy of a replica's state, for the host's synchronous methods. The replica itself is part of a simulated
+//! node, which tasks cannot borrow.
 
 use quorate_group::Replicated;
 use quorate_kv::{MemoryStorage, State};
@@ -10,12 +10,12 @@ use crate::executor::End;
 #[derive(Default)]
 pub struct Mirror {
     storage: MemoryStorage,
-    /// The state in `storage`, once a query has needed it.
+    /// The state that is restored from `storage` on first use.
     state: Option<ShardState<MemoryStorage>>,
     pub leader: Option<u64>,
     /// When the last linearizable read of this replica began.
     pub current_ms: Option<u64>,
-    /// The fetches that wait for the next state.
+    /// The fetches that are waiting for the state to change.
     pub fetches: Vec<End<()>>,
 }
 
@@ -24,7 +24,7 @@ pub fn restore(storage: MemoryStorage) -> ShardState<MemoryStorage> {
 }
 
 impl Mirror {
-    /// Takes the replica's next state, and wakes the fetches.
+    /// Replaces the copy with the replica's new state, and wakes the waiting fetches.
     pub fn replace(&mut self, storage: MemoryStorage) {
         self.storage = storage;
         self.state = None;

@@ -1,5 +1,6 @@
 //! An idempotent producer. It has a few batches in flight for one partition, and repeats each until it is
-//! acknowledged. The batches travel together, or each to a member of its own, so that they are reordered.
+//! acknowledged. It sends the batches either in one request, or in separate requests to random members, which
+//! can reorder them.
 
 use bytes::Bytes;
 use quorate_checker::topics::{Produced, Record, Step};
@@ -25,7 +26,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Writes records until the faults have ended and all its batches are acknowledged.
+    /// Writes records until the faults have ended and all batches are acknowledged.
     pub async fn run(client: Client) -> Option<()> {
         let new_id = || client.request(|streams| async move { streams.new_producer().await });
         let id = client.insist("the start of a producer", new_id).await?;
@@ -61,7 +62,7 @@ impl Producer {
             for request in Vec::from_iter(pending.chunks(size).map(start)) {
                 errors.extend(request.await?);
             }
-            // This is fatal to a real producer as well. The check of the history reports it.
+            // A sequence error for the oldest batch is fatal, as for a real producer. The checker reports it.
             if errors[0] == Some(Error::OutOfOrderSequence) {
                 return None;
             }

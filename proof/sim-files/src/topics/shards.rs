@@ -1,4 +1,4 @@
-//! Follows the replicas of shards, and checks the commands that they commit.
+//! Tracks the state of the shards' replicas, and checks the commands that they commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::mirror::restore;
 use crate::base::notice::ShardNotice;
 use crate::world::{World, complete, note};
 
-/// Returns the blobs to which a fetch of a whole partition is directed.
+/// Returns the blobs of a partition's segments, as a fetch of the whole partition finds them.
 fn segments(state: &ShardState<MemoryStorage>, partition: PartitionId) -> Vec<Blob> {
     let offset = state.bounds(partition).map_or(0, |bounds| bounds.start_offset);
     let reads = vec![Read { partition, offset, max_bytes: u32::MAX, is_committed: false }];

@@ -24,7 +24,7 @@ const SHARED_ID: &str = "orders";
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Steady,
-    /// Appears now and then, and fences the steady producer.
+    /// Starts now and then with the same transactional id as `Steady`, and so fences that producer.
     Rival,
     /// Takes a new transactional id whenever it has abandoned a transaction, so only the coordinator can end
     /// that transaction.
@@ -33,16 +33,17 @@ enum Role {
 
 const ROLES: [Role; 3] = [Role::Steady, Role::Rival, Role::Forgetful];
 
-/// The number of the first producer in the history. The other clients have lower numbers.
+/// The number that identifies the first transactional producer in the history. All non-transactional clients
+/// have lower numbers.
 const FIRST_NUMBER: u64 = 100;
 
 const MAX_BATCHES: u64 = 3;
 
-/// How often a request is sent before the producer gives up its transaction.
+/// How many times a request is sent before the producer gives up its transaction.
 const ATTEMPTS: usize = 3;
 
-/// The longest delay of a stray batch, which its producer does not wait for. The member delays the batch
-/// after it has got the ticket from the coordinator.
+/// The longest delay of a *stray* batch: a batch whose producer goes on without waiting for the answer. The
+/// member delays the append after the coordinator has added the partition to the transaction.
 const STRAY_MS: u64 = 400;
 
 /// Runs the producers until the faults have ended. Their last transactions may stay open.
@@ -92,7 +93,8 @@ struct Application {
     id: String,
     producer: Producer,
     renews_epoch: bool,
-    /// By partition: the sequence number of the next record in the history, and of the epoch's first.
+    /// For each partition, two sequence numbers as the history counts them: that of the next record, and that
+    /// of the first record in the current producer epoch. Their difference is Kafka's sequence number.
     sequences: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -117,7 +119,7 @@ impl Application {
             if !self.client.is_faulty() {
                 return Some(());
             }
-            // While a batch may be in flight, the producer keeps its id. Under a new id, that batch would not
+            // Keep the transactional id while a batch may be in flight. Under a new id, that batch would not
             // be fenced, and could be appended after the next transaction's batches.
             if role == Role::Forgetful && left.as_ref().is_none_or(|open| open.stray.is_none()) {
                 self.id = format!("job-{}", self.client.stamp());
@@ -139,8 +141,8 @@ impl Application {
         }
     }
 
-    /// Gets a new epoch. If `has_producer`, half of the requests name the current producer id and epoch. The
-    /// others name none, like those of a process that has just started.
+    /// Obtains a new producer epoch. If `has_producer`, half of the requests carry the current producer id
+    /// and epoch. The other requests omit them, as a process does that has just started.
     async fn init(&mut self, has_producer: bool) -> Option<()> {
         self.renews_epoch = self.client.below(2) == 0;
         self.client.is_patient = !self.renews_epoch;
@@ -165,8 +167,9 @@ impl Application {
         }
     }
 
-    /// Records that all markers of a transaction are written. Then reads the bounds of its stray batch's
-    /// partition and its group's offset, so that the history shows anything that is still open.
+    /// Records that all markers of a transaction are written. If a batch may still be in flight, then reads
+    /// the bounds of its partition. If the transaction had an offset, reads the consumer group's offset.
+    /// These reads let the checker detect effects that come after the transaction's end.
     async fn note_end(&self, open: Open) {
         let now = self.client.stamp();
         self.change(&open, |transaction| transaction.ended = Some(now));
@@ -182,7 +185,7 @@ impl Application {
         change(self.client.sim.world().topics.history.transactions.entry(open.id).or_default());
     }
 
-    /// Runs one transaction. Returns `None` if the producer needs a new epoch before the next.
+    /// Runs one transaction. Returns `None` if the producer needs a new epoch before its next transaction.
     async fn transact(&mut self, open: &mut Open) -> Option<()> {
         let sim = self.client.sim.clone();
         let is_written = self.write(open).await.is_ok();
@@ -194,7 +197,7 @@ impl Application {
             }
             10..65 if is_written => self.end(open, true).await,
             65..70 if is_written => {
-                // The commit races with the timeout.
+                // Wait, so that the commit races with the transaction's timeout.
                 sim.idle(2_000).await;
                 self.end(open, true).await
             }
@@ -219,8 +222,8 @@ impl Application {
         if self.client.below(2) == 0 { self.hold_offset(open).await } else { Ok(()) }
     }
 
-    /// Returns a task that sends a new batch until it is acknowledged or refused. The member that serves it
-    /// waits for up to `delay_ms` after it has the ticket.
+    /// Returns a future that sends a new batch, with a few retries. The serving member first has the
+    /// coordinator add the partition to the transaction, and then waits up to `delay_ms` before the append.
     fn batch(
         &mut self,
         open: &Open,
@@ -269,7 +272,7 @@ impl Application {
         }
     }
 
-    /// Adds an offset to the transaction. Its metadata is the id of the transaction.
+    /// Adds a consumer group's offset to the transaction. The offset's metadata is the transaction's id.
     async fn hold_offset(&self, open: &mut Open) -> Result<(), Error> {
         let client = &self.client;
         let partition = client.any_partition();
@@ -297,7 +300,7 @@ impl Application {
         repeat(client, attempt).await.map(|_| client.sim.world().count("offsets in transactions"))
     }
 
-    /// Commits or aborts. Returns `None` unless that is acknowledged.
+    /// Commits or aborts the transaction. Returns `None` unless the request is acknowledged.
     async fn end(&mut self, open: &Open, is_commit: bool) -> Option<()> {
         let Application { ref client, ref id, producer, renews_epoch, .. } = *self;
         let invoked = client.stamp();

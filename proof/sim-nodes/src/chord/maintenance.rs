@@ -1,6 +1,6 @@
-//! The periodic work of the host of a simulated Chord node: joining the ring, searching the node's keys for
-//! any that belong to another node (a sweep), checking that lookups find the node, starting the lookups of
-//! the simulated load, and leaving the ring.
+//! The periodic work of a simulated Chord node. The node joins and leaves the ring, checks that lookups find
+//! it, and starts the lookups of the simulated load. It also *sweeps*: it searches its keys for any that
+//! belong to another node.
 
 use quorate_chord::{Chord, Event as Input, Id, Manner, Peer, Phase, Rules};
 

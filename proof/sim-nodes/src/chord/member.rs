@@ -303,7 +303,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Sends the messages that are due to offer keys to other nodes.
+    /// Sends the offers of keys to other nodes, if they are due for a first attempt or a retry.
     pub(super) fn send_offers(&mut self, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         let due = process.keys.due(process.ticks);

@@ -34,8 +34,8 @@ enum InFlight {
     None,
 }
 
-/// The cases to check. Each case is a pair: the reply that arrives, among those in flight; and whether the
-/// `Leaving` messages of departed nodes arrive.
+/// The cases to check. Each pair says which of the replies in flight arrives, and whether the `Leaving`
+/// messages of departed nodes arrive.
 const CASES: [(InFlight, bool); 6] = [
     (InFlight::First, true),
     (InFlight::Last, true),
@@ -45,8 +45,8 @@ const CASES: [(InFlight, bool); 6] = [
     (InFlight::None, false),
 ];
 
-/// Returns the states that all running nodes will have in one of the `CASES`, assuming that the
-/// `additional` farewell messages arrive too.
+/// Returns the states that all running nodes will have in one of the `CASES`, assuming that the `Leaving`
+/// messages in `additional` arrive too.
 fn views<R: Rules + Clone>(
     nodes: &[Member<R>],
     (reply, farewells): (InFlight, bool),

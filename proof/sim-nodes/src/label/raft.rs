@@ -1,4 +1,4 @@
-//! The messages of Raft.
+//! Labels for the messages of Raft in a trace.
 
 use std::fmt::Arguments;
 

@@ -340,7 +340,8 @@ fn recorded_writes(work: &Work, before: Option<&BTreeMap<(usize, Bytes), usize>>
     recorded
 }
 
-/// Converts the reads and writes of a committed transaction for the history.
+/// Converts the reads and writes of a committed transaction for the history. The writes are included only if
+/// `first` is true, which means that the transaction took its success branch.
 fn recorded_ops(work: &Work, first: bool, answers: &[(SiteId, Bytes)]) -> Vec<Recorded> {
     let mut recorded = Vec::new();
     let mut before = BTreeMap::new();

@@ -24,12 +24,12 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// An idle group may keep only the newest log segments from being reused, and at most this many. If the group
-/// still needs an older segment, its entries are written again at the end of the log.
+/// An idle group may pin (keep from reuse) only this many of the newest log segments. If the group still
+/// needs an older segment, its entries are written again at the end of the log.
 const MAX_PINNED_SEGMENTS: usize = 4;
 
-/// The maximum number of reports of completed moves that a node keeps, in order to propose them again much
-/// later as delayed duplicates (see `report_late`).
+/// A node keeps at most this many reports of completed moves. It proposes them again much later, to simulate
+/// delayed duplicates (see `report_late`).
 const MAX_LATE_REPORTS: usize = 8;
 
 /// The groups that are waiting to learn from the directory which members they should have. The value is the

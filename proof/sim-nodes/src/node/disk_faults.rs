@@ -42,11 +42,11 @@ impl Operations {
     }
 }
 
-/// A fault that is to hit one operation.
+/// A fault that will hit one disk operation.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskFault {
     pub operations: Operations,
-    /// How many of these operations succeed before the fault.
+    /// How many operations of this type succeed before the fault.
     pub after: u64,
     pub verdict: Injection,
     pub fault: Fault,

@@ -64,7 +64,7 @@ impl<C: Consensus> Replica<C> {
         let core = C::recover(config(cx.process.id(), cx.group, cx.env), found, cx.env.random.host.fork());
         let mut service: Box<dyn Service> = match kind {
             _ if cx.env.swarm.is_atomic() => Box::new(LedgerService::new(cx)),
-            // The lab in a browser has neither kind, and is smaller without their code.
+            // The browser build runs no buckets or shards, and is smaller without their code.
             GroupKind::Bucket if cfg!(not(target_arch = "wasm32")) => Box::new(BucketService::default()),
             GroupKind::Shard if cfg!(not(target_arch = "wasm32")) => Box::new(ShardService::new(cx)),
             _ => Box::new(KeyspaceService::new(cx)),

@@ -1,4 +1,4 @@
-//! A replica of a shard or of the catalog. It serves the requests of the member's logic for topics.
+//! A replica of a shard or of the catalog. It serves the requests that the member's service for topics sends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,8 @@ pub enum ShardRequest {
 
 pub struct ShardService {
     running: Running<Kind>,
-    /// The requests that wait for their command or for the group coordinator.
+    /// The numbers of the requests that wait for their command to be applied, or for an answer from the
+    /// coordinator of consumer groups.
     undecided: BTreeSet<u64>,
     /// The queries that wait for their linearizable read to be confirmed, by request number.
     queries: BTreeMap<u64, Query>,
@@ -68,7 +69,8 @@ impl Service for ShardService {
             Work::ReadFailed(id) => self.end_read(id.0, false, cx),
             Work::Dropped(proposals) => {
                 let decoded = proposals.iter().cloned().flat_map(Reader::whole::<Proposal>);
-                // The group coordinator has the origin 0, and numbers its commands by itself.
+                // Skip the group coordinator's own commands (origin 0): their numbers are not request
+                // numbers.
                 for proposal in decoded.filter(|proposal| proposal.origin != 0) {
                     self.decide(proposal.request, Err(Error::Unavailable), cx);
                 }
@@ -164,7 +166,7 @@ impl ShardService {
                 self.decide(request, Ok(Response::Outcome(outcome)), cx)
             }
             streams::Output::Group { token, answer } => self.decide(token, answer.map(Response::Group), cx),
-            // Fetches that wait are woken by every new state.
+            // Nothing to do: every change of the state already wakes the waiting fetches.
             streams::Output::Appended(_) => {}
             streams::Output::Txn(_) => unreachable!("no simulated transaction has a part in a shard"),
         }

@@ -1,5 +1,5 @@
-//! Delivers the messages of transactions across keyspaces, and resends each transaction that this node's
-//! clients have requested until it is answered.
+//! Delivers the messages of transactions across keyspaces. Also resends the transactions of this node's
+//! clients until they are answered.
 
 use std::collections::BTreeMap;
 

@@ -47,7 +47,7 @@ enum Next {
     EndProbe,
 }
 
-/// See the [module](self).
+/// The simulated world that tests an operator's commands. See the [module](self).
 pub struct OperationsWorld<C: Consensus> {
     cluster: Cluster<C>,
     writer: Writer,
@@ -59,7 +59,7 @@ pub struct OperationsWorld<C: Consensus> {
     wait_rounds: u64,
     /// The groups that accepted writes at the last probe. The set is cleared when a member fails.
     must_serve: BTreeSet<GroupId>,
-    /// The groups that the status reported as accepting writes when the probe (the test of that claim) began.
+    /// The groups that accepted writes according to the cluster's status, at the start of the probe.
     said_to_serve: BTreeSet<GroupId>,
     /// The groups that had a replica on a lost disk. `given_up` has the groups that a recovery plan has
     /// declared lost.

@@ -24,7 +24,7 @@ use crate::settings::swarm::Timing;
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 
-/// Ticks between two checks.
+/// Ticks between two checks of how far the cluster has recovered.
 const CHECK_TICKS: u64 = 2;
 
 /// The next goal of the recovery. The discriminants go into the hash of the run's trace, so reordering the
@@ -199,8 +199,8 @@ impl<C: Consensus> Cluster<C> {
         if self.base.env.swarm.limits.are_tight() { 2_100_000 * self.lease_count() as u64 } else { 0 }
     }
 
-    /// Returns true if the members of each group have the same state and the watchers have received all of
-    /// it.
+    /// Returns true if the members of each group have the same state, and the watchers have received all
+    /// events.
     fn has_converged(&mut self, load: &mut dyn Load) -> bool {
         self.logs().into_iter().all(|(site, group)| self.has_one_state(site, group))
             && load.lagging_watchers(&mut self.base.env) == 0

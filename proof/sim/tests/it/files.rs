@@ -189,8 +189,8 @@ fn a_failed_run_is_shrunk_and_traced() {
     assert!(entries.iter().any(|entry| entry.to_string().contains("group 3: ")), "a bucket has replicas");
 }
 
-/// In this run, an upload goes to a bucket that has just been deleted. Only the replica on the member that
-/// hangs is left to ask, and the upload must not wait for it.
+/// In this run, an upload goes to a bucket that has just been deleted. The bucket's only remaining replica is
+/// on a member that hangs. The upload must not wait for that member.
 #[test]
 fn a_deleted_bucket_is_not_sought_at_a_member_that_hangs() {
     let mut options = Options { nodes: Some(3), ..options(41) };

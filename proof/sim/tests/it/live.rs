@@ -1,4 +1,4 @@
-//! Worlds that are advanced in steps.
+//! Tests of interactive worlds, which are advanced in steps.
 
 use quorate_sim::{Act, Live, Options, Plan, Plant, Protocol, run};
 
@@ -6,7 +6,8 @@ fn options(protocol: Protocol, seed: u64) -> Options {
     Options { protocol, seed, ..Options::default() }
 }
 
-/// Simulates one virtual second, in steps of `step_us`.
+/// Simulates one virtual second, in steps of `step_us`. Returns the number and hash of the events, and the
+/// trace.
 fn in_steps(options: &Options, step_us: usize) -> ((u64, u64), Vec<u8>) {
     let mut live = Live::new(options);
     for time in (0..1_000_000).step_by(step_us) {

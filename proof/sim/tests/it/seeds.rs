@@ -71,8 +71,8 @@ fn seeds_that_found_bugs_pass() {
         (Protocol::Paxos, 601_814),
         // A log that was recovering lost entries was truncated, and then no longer reported the loss.
         (Protocol::Zab, 612_639),
-        // Nodes accepted only one proposal at a time. The simulated operator always proposed first a change
-        // that depended on a second change, so neither was ever made.
+        // Nodes accepted only one proposal at a time. The simulated operator always began with a change that
+        // depended on a second change, so neither was ever made.
         (Protocol::Raft, 710_817),
         // Chunks of two snapshots were combined, because the first snapshots of two incarnations of a node
         // had the same number.

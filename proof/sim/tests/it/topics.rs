@@ -1,8 +1,8 @@
 //! Tests of topics in the simulator: correct code violates no property, the same seed gives the same run, and
 //! every planted bug is found.
 //!
-//! Any change of the shards changes the run of each seed. So no test names a seed: each has settings under
-//! which most seeds show what it looks for.
+//! Any change to the shards' code changes the run that a seed produces. So no test relies on a particular
+//! seed. Instead, each test has settings under which most seeds produce the situation that it needs.
 
 use quorate_sim::{Effort, Failure, Options, Plant, Protocol, Sites, explore, run, shrink};
 
@@ -66,8 +66,9 @@ fn the_same_seed_is_the_same_run() {
     assert!(lines > 20);
 }
 
-/// While a member is down, a clock that is a year behind is part of the majority that dates a sweep. The next
-/// sweep must not conclude that the consumer groups have been idle for a year.
+/// A sweep takes its time from the clocks of a majority. While a member is down, that majority can include a
+/// clock that is a year behind. The next sweep must not conclude that the consumer groups have been idle for
+/// a year.
 #[test]
 fn a_clock_that_is_behind_expires_no_committed_offset() {
     let settings = "faults.wrong-clock=2,faults.crash=2,faults.every_us=350000,faults.down_us=2000000";
@@ -99,7 +100,7 @@ fn planted(plant: Plant) -> Options {
             "faults.crash=2,faults.every_us=1000000,faults.down_us=30000,checkpoint_every=1",
         ),
         Plant::TailDeletedEarly => directed(1, "none", "files.sync_ms=200"),
-        // One replica acknowledges a block so late that the other has already swept its copy.
+        // One replica acknowledges a block so late that a sweep has already removed the other replica's copy.
         Plant::FencedBlobListed => directed(
             2,
             "blocks-slow",

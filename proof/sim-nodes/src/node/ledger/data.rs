@@ -44,7 +44,7 @@ pub enum Op {
 /// Keys with the values of all their versions.
 pub type KeyHistories = Vec<(Bytes, Values)>;
 
-/// See the [module](self).
+/// The versioned data of one site. See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Data {
     pub revision: u64,

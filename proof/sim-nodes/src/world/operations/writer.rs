@@ -11,7 +11,7 @@ use crate::world::cluster::Cluster;
 #[derive(Default)]
 pub struct Writer {
     rounds: u64,
-    /// For each group, the rounds whose write some replica has applied. These writes count as acknowledged.
+    /// For each group, the rounds whose writes count as acknowledged, because some replica has applied them.
     acknowledged: BTreeMap<GroupId, Vec<u64>>,
     /// The groups that have acknowledged a write since this set was last cleared.
     pub served: BTreeSet<GroupId>,

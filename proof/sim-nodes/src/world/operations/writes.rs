@@ -1,5 +1,5 @@
-//! The write of one round, for each kind of group: a key, a small object, or a record. Each is found again
-//! by the number of its round.
+//! The test write that each group gets once per interval (*round*): a key for a keyspace, a small object for
+//! a bucket, a record for a shard. The write contains the round's number, by which it can be looked up.
 
 use quorate_files::{self as files, Condition, Content, NewObject, Operation, bucket};
 use quorate_group::GroupId;
@@ -58,7 +58,7 @@ pub fn has<C: Consensus>(replica: &Replica<C>, round: u64) -> bool {
 
 fn has_record(shard: &ShardService, timestamp: i64) -> bool {
     let mut seek = Seek { partition: PARTITION, offset: 0, timestamp: Some(timestamp) };
-    // A seek finds the first record that is not older, which may be that of a later round.
+    // A seek finds the first record with at least this timestamp, which may be a record of a later round.
     while let streams::Answer::Data(found) = shard.query_local(&streams::Query::Seek(seek))
         && let [Ok(Found { data: Data::Batches(batches), .. })] = &found[..]
         && let Some(header) = batches.first().and_then(|first| batch::Header::parse(first))
