@@ -69,8 +69,7 @@ impl Service for ShardService {
             Work::ReadFailed(id) => self.end_read(id.0, false, cx),
             Work::Dropped(proposals) => {
                 let decoded = proposals.iter().cloned().flat_map(Reader::whole::<Proposal>);
-                // Skip the group coordinator's own commands (origin 0): their numbers are not request
-                // numbers.
+                // Skip the group coordinator's commands (origin 0): they belong to no request.
                 for proposal in decoded.filter(|proposal| proposal.origin != 0) {
                     self.decide(proposal.request, Err(Error::Unavailable), cx);
                 }
