@@ -1,5 +1,5 @@
-//! The file that holds checkpoints, a database of the library redb: its tables, schema, and read handles. A
-//! *sealed* value is prefixed with a checksum.
+//! The tables, schema and read handles of the checkpoint file, which is a redb database. A *sealed* value is
+//! prefixed with a checksum.
 //!
 //! | table | key → value |
 //! |---|---|
@@ -116,7 +116,7 @@ impl Db {
         Ok(db)
     }
 
-    /// Closes the database, and returns the errors that dropping it would hide.
+    /// Closes the database. Unlike a drop, this reports errors.
     pub(crate) fn close(self) -> Result<(), StorageError> {
         self.engine.close().map_err(|error| StorageError::engine("close", &self.path, error))
     }

@@ -179,7 +179,7 @@ pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, StorageError> {
 }
 
 /// Durably renames `dir` to `<dir>.<what>-<n>`. Unlike [`set_aside`], it keeps all directories that were
-/// moved aside before.
+/// moved aside before. Returns the new path, or `None` if `dir` does not exist.
 ///
 /// # Errors
 /// Fails if the directory cannot be moved. A retry is safe.
@@ -190,8 +190,8 @@ pub fn move_aside(dir: &Path, what: &str) -> Result<Option<PathBuf>, StorageErro
 /// Directories that were moved aside, each with the number at the end of its name.
 type Numbered = Vec<(u64, PathBuf)>;
 
-/// Moves a directory aside. Returns its new path and the directories that were moved aside earlier, or `None`
-/// if `dir` does not exist.
+/// Renames `dir` to `<dir>.<what>-<n>`. Returns its new path and the directories that were moved aside
+/// earlier, or `None` if `dir` does not exist.
 fn rename(dir: &Path, what: &str) -> Result<Option<(PathBuf, Numbered)>, StorageError> {
     let failed = |error| StorageError::io("set aside", dir, error);
     let (Some(name), Some(parent)) = (dir.file_name().and_then(|name| name.to_str()), dir.parent()) else {

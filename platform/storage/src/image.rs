@@ -68,7 +68,7 @@ pub enum ImageError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Block {
     Begin(Meta),
-    /// Records by revision, their bodies not yet decoded.
+    /// Records with their revisions. The bodies are still encoded.
     Records(Vec<(Revision, Bytes)>),
     Leases(Vec<(LeaseId, i64)>),
     End,

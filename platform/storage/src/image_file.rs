@@ -34,8 +34,8 @@ pub struct ImageReader {
     reading: database::Reading,
     encoder: Encoder,
     stage: Stage,
-    /// The counts and the sum of checksums of all that has been read so far. They are compared with the
-    /// stored values before the image's last block is sent.
+    /// The counts and the checksum total of the records and leases read so far. They are compared with the
+    /// stored tally before the image's last block is sent.
     seen: Tally,
 }
 

@@ -119,8 +119,8 @@ pub(crate) fn seal_of(value: &[u8]) -> u32 {
     value.first_chunk::<4>().map_or(0, |crc| u32::from_le_bytes(*crc))
 }
 
-/// Widens a lease's id to 128 bits. The checksum of a stored lease covers this number in place of a record's
-/// key.
+/// Widens a lease's id to 128 bits. A lease's checksum covers this number, just as a record's checksum covers
+/// the record's key.
 pub(crate) fn lease_key(id: LeaseId) -> u128 {
     u128::from(id as u64)
 }
@@ -387,7 +387,7 @@ mod tests {
         let data = encode_meta(&meta);
         assert_eq!(decode_meta(data.clone()), Ok(meta));
         // Truncated metadata must fail to decode, unless the cut falls between two of its parts. `whole`
-        // lists the lengths at which it does. The last part has 6 bytes: a tag, a length and "t".
+        // lists the positions of those boundaries. The last part has 6 bytes: a tag, a length and "t".
         let whole = [encode_meta(&Meta::default()).len(), data.len() - 6];
         for len in (0..data.len()).filter(|len| !whole.contains(len)) {
             assert!(decode_meta(data.slice(..len)).is_err(), "{len} bytes");

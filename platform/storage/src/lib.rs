@@ -62,5 +62,5 @@ pub use image::ImageError;
 pub use image_file::{Image, ImageReader, ImageWriter};
 pub use store::{Store, View};
 
-/// The trait of the storage engine, redb, for its backends. A simulated or faulty disk implements it.
+/// The backend trait of redb, the storage engine. A simulated or faulty disk implements it.
 pub use redb::StorageBackend;

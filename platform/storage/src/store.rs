@@ -27,7 +27,7 @@ pub struct Store {
     reading: Reading,
     db: Arc<Db>,
     meta: Meta,
-    /// The greatest revision that may be in `frozen` or the file; later ones are in `pending` only.
+    /// The greatest revision that may be in `frozen` or the file; later revisions are in `pending` only.
     below: Option<Revision>,
     options: Options,
 }

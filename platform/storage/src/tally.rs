@@ -1,4 +1,4 @@
-//! Summarizes what the checkpoint file should contain: counts and a sum over everything stored.
+//! Summarizes the expected content of the checkpoint file, as counts and a sum of checksums.
 //!
 //! A checksum verifies an existing record, but cannot show that one is missing. So the metadata of a
 //! checkpoint has a [`Tally`], updated with every change: the number of records and leases, and an

@@ -60,12 +60,12 @@ impl BlockId {
         BlobId { volume: self.volume, epoch: self.epoch, nonce: self.nonce }
     }
 
-    /// Returns the least id in a volume.
+    /// Returns the smallest possible block id in a volume.
     pub fn first_of(volume: u32) -> BlockId {
         BlockId { volume, ..BlockId::default() }
     }
 
-    /// Returns the least id after this one.
+    /// Returns the smallest id that sorts after this id.
     pub(crate) fn next(self) -> BlockId {
         BlockId { index: self.index.saturating_add(1), ..self }
     }

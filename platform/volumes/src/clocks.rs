@@ -26,8 +26,8 @@ use quorate_group::Now;
 /// voter's clock, so that a slow answer alone does not make a clock look wrong.
 const TOLERANCE_MS: u64 = 5_000;
 
-/// If more than this time has passed since the voters' clocks were read, a write waits until they are read
-/// again.
+/// If more than this time has passed since the voters' clocks were read, a write waits until the clocks are
+/// read again.
 const MAX_AGE_MS: u64 = 60_000;
 
 /// The clock of each member, stored as a *base*: the Unix time in ms that the clock showed when this member's

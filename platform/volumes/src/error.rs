@@ -12,8 +12,7 @@ pub enum Error {
     /// The directory has an entry of this kind and name already.
     NameTaken,
     TooManyGroups,
-    /// A member that would hold the new group has too few file descriptors. The next variant, `NoThreads`,
-    /// means that such a member has too few threads.
+    /// A member that would hold the new group has too few file descriptors (or threads, for `NoThreads`).
     NoDescriptors,
     NoThreads,
     TooLarge,

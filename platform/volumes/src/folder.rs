@@ -76,7 +76,7 @@ pub enum Origin {
 pub struct Consent {
     /// The member's folder is lost, and the member may start with an empty one.
     pub replace_lost: bool,
-    /// The member adopts the blocks in the folder, whatever the label says.
+    /// The member adopts the blocks in the folder, regardless of the label.
     pub adopt: bool,
 }
 
@@ -103,7 +103,7 @@ pub struct Facts<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The folder is the member's, and must get this label.
+    /// The folder belongs to this member. The host must write this label to it.
     Own(Label),
     /// The folder has no blocks, and none are expected: the member has never had any, or the operator has
     /// declared them lost. The folder gets this label once the cluster has an object store.
@@ -174,8 +174,8 @@ pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
 
-/// Judges a folder that has blocks and a label, in the case that the data directory has no copy of a label
-/// for this member.
+/// Decides whether to accept a folder that has blocks and a label, when the data directory has no copy of a
+/// label for this member.
 fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
     let is_former = facts.removed.contains(&label.member);
     match label.store {

@@ -23,8 +23,8 @@ pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A request in flight: see [`Host::call`].
 pub type Call = Task<'static, Result<Response, Error>>;
 
-/// Whether there is free space on a member's disk for records (its log and state files), and on its disk for
-/// blocks. The two may be the same disk.
+/// Whether a member has free disk space for records (its log and state files), and for blocks. Both may be on
+/// the same disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FreeSpace {
     pub for_records: bool,
@@ -40,8 +40,8 @@ pub struct DiskState {
     /// The disk space that the block files use. It exceeds the blocks' size where the file system cannot
     /// punch holes.
     pub used_bytes: u64,
-    /// The disk may have blocks that [`Host::blocks`] omits, because they could not be read when the member
-    /// started.
+    /// True if the disk may have blocks that could not be read when the member started. [`Host::blocks`]
+    /// omits such blocks.
     pub has_unlisted: bool,
 }
 
@@ -83,8 +83,8 @@ pub trait Host: Send + Sync {
     /// change, fails with [`Error::NameTaken`] or [`Error::TooManyGroups`].
     fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>>;
 
-    /// Returns the cluster's [level](quorate_protocol::level), as far as this member knows. Nothing of a
-    /// higher level may be sent or proposed.
+    /// Returns the cluster's [level](quorate_protocol::level), as far as this member knows. Messages and
+    /// commands that need a higher level must not be sent or proposed.
     fn level(&self) -> u32;
 
     /// Returns the write quorum with which new groups are created.
@@ -141,7 +141,7 @@ pub trait Host: Send + Sync {
     /// Writes a line to the member's log.
     fn log(&self, severity: Severity, message: fmt::Arguments<'_>);
 
-    /// Returns a task that ends `ms` after this call.
+    /// Returns a task that completes `ms` milliseconds after this call.
     fn sleep(&self, ms: u64) -> Task<'static, ()>;
 
     fn now(&self) -> quorate_group::Now;

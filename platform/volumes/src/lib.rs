@@ -1,4 +1,4 @@
-//! Replicated storage for data that are too large for a log, and a member's part in keeping them.
+//! Replicated storage for data that are too large for a log, and the tasks that each member runs for it.
 //!
 //! | term | meaning |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! A member's part in keeping the volumes.
+//! The tasks that a member runs to store, serve and repair the blocks of volumes.
 //!
 //! | module | does |
 //! |---|---|

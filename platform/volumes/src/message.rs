@@ -24,8 +24,8 @@ pub enum Request {
         offset: u32,
         length: u32,
     },
-    /// Asks which of these blocks the member lacks. All blocks must belong to one volume. The answer also
-    /// confirms that the member keeps all the blocks that it does not name.
+    /// Asks which of these blocks the member lacks. All blocks must belong to one volume. By leaving a block
+    /// out of its answer, the member confirms that it stores that block.
     Lacks(Vec<BlockId>),
     /// Asks which of these volumes the member has finished moving. A volume in `joining` is finished once the
     /// member has fetched all its blocks. A volume in `leaving` is finished once the member holds none of its
@@ -47,8 +47,8 @@ pub enum Request {
     Scrub,
     /// Asks for the time on the member's own clock. Needs level 6.
     Clock,
-    /// A heartbeat, which is answered with the member's health. `missed` lists owners for which the receiver
-    /// has missed uploaded blocks. This and the following requests need level 6.
+    /// A heartbeat, which is answered with the member's health. `missed` lists the owners of the uploaded
+    /// blocks that the receiver has missed. This and the following requests need level 6.
     Heartbeat {
         missed: Vec<u32>,
     },
@@ -68,7 +68,7 @@ pub enum Request {
         blobs: Vec<BlobId>,
     },
     /// Like `Store`, but the member takes the bytes from its own replica of the block's owner: see
-    /// [`Owner::derive`](crate::Owner::derive). Fails with `NotHere` if it cannot.
+    /// [`Owner::derive`](crate::Owner::derive). Fails with `NotHere` if that replica cannot supply the bytes.
     Derive {
         block: BlockId,
         block_bytes: u32,

@@ -15,8 +15,8 @@ use crate::host::Task;
 /// [fenced](BlobId::is_fenced) (its upload began too many epochs ago) and is not listed, the group refuses to
 /// commit or reserve it. The group raises its epoch once per [`sweep_ms`](crate::Options::sweep_ms).
 ///
-/// Every `Task` ends in bounded time, and all but that of `derive` are linearizable. A task fails with
-/// [`Error::NoSuchOwner`] only if the group has been deleted.
+/// Every `Task` ends in bounded time. Every method that returns a `Task` is linearizable, except `derive`. A
+/// task fails with [`Error::NoSuchOwner`] only if the group has been deleted.
 pub trait Owner: Send + Sync {
     /// Returns the group's id in the directory. The id must not change once the group has answered a request
     /// made through this handle.
@@ -46,12 +46,12 @@ pub trait Owner: Send + Sync {
         after: Option<BlobId>,
     ) -> Task<'_, Result<Vec<(BlobId, u32)>, Error>>;
 
-    /// Filters `blobs`, keeping in order the blobs that are neither committed nor reserved. Also returns the
+    /// Returns the `blobs` that are neither committed nor reserved, in their original order. Also returns the
     /// group's epoch, which is read at the same moment.
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>>;
 
-    /// Returns the bytes of a whole blob from this member's replica of the group, or `None` unless the
-    /// replica has exactly those bytes. `source` is what the uploader gave to
+    /// Returns the bytes of a whole blob from this member's replica of the group. Returns `None` if the
+    /// replica cannot reproduce the bytes exactly. `source` is the value that the uploader passed to
     /// [`Writer::derive_from`](crate::Writer::derive_from).
     fn derive(&mut self, _source: Bytes) -> Task<'_, Option<Bytes>> {
         Box::pin(async { None })

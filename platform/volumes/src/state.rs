@@ -35,8 +35,8 @@ pub struct MemberState {
     /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
     /// garbage collection spares them, and empties this set.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
-    /// The volume whose blocks this member is about to remove. Meanwhile, it does not tell other members that
-    /// it has any of these blocks.
+    /// The volume whose blocks this member is about to remove. While this is set, the member does not confirm
+    /// to others that it has any of these blocks.
     pub(crate) handing_over: Option<u32>,
     /// The current attempts to remove this member from the cluster, as a map from attempt id to deadline.
     /// Until the last deadline, this member does not tell other members that it has any block.
@@ -81,11 +81,11 @@ impl Stale {
 /// The health of a member, as heartbeats and uploads have shown it. The member may be the local one.
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// If the member is suspected to hang: when the heartbeat that it has not answered was sent.
+    /// The time at which the unanswered heartbeat was sent. `None` unless the member is suspected to hang.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
-    /// The owners (buckets) of the blocks that this peer has missed. The peer has not been told yet about the
-    /// owners in `hints`. It has been told about those in `hints_sent`, but has not acknowledged them.
+    /// The owners of the blocks that this peer has missed. The peer has not been told yet about the owners in
+    /// `hints`. It has been told about those in `hints_sent`, but has not acknowledged them.
     pub hints: BTreeSet<u32>,
     pub hints_sent: BTreeSet<u32>,
 }

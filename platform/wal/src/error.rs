@@ -80,7 +80,7 @@ pub enum WalError {
         offset: u64,
         /// The sequence number of the frame that should be there.
         sequence: u64,
-        /// What is wrong with the frame, and why it cannot be a last write that a crash has interrupted.
+        /// What is wrong with the frame, and why it cannot just be a last write torn by a crash.
         why: String,
     },
     /// Entries that no other member has are damaged, or the device fails to read them. Nothing was changed.

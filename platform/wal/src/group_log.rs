@@ -43,8 +43,8 @@ pub struct GroupLog {
     pub base: LogId,
     /// The greatest index of an entry, or `base.index` if the log has no entries.
     pub last: Index,
-    /// For a dense log, the greatest id, by (round, index), that it has ever had, ignoring truncated entries.
-    /// For a Paxos log, the greatest ballot and greatest index it has had, possibly from different entries.
+    /// The high-water mark. In a dense log: the greatest id by (round, index) ever held, except truncated
+    /// entries. In a Paxos log: the greatest ballot and greatest index, possibly from different entries.
     pub held: LogId,
     pub form: Form,
     /// The value of `held` when a Paxos log was last found damaged or reset to a lower index; zero if never.
@@ -55,7 +55,7 @@ pub struct GroupLog {
     /// The lowest index at which entries were replaced or removed in this segment. The first frame of a
     /// segment stores a copy of this field, and that copy refers to the previous segment.
     pub lowest_truncated: Index,
-    /// If a recovery has truncated this log: the frame at which the last series of lost frames began.
+    /// The first frame of the last gap (run of lost frames). Set when a recovery truncates this log.
     pub unchanged_since: u64,
     /// The sequence number of the last frame that reset the log.
     pub last_reset: u64,
@@ -265,8 +265,8 @@ impl GroupLog {
         }
     }
 
-    /// When a log that ends at `end` is truncated to `last`, lowers the high-water mark `held` to `last`. But
-    /// if `held` is beyond `end`, it stays: damage has destroyed entries that peers may rely on.
+    /// Lowers the high-water mark `held` to `last` when the log is truncated from `end` to `last`. If `held`
+    /// is beyond `end`, `held` is kept: damage has destroyed entries that peers may rely on.
     fn record_truncation(&mut self, last: LogId, end: LogId) {
         if rank(end) >= rank(self.held) {
             self.held = last;
@@ -334,7 +334,7 @@ impl GroupLog {
         some.then_some(LogId { index: self.last, ..self.held })
     }
 
-    /// Returns true if `held_before_damage` covers `possible_loss`, so a recovery has recorded it already.
+    /// Returns true if an earlier recovery has already recorded `possible_loss` in `held_before_damage`.
     pub fn has_recorded(&self, possible_loss: LogId) -> bool {
         covers(self.held_before_damage, possible_loss)
     }

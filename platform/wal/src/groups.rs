@@ -35,8 +35,9 @@ impl Summary {
         Summary { since: 0, logs: logs.clone() }
     }
 
-    /// Returns a summary of all groups if they are few, and otherwise of only the groups that the last frame
-    /// changed. `recent` is that frame's number and its groups, if known.
+    /// Returns a summary of all groups or, if there are more than `SUMMARY_GROUPS`, of the groups that the
+    /// last frame changed. `recent` has that frame's sequence number and groups; without it, all groups are
+    /// covered.
     pub fn brief(logs: &GroupLogs, recent: Option<&(u64, BTreeSet<GroupId>)>) -> Self {
         match recent {
             Some((since, groups)) if logs.len() > SUMMARY_GROUPS => {

@@ -82,9 +82,9 @@
 //! # Torn or damaged
 //!
 //! A crash may leave the last frame half written. It was never acknowledged, so it is dropped. Bit rot, a bug
-//! or a disk that lies may damage any other frame. Such a frame *was* acknowledged, and dropping it would let
-//! this member deny a vote or an entry that others rely on. Both cases look alike, and one rule tells them
-//! apart:
+//! or a disk that loses acknowledged writes may damage any other frame. Such a frame *was* acknowledged, and
+//! dropping it would let this member deny a vote or an entry that others rely on. Both cases look alike, and
+//! one rule tells them apart:
 //!
 //! > Frame N+1 is written only after the fdatasync of frame N has returned.
 //!
@@ -116,8 +116,8 @@
 //! - *A write that the disk acknowledged and lost.* The old bytes fail the checksum or are zeros; the next
 //!   frame proves that a frame had been written there.
 //!
-//! Not detectable: damage in the very last frame if the member lost power before its seal reached the disk,
-//! or in the last frame and its seal at once.
+//! Damage to the very last frame cannot be detected in two cases: if the member lost power before the frame's
+//! seal reached the disk, or if the seal is damaged too.
 //!
 //! # Reading around damage
 //!
@@ -125,9 +125,9 @@
 //! promise, and the greatest entry, by (round, index), that the group ever held. Then the replica neither
 //! breaks a promise nor denies having had an entry: [`Recovered::held`] tells it how far its log had reached,
 //! and it fetches missing entries from its peers. Recovery continues at the first later frame with a readable
-//! summary, which has both values and the bounds of the log. Several damaged frames, a start frame, a whole
-//! segment: all are handled alike, as long as anything after them can be read. A sector that the device
-//! cannot read (EIO) counts as damage of the frames that touch it.
+//! summary, which has both values and the bounds of the log. The same rule covers several damaged frames, a
+//! damaged start frame and a whole lost segment, as long as a later summary can be read. A sector that the
+//! device cannot read (EIO) counts as damage of the frames that touch it.
 //!
 //! A replica that appends ([`WriteOp::Append`]) always recovers a *prefix* of the log that it had. Entries
 //! from before the gap are kept if the summary shows that no lost frame can have replaced them. This estimate

@@ -245,9 +245,9 @@ impl MemoryDisk {
         self.lock().capacity = bytes;
     }
 
-    /// Makes the disk read-only, as after `errors=remount-ro`, or writable again. While it is read-only, no
-    /// file can be opened for writing, and every operation that would change the disk fails, even on a file
-    /// that is already open. The setting survives a crash.
+    /// Makes the disk read-only, as after `errors=remount-ro`, or writable again. While the disk is
+    /// read-only, no file can be opened for writing, and every operation that would change the disk fails,
+    /// even on a file that is already open. The setting survives a crash.
     pub fn set_read_only(&self, is_read_only: bool) {
         self.lock().is_read_only = is_read_only;
     }

@@ -39,7 +39,7 @@ struct State<D: Disk> {
     /// The number the next segment will have.
     next: u64,
     prepared: Option<Prepared<D>>,
-    /// Number and length of the segments no longer needed, oldest first.
+    /// The number and the length in bytes of each segment that is no longer needed, oldest first.
     retired: VecDeque<(u64, u64)>,
     /// An error after which the files may no longer match this `State`. Every later call returns it.
     failed: Option<WalError>,

@@ -102,8 +102,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     let mut summary = Summary::all(&found.logs);
     let size = found.segments.back().map_or(0, |segment| segment.size);
     if found.tip.offset + span(summary.to_bytes().len() as u64) > size {
-        // The summary of all groups does not fit into the rest of the segment, so write one that covers no
-        // group.
+        // The summary of all groups does not fit into the rest of the segment, so write an empty summary.
         summary = Summary { since: found.tip.sequence, logs: GroupLogs::new() };
     }
     write(&seal(salt, found.tip, &summary), found.tip.offset)?;

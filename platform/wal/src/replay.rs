@@ -59,8 +59,9 @@ pub struct Gap {
     pub from: u64,
     /// The sequence number of the first frame after the gap.
     pub to: u64,
-    /// True if the gap lies within the one segment that `GroupLog::lowest_truncated` describes in the first
-    /// frame after the gap. That field then accounts for the truncations in all lost frames.
+    /// True if `GroupLog::lowest_truncated`, as stored in the first frame after the gap, accounts for the
+    /// truncations in all lost frames. That field describes only one segment, so the whole gap must lie in
+    /// that segment.
     pub covered: bool,
 }
 

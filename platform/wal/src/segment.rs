@@ -143,7 +143,7 @@ pub struct Window<F> {
 /// How many bytes to read at a time when a whole segment is read.
 pub const WINDOW_BYTES: u64 = 1 << 20;
 
-/// With more unreadable sectors than this in one segment, reading fails.
+/// Reading fails if one segment has more than this many unreadable sectors.
 const UNREADABLE_SECTORS: usize = 256;
 
 impl<F: DiskFile> Window<F> {

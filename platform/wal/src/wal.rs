@@ -191,8 +191,8 @@ impl<D: Disk> Wal<D> {
         if fresh {
             wal.start_segment()?;
         }
-        // Always save the superblock, which has two copies. A killed process may have left the newer copy
-        // unsynced. In a new log, saving replaces the older copy, which marks the log as unfinished.
+        // Always save the superblock: a killed process may have left the newer of its two copies unsynced.
+        // And in a new log, the older copy still says that the log is unfinished, so it must be replaced.
         wal.superblock.save(wal.tip.segment)?;
         wal.retire();
         Ok((wal, found.recovered))

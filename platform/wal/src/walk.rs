@@ -311,7 +311,7 @@ impl<'a, D: Disk> Walk<'a, D> {
     }
 
     /// Records the frames between the tip and `to` as lost, and returns the position of `to`. `starts` lists
-    /// the segments on the way that lack a valid start frame. Its flag is true if a read error is the cause.
+    /// the segments on the way that lack a valid start frame, as (number, whether a read error is the cause).
     fn skip_lost(
         &mut self,
         lost: Unreadable,

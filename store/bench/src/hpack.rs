@@ -239,7 +239,7 @@ fn percent_decoded(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// RFC 7541, C.4.1 and C.6.1.
+    /// The examples are from RFC 7541, appendices C.4.1 and C.6.1.
     #[test]
     fn the_rfcs_huffman_examples() {
         let www = [0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff];

@@ -292,7 +292,7 @@ impl Http2 {
                 self.unblock();
                 Ok(())
             }
-            _ => Ok(()), // Acknowledgements, priorities, and what later versions may add.
+            _ => Ok(()), // Ignore acknowledgements, priorities and unknown frame types.
         }
     }
 
@@ -322,7 +322,7 @@ impl Http2 {
             return Ok(());
         }
         if flags & END_STREAM == 0 {
-            return Ok(()); // The answer's first headers say nothing that trailers do not.
+            return Ok(()); // Skip the initial headers: the call's status is in the trailers.
         }
         if !self.good.is_empty() && block == self.good {
             let found = self.stream(id).is_some_and(|stream| stream.found);

@@ -91,7 +91,7 @@ async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError
     let (opened, _, warm) = run_phase(opened, phase(load(common.seed), common.warmup), stall).await;
     warm?;
 
-    // Another seed, so that the counted calls do not repeat the warm-up.
+    // Use a different seed, so that the measured calls do not repeat the calls of the warm-up.
     let counted = load(common.seed.wrapping_add(1));
     let servers = watched(common, &client);
     let own_before = servers::own_cpu_seconds();

@@ -57,7 +57,7 @@ impl ClientError {
         matches!(self, ClientError::Refused { code: Code::Unimplemented, .. })
     }
 
-    /// Returns true if the server refused with this text, or one that contains it.
+    /// Returns true if the server refused with a message that contains `text`.
     pub fn says(&self, text: &str) -> bool {
         matches!(self, ClientError::Refused { message, .. } if message.contains(text))
     }

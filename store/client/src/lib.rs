@@ -77,7 +77,7 @@ struct Settings {
     keyspace: Option<AsciiMetadataValue>,
     /// The consistency of reads; `None` for linearizable reads.
     consistency: Option<AsciiMetadataValue>,
-    /// If true (`--force`), the server skips the checks that refuse commands that would make data
+    /// If true (`--force`), the server skips its safety checks, and runs even commands that make data
     /// unavailable.
     is_forced: bool,
     dial_timeout: Duration,
@@ -216,7 +216,7 @@ impl Client {
         Client { settings, session: self.session.clone() }
     }
 
-    /// Returns a client whose commands the server runs even if they would make data unavailable (`--force`).
+    /// Returns a client that sets `--force`: the server runs its commands even if they make data unavailable.
     pub fn forced(&self) -> Client {
         Client {
             settings: Settings { is_forced: true, ..self.settings.clone() },

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-/// Both directions of a connection, of whatever kind.
+/// A bidirectional byte stream over any transport.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -65,7 +65,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadToEnd<S> {
 /// The type of the frame that ends an HTTP/2 connection.
 const GOAWAY: u8 = 7;
 
-/// What the first bytes from a server turn out to be.
+/// The classification of the first bytes that a server sends.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
     Http2,

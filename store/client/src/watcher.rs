@@ -75,7 +75,7 @@ impl Watcher {
         }
     }
 
-    /// Returns a response, or the reason why another stream is needed.
+    /// Returns the next response. An inner `Err` means that the stream must be reopened, and says why.
     async fn step(&mut self) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         let (connection, responses) = match &mut self.stream {
             Some(stream) => stream,

@@ -76,8 +76,8 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
             let refuse = |error| format!("cannot log to {} (--log-outputs): {error}", path.display());
             match rotation {
                 Some(rotation) => Queue::start(Rotating::open(path, rotation.clone()).map_err(refuse)?),
-                // In append mode, each line goes to the current end of the file, so other programs may
-                // truncate it.
+                // In append mode, each line goes to the current end of the file, so other programs may safely
+                // truncate the file.
                 None => Queue::start(File::options().create(true).append(true).open(path).map_err(refuse)?),
             }
         }

@@ -1,5 +1,5 @@
 //! The administration of the object store: access keys, buckets, objects, and the members' storage status.
-//! That of topics is in [`topics`]. These calls must be addressed to the default keyspace.
+//! These calls must be addressed to the default keyspace. For the administration of topics, see [`topics`].
 //!
 //! The work runs on the object store's own async runtime, so that it takes no time from the threads that
 //! serve etcd's API. Names of buckets are checked here by S3's rules. The object store's internal buckets
@@ -240,7 +240,8 @@ impl pb::files_server::Files for FilesAdmin {
         let files = store.files.clone();
         let streams = topics::streams(&caller)?;
         let sweep = async move {
-            // The sweep of the buckets ends with a round of repair, which removes the shards' garbage, too.
+            // Sweep the shards first: the buckets' sweep ends with a round of repair, which then removes the
+            // shards' garbage too.
             let of_shards = streams.sweep_all().await.map_err(|_| Error::Unavailable);
             files.sweep_all().await.and(of_shards)
         };

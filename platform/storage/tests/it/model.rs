@@ -57,7 +57,7 @@ struct World {
     model: Model,
     begun: Option<Checkpoint>,
     committed: Option<Committed>,
-    /// The model at the checkpoint under way.
+    /// The model as of the checkpoint in progress.
     frozen: Model,
     /// The model at the last durable checkpoint.
     durable: Model,

@@ -27,7 +27,7 @@ impl Volumes {
     /// no `Health`. If `limit_ms` is given, it limits the wait for each member.
     ///
     /// If a member has missed blocks of an upload and has not received a hint about them yet, it reports too
-    /// few missing blocks. Other members know that it has missed blocks, so this method sets its
+    /// few missing blocks. The uploading member reports this, and the method then sets the affected member's
     /// [`Health::is_counted`] to false.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request =

@@ -64,8 +64,8 @@ impl Volumes {
 
     /// Tells the replicas of each moved volume to check for missing blocks, for all owners. Until this member
     /// learned of a move, it sent its uploads to the former replicas only. If such an upload was committed
-    /// after the new replicas had fetched the volume, they lack its blocks. `generations` has each volume's
-    /// generation as of the last call.
+    /// after the new replicas had fetched the volume, the new replicas lack the upload's blocks.
+    /// `generations` has each volume's generation as of the last call.
     fn hint_after_moves(&self, volumes: &[DirectoryEntry], generations: &mut BTreeMap<u32, u64>) {
         let has_moved = |volume: &&DirectoryEntry| {
             generations.insert(volume.id, volume.generation).is_some_and(|seen| seen != volume.generation)

@@ -15,7 +15,8 @@ use crate::message::{Request, Response};
 const BATCH_BLOCKS: usize = 4096;
 
 impl Volumes {
-    /// Returns the ids of those `blobs` that have a block which no running member can read.
+    /// Returns the ids of the unreadable `blobs`. A blob is unreadable if no running member can read one of
+    /// its blocks.
     pub async fn unreadable(&self, owner: u32, blobs: impl Iterator<Item = Blob>) -> BTreeSet<BlobId> {
         let mut by_volume: BTreeMap<u32, Vec<Blob>> = BTreeMap::new();
         for blob in blobs {

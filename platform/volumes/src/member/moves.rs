@@ -34,8 +34,8 @@ const PAGE_BLOCKS: usize = 256;
 const WINDOW: usize = 8;
 
 impl Volumes {
-    /// For each volume that this member no longer replicates, hands over the member's blocks to the volume's
-    /// replicas.
+    /// Hands over the local blocks of each volume that this member no longer replicates. The blocks go to the
+    /// volume's current replicas.
     ///
     /// # Errors
     /// Fails if some blocks could not be handed over. If several volumes fail, the error is that of the last
@@ -144,9 +144,10 @@ impl Volumes {
         }
     }
 
-    /// Settles each move whose members have all done their part. It does not wait for a leaving member that
-    /// is down or hangs: that member may be dead, and the new replicas have all blocks that the owners list.
-    /// If the member comes back, it hands over its blocks then.
+    /// Settles each move whose joining members have fetched their blocks, and whose leaving members have
+    /// handed theirs over. Does not wait for a leaving member that is down or hangs: that member may be dead,
+    /// and the new replicas have all blocks that the owners list. If the member comes back, it hands over its
+    /// blocks then.
     pub(super) async fn settle_moves(&self) {
         let directory = self.host.directory();
         let volumes = directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume);

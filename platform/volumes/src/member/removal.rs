@@ -26,9 +26,9 @@ use crate::host::{Severity, Task};
 use crate::message::{Request, Response};
 use crate::tasks::within;
 
-/// How long a removal waits for the replicas to confirm the member's blocks or, for a dead member, for the
-/// count of blocks without another copy. The limit is short because etcd's clients time out soon after it. A
-/// member that needs more time must be drained first.
+/// How long a removal waits for the replicas to confirm the member's blocks. For a dead member, this limits
+/// the time spent counting the blocks that have no other copy. The limit is short so that the answer comes
+/// before etcd's clients time out. A member that needs more time must be drained first.
 const TIMEOUT_MS: u64 = 3_000;
 
 /// How long a member refuses blocks after it has agreed to its removal, unless the removal is cancelled

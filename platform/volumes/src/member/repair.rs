@@ -44,14 +44,14 @@ const MAX_NAMED: usize = 10;
 /// The state that repair keeps for an owner.
 #[derive(Default)]
 pub(super) struct Known {
-    /// The owner's change counter, and the owner's epoch when this value of the counter was first seen.
-    /// `None` if the counter is unknown, as it always is below cluster level 6.
+    /// A pair of the owner's change counter and the epoch in which that count was first seen. `None` if the
+    /// counter is unknown, as it always is below cluster level 6.
     changes: Option<(u64, u32)>,
     epoch: u32,
     /// True if none of the owner's blocks on this disk is garbage, and none can become garbage until the
     /// owner or the disk changes.
     is_clean: bool,
-    /// True if this disk has all the owner's blocks that it should have.
+    /// True if this disk has all of the owner's blocks that belong to this member's volumes.
     pub is_filled: bool,
     /// The number of missing blocks, as last counted.
     pub missing: u64,
@@ -127,7 +127,7 @@ impl Volumes {
     }
 
     /// Returns the owners that this round must ask about their changes. Also takes and clears `state.stale`,
-    /// which lists the owners for which a comparison with the disk was requested since the last round.
+    /// which holds the requests since the last round to compare an owner's blobs with the disk.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.state(|state| {
@@ -189,7 +189,7 @@ impl Volumes {
         let is_silent = |id| rounds.owners.get(&id).is_some_and(|known| known.silent_since_ms.is_some());
         let directory = self.host.directory();
         let silent = owners_in(&directory).filter(|(.., id)| is_silent(*id));
-        // A bucket is known by its own name, but the number of a shard means nothing without its prefix.
+        // Show a bucket's plain name. A shard's name is only a number, so add the prefix of its kind.
         let name = |(kind, name, _): (GroupKind, &str, u32)| match kind {
             GroupKind::Bucket => name.into(),
             _ => kind.name(name),
@@ -229,8 +229,8 @@ impl Known {
 }
 
 impl Rounds {
-    /// Records that these owners have been examined for garbage, and marks as clean those that need not be
-    /// examined again.
+    /// Records that these owners have been examined for garbage, and marks an owner as clean if it need not
+    /// be examined again.
     ///
     /// An owner becomes clean only `FENCE_EPOCHS` epochs after its last change. Until then, the reservation
     /// of an unfinished upload can expire. The upload's blob then becomes garbage, although the owner reports

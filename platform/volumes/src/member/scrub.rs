@@ -19,7 +19,7 @@ const PAGE_BLOCKS: usize = 256;
 /// The pause after each block of a background scrub, so that the disk stays free for clients' requests.
 const PAUSE_MS: u64 = 10;
 
-/// The counts of a scrub's findings.
+/// The number of blocks that a scrub has read, by outcome.
 #[derive(Default)]
 struct Tally {
     sound: u64,

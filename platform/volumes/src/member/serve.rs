@@ -112,8 +112,8 @@ impl Volumes {
         Ok(blocks)
     }
 
-    /// Writes a block to the local disk. The future must be polled to completion. If it is dropped, the write
-    /// counts as pending for ever, and the disk is reported as stalled.
+    /// Writes a block to the local disk. The future must be polled to completion. If the future is dropped,
+    /// the write counts as pending for ever, and the disk is reported as stalled.
     pub(super) async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
         let now = self.now_ms();
         self.state(|state| {

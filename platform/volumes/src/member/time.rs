@@ -26,8 +26,8 @@ const LEVEL: u32 = 6;
 const INTERVAL_MS: u64 = 10_000;
 const SHORT_INTERVAL_MS: u64 = 1_000;
 
-/// The timeout for reading another member's clock. By the time an answer arrives, the time in it is out of
-/// date by the answer's travel time. So the timeout also bounds the error of a reading.
+/// The timeout for reading another member's clock. A reading is stale by the network delay of the answer. So
+/// the timeout also bounds the error of a reading.
 const TIMEOUT_MS: u64 = 4_000;
 
 /// Selects which answers to wait for when reading the members' clocks.

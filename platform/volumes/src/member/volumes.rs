@@ -49,7 +49,7 @@ impl Default for Options {
     }
 }
 
-/// The volumes, as one member serves them. The host must run the
+/// A member's handle for reading and writing blobs in the volumes. The host must run the
 /// [`workers`](Self::workers) in the background.
 #[derive(Clone)]
 pub struct Volumes {
@@ -168,7 +168,7 @@ impl Volumes {
         self.host.members().name_of(member)
     }
 
-    /// Returns true if a member is this one, or is connected.
+    /// Returns true if `member` is the local member, or is connected to it.
     pub fn is_up(&self, member: u64) -> bool {
         member == self.host.member() || self.host.is_connected(member)
     }
@@ -200,7 +200,7 @@ impl Volumes {
         directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume).find(|volume| volume.id == id).cloned()
     }
 
-    /// Returns the volumes of which this member is to have a replica, each with its generation.
+    /// Returns the volumes that the directory assigns to this member, as a map from id to generation.
     pub(super) fn own_volumes(&self) -> BTreeMap<u32, u64> {
         let (directory, own) = (self.host.directory(), self.host.member());
         let volumes =

@@ -59,7 +59,8 @@ pub struct Writer<O> {
     /// The time at which the upload read the owner's epoch, or last reserved its blob. After a third of
     /// `sweep_ms`, the writer reserves the blob (again), so that the upload does not expire.
     fenced_since_ms: u64,
-    /// See [`derive_from`](Self::derive_from).
+    /// The description from which the members in `holders` can build the blocks: see
+    /// [`derive_from`](Self::derive_from).
     source: Bytes,
     holders: Vec<u64>,
 }
@@ -74,7 +75,7 @@ struct Sent {
     generation: u64,
 }
 
-/// What members must be told after a blob has been committed: see [`Volumes::send_hints`].
+/// The data needed to send hints after a blob has been committed: see [`Volumes::send_hints`].
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
     /// Members that lack blocks of the blob.
@@ -122,9 +123,9 @@ fn majority(volume: &DirectoryEntry) -> usize {
 }
 
 impl<O: Owner> Writer<O> {
-    /// Says that the members `holders` probably have the blob's bytes in their replicas of the owner. They
-    /// are sent only `source`, from which they [derive](Owner::derive) the blocks. A member that cannot is
-    /// sent the block after all. Needs cluster level 6.
+    /// Avoids sending blocks to the members in `holders`, whose replicas of the owner probably have the
+    /// blob's bytes already. These members get only `source`, and [derive](Owner::derive) each block from it.
+    /// If a member fails to derive a block, the block is sent as usual. Needs cluster level 6.
     pub fn derive_from(&mut self, source: Bytes, holders: Vec<u64>) {
         self.source = source;
         self.holders = holders;
@@ -157,7 +158,7 @@ impl<O: Owner> Writer<O> {
         self.id.is_none() && self.buffer.len() <= bytes
     }
 
-    /// Abandons the upload, and returns the bytes that have not been sent.
+    /// Abandons the upload. Returns the owner, and the bytes that have not been sent.
     pub fn into_buffer(self) -> (O, Bytes) {
         (self.owner, self.buffer.freeze())
     }

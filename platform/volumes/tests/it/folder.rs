@@ -1,4 +1,4 @@
-//! Deciding who owns a folder of blocks.
+//! Tests the check of whether a folder of blocks belongs to a member.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

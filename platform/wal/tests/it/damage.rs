@@ -8,7 +8,7 @@ use quorate_wal::{Disk, DiskFile, Injection, MemoryDisk, Operation, Options, Wal
 fn a_flipped_bit_neither_yields_wrong_data_nor_stops_the_log() {
     for sealed in [true, false] {
         let (noticed, torn) = flip_every_byte(long_log(), sealed);
-        // A flipped bit is noticed in every byte that a frame uses. Only a flip in the last frame, which has
+        // A bit flip in any byte that a frame uses must be noticed. Only a flip in the last frame, which has
         // about 500 bytes, may be mistaken for a torn write.
         assert!(noticed > 5000 && torn < 600, "{noticed} {torn}");
     }

@@ -97,7 +97,7 @@ fn survives(operation: Operation, nth: u64, injection: Injection, pick: fn(u64) 
     let error = life(&disk, &mut durable, &mut ahead).err();
     disk.clear_hook();
     if error.is_some() && injection != Injection::Halt {
-        // Restart the process with the page cache intact. What it recovers must survive the crash below.
+        // Restart the process with the page cache intact. The recovered state must survive the crash below.
         let now = found(&disk).unwrap();
         assert!(now == durable || now == ahead, "{operation:?} {nth} {injection:?}");
         (durable, ahead) = (now.clone(), now);

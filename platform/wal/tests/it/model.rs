@@ -121,8 +121,8 @@ impl World {
         self.durable = self.ahead.clone();
     }
 
-    /// Simulates a killed process. Unlike after a power failure, unsynced writes survive in the page cache.
-    /// But the power may fail during the next recovery.
+    /// Simulates a killed process. Unsynced writes survive in the page cache. But the power may fail during
+    /// the next recovery.
     fn kill(&mut self) {
         if self.choices.below(2) == 0 {
             self.wal.as_mut().unwrap().write().unwrap();

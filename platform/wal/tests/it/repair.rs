@@ -25,7 +25,7 @@ struct World {
     ahead: Model,
     /// The logs as the peers have them. The replicas fetch lost entries from here.
     peers: Model,
-    /// Flipped bits: file, byte, bit, and the content of its sector after the flip.
+    /// Each flipped bit, as (file, byte offset, bit number, content of the sector after the flip).
     scars: Vec<(String, u64, u8, Vec<u8>)>,
     choices: Choices,
     round: u64,

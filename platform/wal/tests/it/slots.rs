@@ -262,7 +262,7 @@ fn a_long_log_is_recovered_quickly() {
     let disk = MemoryDisk::new();
     let options = Options { segment_bytes: 1 << 20, spares: 1 };
     let (mut wal, _) = Wal::open(disk.clone(), options, &identity()).unwrap();
-    // Write the slots in a wrong order, half of them twice, and purge only much older slots. A recovery that
+    // Write the slots out of order, half of them twice, and purge only much older slots. A recovery that
     // needs quadratic time would take minutes.
     for step in 0..400u64 {
         let first = step * 400;

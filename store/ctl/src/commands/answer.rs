@@ -64,7 +64,7 @@ impl<M: Message> Printable for (M, Value, String) {
     }
 }
 
-/// An answer that has nothing but its header.
+/// An answer that consists only of a response header.
 pub(super) struct Plain(pub(super) Option<pb::ResponseHeader>);
 
 impl Printable for Plain {

@@ -253,7 +253,8 @@ impl Following {
     async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         let (mut was_level, mut progress) = (false, Progress::default());
-        // The source's revision at the first check at which the target lagged by at most `MAX_BEHIND`.
+        // The target counts as caught up once it reaches this revision. It is set to the source's revision
+        // when the lag first falls to `MAX_BEHIND` or less.
         let mut goal = None;
         loop {
             tokio::select! {
@@ -344,7 +345,7 @@ impl Progress {
     }
 }
 
-/// Returns the first key after this one.
+/// Returns the smallest key that sorts after `key`.
 fn after(key: &Bytes) -> Bytes {
     [&key[..], b"\0"].concat().into()
 }

@@ -189,8 +189,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     context.output.show_rows(&json, &columns, &rows, |row| with_commas(&row[..7]))
 }
 
-/// Returns a member's state, and the used and free space of either its data directory's disk or its blocks'
-/// disk, whichever has less free space.
+/// Returns a member's state, used space and free space. If the data directory and the blocks are on different
+/// disks, the figures are for the disk with less free space.
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
     let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));

@@ -101,7 +101,7 @@ async fn outline(context: &Context, name: &str) -> Result<pb::TopicGetResponse, 
     context.client.read(&pb::TopicGetRequest { name: name.into(), without_offsets: true }).await
 }
 
-/// Returns the number of the chosen partition, or else those of all partitions.
+/// Returns a list with only `partition`, or with all partition numbers if `partition` is `None`.
 fn choose(topic: &pb::TopicGetResponse, partition: Option<u32>) -> Result<Vec<u32>, ClientError> {
     let count = topic.partitions.len() as u32;
     match partition {
@@ -120,7 +120,8 @@ fn numbered(noun: &str, numbers: &[u32]) -> String {
     format!("{noun}{} {list}", if numbers.len() == 1 { "" } else { "s" })
 }
 
-/// Returns the error of a command that has printed what it could, but has missed the answer of a shard.
+/// Returns the error for a command whose output is incomplete because a shard did not answer. `what` names
+/// the missing data.
 fn unanswered(what: &str) -> ClientError {
     ClientError::Input(format!("there is no answer for {what}: see `quorate status`"))
 }

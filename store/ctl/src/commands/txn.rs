@@ -164,8 +164,8 @@ fn part(input: &mut dyn BufRead) -> Result<Vec<String>, ClientError> {
     }
 }
 
-/// Calls `add` with each line, with whether it is for a topic, and with its part. A line `@NAME` selects the
-/// part for the lines after it.
+/// Calls `add(line, is_topic, part)` for each line. A line `@NAME` instead selects the `part` (a keyspace or
+/// topic) for the lines after it.
 fn each(
     lines: &[String],
     parts: &mut Parts,

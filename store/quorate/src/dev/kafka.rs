@@ -10,12 +10,12 @@ use super::{DEFAULT_PORT, Dev, HOST};
 /// The port that Kafka's clients use by default.
 const USUAL_PORT: u16 = 9092;
 
-/// The distance from the client port to the Kafka port, for a cluster that is not on the usual ports.
+/// The distance from the client port to the Kafka port. It applies if `--client-port` is not the default.
 const PORT_DISTANCE: u16 = 8;
 
 impl Dev {
-    /// Gives the first member its Kafka port. Unless the port was chosen, a free one replaces one that is in
-    /// use.
+    /// Sets the first member's Kafka port. Without `--kafka-port`, any free port is used if the default port
+    /// is taken.
     pub(super) fn add_kafka_port(&self, configs: &mut [Config]) -> Result<(), String> {
         let wanted =
             if self.client_port == DEFAULT_PORT { USUAL_PORT } else { self.client_port + PORT_DISTANCE };

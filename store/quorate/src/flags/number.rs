@@ -1,4 +1,4 @@
-//! Integers as Go reads them (`strconv.ParseInt` with base 0): `0x40000000`, `0b11`, `0o17` or `017`,
+//! Parses integers as Go does (`strconv.ParseInt` with base 0): `0x40000000`, `0b11`, `0o17` or `017`,
 //! `8_589_934_592`.
 
 /// Parses an integer. Returns `None` if the text is not a number, or does not fit into 64 bits.

@@ -22,7 +22,7 @@ where
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time))?;
-        // Milliseconds, as in etcd, instead of microseconds: some parsers count the digits.
+        // Truncate the time to milliseconds, as in etcd: some parsers expect exactly three digits.
         time.truncate(time.len() - "000Z".len());
         time.push('Z');
         let metadata = event.metadata();

@@ -25,7 +25,7 @@ use super::{check_bucket_name, in_object_store, status_of};
 /// The maximum number of bytes that one read returns.
 const READ_BYTES: u64 = 1 << 20;
 
-/// An upload whose client sends nothing for this long is given up.
+/// An upload is aborted if its client sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const MAX_CONTENT_TYPE_BYTES: usize = 256;
@@ -82,7 +82,7 @@ async fn read(
     if !etag.is_empty() && etag != object.summary.etag {
         return Err(Status::failed_precondition("quorate: the object was replaced while it was read"));
     }
-    // Reserve twice the size: once for the answer, and once for the blocks that it is copied from.
+    // Reserve twice the size: once for the answer, and once for the blocks that are copied into the answer.
     let _lease = lease(&memory, 2 * READ_BYTES.min(object.summary.size)).await?;
     let mut download = bucket.download(&object.content, offset..offset.saturating_add(READ_BYTES));
     let mut data = Vec::new();

@@ -1,8 +1,9 @@
 //! The administration of topics and consumer groups. A caller needs the same [rights](Right) as over Kafka's
 //! protocol.
 //!
-//! Only the creation of a topic creates the shards. A call that reports on many shards waits briefly for
-//! each, and names those that do not answer, so that it is still of use during an outage.
+//! Shards are created with the first topic, not by calls that only read. A call that reports on many shards
+//! waits briefly for each shard, and lists the shards that do not answer. So the call stays useful during an
+//! outage.
 
 mod catalog;
 mod groups;
@@ -39,7 +40,7 @@ pub const STREAMS: AdminService = (pb::streams_server::NAME, |keyspace, call| {
 
 struct StreamsAdmin(Service);
 
-/// A call that was admitted.
+/// A call that has passed the admission check.
 struct Call<'s> {
     caller: Caller<'s>,
     streams: Streams,
@@ -79,12 +80,12 @@ fn invalid(why: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("quorate: {why}"))
 }
 
-/// Returns the result of a request with a single item.
+/// Extracts the only result of a batch request that had a single item.
 fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Status> {
     results.pop().unwrap_or(Err(Error::Internal)).map_err(status_of)
 }
 
-/// Returns a partition and the number of its shard.
+/// Returns the shard number and the id of the topic's partition `index`.
 fn partition(topic: &Topic, index: u32) -> Result<(u8, PartitionId), Status> {
     let missing = || Status::not_found(format!("quorate: topic {} has no partition {index}", topic.name));
     topic.partition(index).ok_or_else(missing)
@@ -102,8 +103,8 @@ impl Call<'_> {
         })
     }
 
-    /// Like `check`, for listings. An outdated token is an error, so that the client gets a new one instead
-    /// of an empty list.
+    /// Like `check`, but returns false if permission is denied, so that a listing can omit the item. An
+    /// outdated token is still an error, so that the client logs in again instead of seeing an empty list.
     fn has(&self, right: Right, name: &str) -> Result<bool, ApiError> {
         match self.check(right, name) {
             Err(ApiError::PermissionDenied) => Ok(false),
@@ -125,7 +126,8 @@ impl Call<'_> {
         catalog.topic(name).cloned().ok_or_else(missing)
     }
 
-    /// Returns the offsets of those partitions whose shards answer in time.
+    /// Returns the start and end offsets of the `wanted` partitions, each given with its shard number. Omits
+    /// a partition if its shard does not answer in time.
     async fn bounds(&self, wanted: Vec<(u8, PartitionId)>) -> BTreeMap<PartitionId, Bounds> {
         let mut by_shard: BTreeMap<u8, Vec<(u8, PartitionId)>> = BTreeMap::new();
         wanted.into_iter().for_each(|item| by_shard.entry(item.0).or_default().push(item));
@@ -137,7 +139,8 @@ impl Call<'_> {
         join_all(by_shard.into_values().map(ask)).await.into_iter().flatten().collect()
     }
 
-    /// Runs a change of several steps, which [continues](Caller::run_in) if the client has gone.
+    /// Runs a change that has several steps. The change [continues](Caller::run_in) even if the client
+    /// disconnects.
     async fn run<F>(&self, work: impl FnOnce(Streams) -> F) -> Result<F::Output, ApiError>
     where
         F: Future<Output: Send> + Send + 'static,

@@ -19,7 +19,7 @@ use crate::admin::status_of;
 
 pub type Answers<T> = ReceiverStream<Result<T, Status>>;
 
-/// A transfer is given up if its client reads or sends nothing for this long.
+/// A transfer is aborted if its client reads or sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn save(store: Arc<S3Service>, request: pb::BlobSaveRequest) -> Answers<pb::BlobSaveResponse> {

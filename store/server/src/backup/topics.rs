@@ -23,7 +23,8 @@ use tonic::{Response, Status, Streaming};
 use super::blobs::{Answers, next};
 use super::buckets::decode;
 
-/// The catalog keeps the origin of each restored topic. It is a SHA-256.
+/// The maximum size of a topic's *origin*: the SHA-256 that identifies the backup from which the topic is
+/// restored. The catalog stores the origin.
 const MAX_ORIGIN_BYTES: usize = 32;
 
 fn streams(caller: &Caller<'_>) -> Result<Streams, ApiError> {
@@ -165,7 +166,7 @@ fn group_offset(topic: &Topic, saved: pb::SavedOffset) -> Result<GroupOffset, St
     Ok(GroupOffset { group, partition: partition(topic, index)?.1, offset })
 }
 
-/// Returns the topic that a restore fills, or `None` if that restore has finished.
+/// Returns the topic that is being restored from the backup `origin`, or `None` if that restore has finished.
 async fn target(streams: &Streams, name: &str, origin: &Bytes) -> Result<Option<Arc<Topic>>, Status> {
     let catalog = streams.catalog().await.map_err(status_of)?;
     match catalog.origin(name) == Some(origin) {

@@ -11,7 +11,7 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
 const NOW_MS: i64 = 1_000_000;
 
-/// The position of the byte of the attributes that names the compression.
+/// The offset in a batch of the attributes byte that holds the compression codec.
 const CODEC_AT: usize = 22;
 
 fn settings(name: &str, value: &str) -> Settings {

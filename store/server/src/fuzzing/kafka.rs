@@ -4,12 +4,13 @@ use bytes::Bytes;
 use quorate_kafka::messages::{self, APIS, Api, Request};
 use quorate_kafka::wire::{Reader, Writer};
 
-/// The functions for one call.
+/// The fuzzing functions for one type of Kafka request.
 struct Call {
     api: &'static Api,
-    /// Decodes the rest of a request in some version. If it is valid, encodes the whole request again.
+    /// Decodes a request's body, in the reader's API version. If the body is valid, returns the whole
+    /// request, encoded again.
     recode: fn(Reader) -> Option<Vec<u8>>,
-    /// Encodes the default request in some version.
+    /// Encodes a request with default values, in the given API version.
     seed: fn(i16) -> Vec<u8>,
 }
 
@@ -31,7 +32,7 @@ macro_rules! calls {
     };
 }
 
-/// The length ensures that a new call is added here, too.
+/// All request types. The array has the length of `APIS`, so a missing type is a compile error.
 const CALLS: [Call; APIS.len()] = calls! {
     produce, fetch, list_offsets, metadata, offset_commit, offset_fetch, find_coordinator, join_group,
     heartbeat, leave_group, sync_group, describe_groups, list_groups, sasl_handshake, api_versions,
@@ -48,7 +49,7 @@ fn recode(data: &[u8]) -> Option<Vec<u8>> {
     (call.recode)(reader)
 }
 
-/// Checks that a request which was decoded and encoded again does not change in a second round trip. It may
+/// Checks that a second round trip (decode, then encode) gives the same bytes as the first. These bytes may
 /// differ from the input, because unknown fields are dropped and invalid UTF-8 is replaced.
 pub fn run(data: &[u8]) {
     if let Some(encoded) = recode(data) {

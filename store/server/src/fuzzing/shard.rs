@@ -32,7 +32,7 @@ pub fn run(data: &[u8]) {
         };
         assert_eq!(Reader::whole(Writer::whole(&response)), Ok(response));
     }
-    // A replica that restarts must get the state of one that has kept running.
+    // Restoring the state from the store, as a restart does, must reproduce the state in memory.
     let store = std::mem::replace(state.store_mut(), empty());
     assert_eq!(ShardState::restore(store), Ok(state));
 }

@@ -46,7 +46,7 @@ const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long to search for a member that can answer.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The delay between two rounds of questions.
+/// The delay before the other members are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -71,8 +71,8 @@ pub fn bootstrap(config: &Config, protocol: &str) -> Result<Bootstrap, StartErro
         Err(StartError::Log(error)) if config.replace_lost_disk && is_damage(&error) => {}
         Err(error) => return Err(error),
     }
-    // Validate the flags of the initial cluster now. An earlier validation skips them if the member seems to
-    // have run before, which is also how it looks after an interrupted first start.
+    // Validate the flags of the initial cluster now. The earlier validation skips them if the member seems to
+    // have run before, and an interrupted first start gives that impression too.
     config.validate()?;
     if exists(&config.data_dir.join("member"))? {
         return Err(StartError::OfEtcd { directory: config.data_dir.clone() });

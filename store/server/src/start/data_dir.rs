@@ -420,8 +420,8 @@ impl DataDir<'_> {
             node: identity.member,
             protocol: self.protocol.to_owned(),
         };
-        // An idle group releases all its pinned segments at once. Each that is not kept as a spare would have
-        // to be created and zero-filled again.
+        // An idle group can keep `MAX_PINNED_SEGMENTS` segments in use, and then frees them all at once. Keep
+        // that many spares. Otherwise some would be deleted, only to be created and zero-filled again.
         let options = quorate_wal::Options {
             segment_bytes: self.config.wal_segment_bytes,
             spares: MAX_PINNED_SEGMENTS,
@@ -460,7 +460,7 @@ impl DataDir<'_> {
     }
 }
 
-/// Returns the state, if the log continues it without a gap.
+/// Returns the state if no entries are missing between its applied index and the start of the log.
 fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     let applied = state.meta().applied_index;
     let is_empty = log.base.index.0 == 0 && log.entries.is_empty() && log.held.index.0 == 0;

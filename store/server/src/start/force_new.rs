@@ -69,8 +69,8 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
         let Some((name, entry)) = directory.iter().find(|(_, entry)| entry.id == group.id) else { continue };
         let kind = GroupKind::of(name);
         let change = |state: &mut State<Store>| {
-            // The jump in its applied index tells a shard that it may have lost writes, so that it does not
-            // reuse their offsets.
+            // Make a shard's applied index jump. The shard then knows that it may have lost records, and does
+            // not reuse their offsets.
             if kind == GroupKind::Shard {
                 skip_indexes(state, identity.member);
             }
@@ -118,7 +118,7 @@ fn alone(config: &Config, meta: &Meta, own: u64, here: &BTreeSet<GroupId>) -> Me
     meta
 }
 
-/// Advances the applied index as a [`Rebuild`] does.
+/// Advances the applied index far beyond any index that a replica holds, as a [`Rebuild`] does.
 fn skip_indexes(state: &mut State<Store>, own: u64) {
     let last = applied_id(state.meta());
     let (index, ballot) = position(LogId { index: Index(Rebuild::after(own, last.index.0).index), ..last });

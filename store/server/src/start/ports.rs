@@ -15,7 +15,7 @@ pub struct Ports {
     /// The client ports, indexed first by service and then by listener. A listener can have several ports.
     pub clients: Vec<Vec<Vec<Port>>>,
     pub peers: Vec<TcpListener>,
-    /// Kept to bind the ports that are opened later.
+    /// Binds the ports that are opened later, while the member runs.
     pub binder: Binder,
 }
 

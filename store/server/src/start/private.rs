@@ -20,8 +20,8 @@ pub fn create(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Lets only their owner access the directories that hold the log and the groups' states. This includes a log
-/// in `--wal-dir`.
+/// Makes the directories of the log and of the groups' states accessible to their owner only. This includes a
+/// log in `--wal-dir`.
 pub fn close_data(data_dir: &Path) {
     close(&data_dir.join("wal"));
     if data_dir.metadata().is_ok_and(|found| found.permissions().mode() & OTHERS != 0) {

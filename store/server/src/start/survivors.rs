@@ -31,7 +31,7 @@ pub struct Own<'a> {
     config: &'a Config,
     identity: Identity,
     progress: Progress,
-    /// The groups that have data here.
+    /// The groups that have data on this member.
     groups: &'a BTreeSet<GroupId>,
 }
 

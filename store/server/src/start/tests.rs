@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use quorate_config::{Config, Url};
 
-/// Returns free ports that no other test of this process gets. They are below the ephemeral range, from which
-/// an outgoing connection could take one before its member listens on it.
+/// Returns free ports that no other test of this process gets. They are below the ephemeral range, so that no
+/// outgoing connection can take a port before a member listens on it.
 fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // Processes that run at the same time begin at different ports.

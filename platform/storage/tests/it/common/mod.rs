@@ -112,7 +112,7 @@ struct Inner {
     seen: Vec<u8>,
     /// Changes that a crash may or may not keep, in the order written.
     unsynced: Vec<Change>,
-    /// The number of writes that still succeed, and the error of the later ones.
+    /// The number of writes that will still succeed, and the error that all later writes return.
     fault: Option<(u64, ErrorKind)>,
 }
 
@@ -233,7 +233,7 @@ pub fn block(kind: u8, sequence: u32, payload: &[u8]) -> Bytes {
     [&out[..], payload].concat().into()
 }
 
-/// Returns the blocks of an image, up to its end.
+/// Reads all remaining blocks of an image.
 pub fn chunks(mut reader: ImageReader) -> Result<Vec<Bytes>, StorageError> {
     std::iter::from_fn(|| reader.next_chunk().transpose()).collect()
 }

@@ -286,7 +286,8 @@ pub fn refill(wal: &mut Wal<MemoryDisk>, found: &Model, durable: &Model) {
     }
 }
 
-/// Asserts that the log is refused, and that opening has changed nothing.
+/// Asserts that the log is refused, and that opening has changed nothing. Returns the error's file, offset,
+/// sequence number and reason.
 pub fn refused(disk: &MemoryDisk) -> (String, u64, u64, String) {
     let before = contents(disk);
     match open(disk).map(|(_, found)| found) {

@@ -29,7 +29,7 @@ const LOCK: &str = "quorate-backup";
 const MANIFEST: &str = "manifest";
 const UNFINISHED: &str = ".part";
 
-/// The form of a run's name, with zeros for digits. Names sort by time.
+/// The pattern of a run's name, in which each `0` stands for a digit. Names sort by time.
 const RUN_PATTERN: &str = "00000000T000000.000Z";
 
 /// An open backup folder. The folder stays locked until this value is dropped.

@@ -28,7 +28,7 @@ use super::{Result, damaged, failed};
 const SUM_BYTES: u64 = 4;
 
 /// The size of the parts in which a file is read. Each part is sent as one message, and a member accepts
-/// messages of this size however its limits are configured.
+/// messages of this size regardless of its configured limits.
 pub const PART_BYTES: u64 = 256 << 10;
 
 /// A batch of new files is moved to the pool when it has this many files or bytes.
@@ -101,7 +101,8 @@ impl Pool {
         Ok(fs::metadata(&path).map_err(failed(&path))?.len().saturating_sub(SUM_BYTES))
     }
 
-    /// Visits the files of these shards. Skips any file whose name is not a valid `Name` of its shard.
+    /// Visits the files in the folders `blobs/XX/` with these numbers. Skips any file whose name is invalid
+    /// or belongs in another folder.
     pub fn for_each(
         &self,
         shards: impl Iterator<Item = u8>,

@@ -1,9 +1,9 @@
 //! `quorate restore DIR`: restores a backup run into a running cluster.
 //!
 //! The members decide what may be written. A keyspace must never have been written before. A bucket must
-//! either be empty and without settings, or have been partly restored from the same content. A topic must not
-//! exist, unless it has been partly restored, too. The members also track the progress, so this
-//! command keeps no state of its own, and can be repeated.
+//! either be empty and without settings, or have been partly restored from the same content. A topic must
+//! either not exist, or have been partly restored from the same content. The members also track the progress,
+//! so this command keeps no state of its own, and can be repeated.
 //!
 //! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
 //! everything that is restored later. If that keyspace cannot be restored, the other groups might be left
@@ -199,8 +199,9 @@ impl Task<'_> {
         }
     }
 
-    /// Reports that the same restore has finished before. That is an error if `--only` names the group,
-    /// because the user may expect to get back what was deleted since.
+    /// Reports that this group has already been restored from the same run, and is left unchanged. This is an
+    /// error if `--only` names the group, because the user may expect to get back data that was deleted
+    /// since.
     fn restored_before(&self) -> Result<()> {
         let subject = Group { name: self.name, ..self.group };
         if !self.options.only.is_empty() {

@@ -30,12 +30,13 @@ use crate::commands::files::{bytes, counted};
 /// swept. Without a renewal, a hold lasts for about an hour.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The tolerated clock difference. If the folder has a run whose date is later than the current run's start
-/// by more than this, a clock is probably wrong, and a warning is printed. A smaller difference may come from
-/// a concurrent run.
+/// The tolerated clock difference. If an existing run is dated more than this after the start of the current
+/// run, a clock is probably wrong, and a warning is printed. A smaller difference may come from a concurrent
+/// run.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
-/// How long a run waits at its end for groups without a majority. That is enough for a member to restart.
+/// How long a run waits, after saving all other groups, for groups to regain their majority. The time is
+/// enough for a member to restart.
 const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate status`)";
@@ -48,7 +49,7 @@ struct Run<'a> {
     copied: AtomicU64,
     /// The number of shards, which hold topics and consumer groups.
     shards: u32,
-    /// The shards that the run has given up, because they have no majority.
+    /// The shards that the run skips, because they have no majority.
     lost_shards: Mutex<BTreeSet<u32>>,
     topics: Vec<pb::SavedTopic>,
     /// The committed offsets of all topics. They are read before the first topic is saved.
@@ -115,8 +116,8 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
 }
 
-/// Lists the topics. If the catalog cannot be read, the list is empty, and one failed entry for the manifest
-/// stands for all topics.
+/// Lists the topics. If the catalog cannot be read, returns an empty list and one manifest entry that records
+/// the failure for all topics.
 fn plan_topics(session: &Session) -> Result<(pb::TopicsPlanResponse, Option<pb::BackupEntry>)> {
     match session.call(&pb::TopicsPlanRequest {}) {
         Ok(plan) => Ok((plan, None)),
@@ -144,14 +145,15 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
 struct Progress<'a> {
     run: &'a Run<'a>,
     groups: Vec<Group<'a>>,
-    /// The entry of each group that has been tried; `None` if the group has been deleted.
+    /// The manifest entry of each group that has been tried, by its index in `groups`. `None` means that the
+    /// group has been deleted.
     entries: BTreeMap<usize, Option<pb::BackupEntry>>,
 }
 
 impl Saver for Progress<'_> {
     fn without_majority(&mut self) -> Option<BTreeSet<usize>> {
         let stuck = self.run.stuck_groups()?;
-        // Any shard may have offsets of any topic.
+        // Any shard may hold committed offsets for any topic, so one unavailable shard delays all topics.
         let lacks_shard = stuck.iter().any(|(kind, _)| kind == "shard");
         let is_stuck = |at: &usize| match self.groups[*at] {
             Group { kind: Kind::Topic(_), .. } => lacks_shard,
@@ -195,8 +197,8 @@ impl Run<'_> {
         let count = groups.len();
         let mut progress = Progress { run: self, groups, entries: BTreeMap::new() };
         schedule::save_all(&mut progress, count, OUTAGE_GRACE)?;
-        // A topic that is still unsaved needs a shard that has not come back. Give up such shards, and save
-        // the parts of these topics that are in the other shards.
+        // Any topic that is still unsaved is waiting for a shard that has no majority. Skip such shards from
+        // now on, and save the topics' data from the other shards.
         let is_left = |at: &usize| {
             matches!(progress.groups[*at].kind, Kind::Topic(_)) && !progress.entries.contains_key(at)
         };

@@ -8,17 +8,17 @@ use std::{mem, thread};
 
 use super::Result;
 
-/// How often the status is read during the grace period.
+/// The number of times that the cluster's status is read during the grace period.
 const CHECKS: u32 = 30;
 
-/// A run, as the schedule sees it. Groups are identified by their positions.
+/// The operations that the schedule needs from a backup run. Groups are identified by their index.
 pub(super) trait Saver {
     /// Returns the groups that have no majority now, or `None` if the cluster's status is not available.
     fn without_majority(&mut self) -> Option<BTreeSet<usize>>;
 
     fn save(&mut self, group: usize) -> Result<()>;
 
-    /// Called when the grace period begins, with the first group that it waits for.
+    /// Called when the grace period begins. `group` is the first group that has no majority.
     fn on_wait(&mut self, group: usize);
 }
 
@@ -27,10 +27,11 @@ pub(super) fn save_all(saver: &mut impl Saver, count: usize, grace: Duration) ->
     let mut pending = Vec::from_iter(0..count);
     let mut deadline = None;
     loop {
-        // Saving can take long, so a group is given up only by a status that was read after the deadline.
+        // Check the deadline before reading the status. Saving can take long, and a group must not be skipped
+        // because of a status from before the deadline.
         let is_last_pass = deadline.is_some_and(|deadline| Instant::now() > deadline);
         // Without a status, the first pass tries all groups. A later pass tries none: if the cluster has
-        // become unreachable, the attempt would abort the run and discard all that it has saved.
+        // become unreachable, the attempt would abort the run and discard everything saved so far.
         let unknown = || pending.iter().copied().filter(|_| deadline.is_some()).collect();
         let stuck = saver.without_majority().unwrap_or_else(unknown);
         for group in mem::take(&mut pending) {

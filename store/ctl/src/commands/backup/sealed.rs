@@ -1,6 +1,6 @@
 //! Files that end with the SHA-256 of their content, as etcd's snapshots do. In a backup, the manifest and
-//! the record files of buckets and topics have this format. A record file is a sequence of pages, each after
-//! its length in four bytes, big-endian.
+//! the record files of buckets and topics have this format. A record file is a sequence of pages, each
+//! prefixed with its length as a big-endian `u32`.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Take, Write};

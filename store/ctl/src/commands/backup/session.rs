@@ -39,7 +39,7 @@ pub struct Session {
 struct Work {
     progress: Progress,
     subject: String,
-    /// The bytes of `subject` that have been processed. `total` is its size, if that is known.
+    /// The bytes of `subject` that have been processed. `total` is the size of `subject`, if known.
     done: u64,
     total: Option<u64>,
 }

@@ -112,7 +112,7 @@ impl<'a> Findings<'a> {
         by_state.into_iter().map(sentence).collect()
     }
 
-    /// Says what the unavailable shards mean for clients.
+    /// Returns sentences that explain how the unavailable shards affect Kafka's clients.
     fn of_topics(&self) -> Vec<String> {
         let stopped = || self.status.groups.iter().filter(|it| it.kind == "shard" && is_unavailable(it));
         let catalog =

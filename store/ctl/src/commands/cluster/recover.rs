@@ -118,7 +118,7 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
     lines
 }
 
-/// Says what the plan means for topics.
+/// Returns sentences that explain how the recovery plan affects topics.
 fn of_topics(plan: &pb::RecoverResponse) -> Vec<&'static str> {
     let has = |kind: &str, fate| with_fate(plan, fate).any(|group| group.kind == kind);
     let mut lines = Vec::new();

@@ -18,12 +18,12 @@ use crate::commands::topic::lost::LostRecords;
 /// The longest wait for one page of results, unless `--command-timeout` is given.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the examination of buckets has found.
+/// The result of searching buckets for lost objects.
 #[derive(Default)]
 pub(in crate::commands) struct Losses {
-    /// The versions that cannot be read, each with its bucket.
+    /// The object versions that cannot be read, each with the name of its bucket.
     versions: Vec<(String, pb::LostVersion)>,
-    /// The buckets that could not be examined to their end, each with the reason.
+    /// An error message for each bucket that could not be searched completely.
     failures: Vec<String>,
 }
 

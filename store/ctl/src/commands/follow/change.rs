@@ -208,8 +208,8 @@ mod tests {
         }
     }
 
-    /// A model of the target: keys with the revision of their last change. It executes the transactions that
-    /// the guards allow.
+    /// A model of the target: keys with the revision of their last change. The model executes a transaction
+    /// only if its guards hold.
     #[derive(Clone, Default, Debug, PartialEq)]
     struct Target {
         revision: i64,

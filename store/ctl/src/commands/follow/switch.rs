@@ -67,7 +67,7 @@ pub(super) async fn reopen(source: &Client) -> String {
     }
 }
 
-/// Waits until every member that can be reached has the alarm, and returns the last revision.
+/// Waits briefly until every reachable member has applied the alarm. Returns the source's final revision.
 async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     let request = pb::MemberListRequest { linearizable: false };
     let members = source.read(&request).await?.members;

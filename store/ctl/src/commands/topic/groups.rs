@@ -37,7 +37,7 @@ pub(super) struct Groups {
     partition: Option<u32>,
 }
 
-/// Returns an offset as `ConsumerGroupReset` takes it.
+/// Parses the value of `--to` into an offset for `ConsumerGroupReset`: `start` is -2, and `end` is -1.
 fn position(text: &str) -> Result<i64, &'static str> {
     match text {
         "start" => Ok(-2),
@@ -64,7 +64,8 @@ fn past_end(groups: &[pb::ConsumerGroup]) -> Vec<(&pb::ConsumerGroup, &pb::Commi
     all.filter(|(_, it)| it.answers && it.offset > it.end_offset).collect()
 }
 
-/// Reads all pages. Returns their groups, and the shards that have not answered.
+/// Reads all pages of a listing of consumer groups. Returns the groups, and the numbers of the shards that
+/// did not answer.
 async fn all_pages<F>(page: impl Fn(String) -> F) -> Result<(Vec<pb::ConsumerGroup>, Vec<u32>), ClientError>
 where
     F: Future<Output = Result<pb::ConsumerGroupListResponse, ClientError>>,
@@ -88,7 +89,7 @@ fn check_answered(silent: &[u32]) -> Result<(), ClientError> {
     }
 }
 
-/// Returns the sum of the lags, or `None` if one is not known.
+/// Returns the total lag, or `None` if the lag of any partition is unknown.
 fn lag(offsets: &[pb::CommittedOffset]) -> Option<u64> {
     offsets.iter().map(|offset| offset.answers.then_some(offset.lag)).sum()
 }
@@ -116,7 +117,8 @@ fn in_json(group: &pb::ConsumerGroup) -> Value {
     })
 }
 
-/// A client chooses the name of its group freely, so control characters are escaped.
+/// Returns a consumer group's name for printing. Clients can choose any name, so control characters are
+/// escaped.
 fn name_of(group: &pb::ConsumerGroup) -> String {
     group.name.escape_debug().to_string()
 }

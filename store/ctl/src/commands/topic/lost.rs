@@ -64,17 +64,18 @@ fn sentences(plan: &pb::ShardsResetResponse) -> Vec<String> {
     lines
 }
 
-/// What the examination of topics has found.
+/// The result of searching topics for lost records.
 #[derive(Default)]
 pub(in crate::commands) struct LostRecords {
-    /// The records that cannot be read, each range with its topic.
+    /// The ranges of records that cannot be read, each with the name of its topic.
     ranges: Vec<(String, pb::LostRecords)>,
-    /// What could not be examined, and why.
+    /// Error messages for the topics and partitions that could not be searched.
     failures: Vec<String>,
 }
 
 impl LostRecords {
-    /// Examines all topics. A member of a release without topics has none.
+    /// Searches all topics for lost records. The result is empty if the member's release does not support
+    /// topics.
     pub(in crate::commands) async fn find(client: &Client) -> LostRecords {
         let mut found = LostRecords::default();
         let topics = match client.read(&pb::TopicListRequest { without_offsets: true }).await {
@@ -109,7 +110,7 @@ impl LostRecords {
         Ok(())
     }
 
-    /// Adds a range, and joins it with the previous one if it continues that.
+    /// Adds a range of lost records. If it directly follows the previous range, the two are merged.
     fn add(&mut self, topic: &str, lost: pb::LostRecords) {
         match self.ranges.last_mut() {
             Some((name, last))

@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 use super::{choose, numbered, unanswered};
 use crate::commands::{Context, interrupted};
 
-/// How long the member waits for new records before it answers without any.
+/// How long the member waits for new records before it sends an empty response.
 const WAIT_MS: u32 = 500;
 
-/// A replica may lag, so a read that yields nothing before the partition's end is repeated this often.
+/// The maximum number of retries of a read that returns nothing before the partition's end. Such a read can
+/// happen if a replica lags.
 const MAX_RETRIES: u32 = 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -86,7 +87,8 @@ impl Read {
         }
         while self.follow && self.limit != Some(0) && !positions.is_empty() {
             self.print_next(context, &mut positions).await?;
-            // The member serves the first partition of a request first, so rotate to give each its turn.
+            // The member fills its response in the order of the request's partitions. Rotate them, so that no
+            // partition is starved.
             positions.rotate_left(1);
         }
         Ok(())

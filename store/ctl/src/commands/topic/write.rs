@@ -14,13 +14,13 @@ use super::{choose, outline, pair};
 use crate::commands::files::counted;
 use crate::commands::{Context, bytes_of};
 
-/// The size up to which records are sent together, and in which standard input is read.
+/// The size limit for combining records into one batch. It is also the buffer size for standard input.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// An upper bound for what the header of a batch, a record, or a record's header adds to the size of a batch.
+/// An upper bound on the encoding overhead of one batch, one record, or one record header.
 const OVERHEAD_BYTES: usize = 64;
 
-/// No topic takes a longer record.
+/// The limit on the length of an input line. No topic accepts a longer record.
 const MAX_LINE_BYTES: u64 = 8 << 20;
 
 /// Append records to a topic: the arguments, or else the lines of standard input
@@ -46,8 +46,8 @@ pub(super) struct Write {
     header: Vec<(String, String)>,
 }
 
-/// Waits for a line, and returns it with the complete lines that have arrived behind it. Returns none at the
-/// end of the input.
+/// Waits for one line, and returns it together with any further complete lines that are already buffered.
+/// Returns an empty list at the end of the input.
 fn read_lines(input: &mut BufReader<Stdin>) -> io::Result<Vec<Bytes>> {
     let mut lines = Vec::new();
     while lines.is_empty() || input.buffer().contains(&b'\n') {
@@ -101,7 +101,7 @@ impl Write {
         result
     }
 
-    /// Returns the key and the value in a line.
+    /// Splits an input line into the record's key and value.
     fn split(&self, line: Bytes) -> Result<(Option<Bytes>, Bytes), ClientError> {
         let Some(separator) = &self.key_separator else {
             return Ok((self.record_key.as_ref().map(bytes_of), line));
@@ -121,7 +121,7 @@ impl Writer<'_> {
         let failed = |error| ClientError::Io { what: "reading standard input".into(), error };
         let mut input = BufReader::with_capacity(BATCH_BYTES, io::stdin());
         loop {
-            // Another thread waits for the input, so that the connection is served meanwhile.
+            // Read the input on another thread, so that the runtime can keep the connection alive meanwhile.
             let read = tokio::task::spawn_blocking(move || (read_lines(&mut input), input));
             let lines;
             (lines, input) = read.await.map_err(|error| failed(error.into()))?;

@@ -26,7 +26,8 @@ impl Call<'_> {
         let mut settings = Settings::default();
         edits(asked)?.iter().for_each(|(name, edit)| settings.edit(name, edit));
         let topic = NewTopic { name, partitions: partitions.max(1), settings };
-        // The catalog checks this again. But a topic that is refused should not leave shards behind.
+        // Check the topic early, although the catalog checks it again. Otherwise `create_topics` could create
+        // the shards for a topic that is then refused.
         self.streams.catalog().await.and_then(|catalog| catalog.check_create(&topic)).map_err(status_of)?;
         only(self.run(|streams| async move { streams.create_topics(vec![topic]).await }).await?)?;
         Ok(pb::TopicCreateResponse {})
@@ -86,7 +87,8 @@ impl Call<'_> {
         let pb::TopicSetRequest { name, partitions, settings } = request;
         let topic = self.topic(Right::Manage, &name).await?;
         let edits = edits(settings)?;
-        // Only growing can be refused, so it comes first: a refused request changes nothing.
+        // Add partitions before changing settings. Only the first of these steps can be refused, so a refused
+        // request changes nothing.
         let grow = (![0, topic.partitions].contains(&partitions))
             .then_some(CatalogChange::Grow { topic: topic.id, partitions });
         let configure = (!edits.is_empty()).then_some(CatalogChange::Configure {
@@ -105,7 +107,7 @@ impl Call<'_> {
 
     pub async fn delete(&self, request: pb::TopicDeleteRequest) -> Result<pb::TopicDeleteResponse, Status> {
         self.check(Right::Manage, &request.name)?;
-        // Deleting a topic also gives up its restore.
+        // A partly restored topic can be deleted too, which abandons its restore.
         let id = match self.streams.catalog().await.map_err(status_of)?.unfinished(&request.name) {
             Some(topic) => topic.id,
             None => self.topic(Right::Manage, &request.name).await?.id,

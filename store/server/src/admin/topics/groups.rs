@@ -15,10 +15,10 @@ use super::{Call, SHARD_TIMEOUT, invalid, status_of};
 /// The maximum number of groups in one page.
 const PAGE_GROUPS: usize = 32;
 
-/// A group without its offsets, and those offsets.
+/// A consumer group with an empty `offsets` field, and the group's committed offsets as they are stored.
 type Described = (pb::ConsumerGroup, Vec<(PartitionId, Offset)>);
 
-/// Returns the offset that `asked` stands for in a partition.
+/// Resolves `asked` to an offset within the partition's bounds: -2 means the start, and -1 the end.
 fn target(partition: u32, asked: i64, bounds: Bounds) -> Result<i64, Status> {
     let Bounds { start_offset, end_offset, .. } = bounds;
     match asked {
@@ -59,7 +59,7 @@ impl Call<'_> {
     }
 
     /// Sets a consumer group's offsets by a commit from outside the group. The coordinator refuses such a
-    /// commit while the group has members, which could overwrite the offsets.
+    /// commit while the group has members, because they could overwrite the offsets.
     pub async fn reset_group(
         &self,
         pb::ConsumerGroupResetRequest { name, topic, to }: pb::ConsumerGroupResetRequest,
@@ -89,8 +89,8 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the groups after the name `after` that the caller may use, ordered by name. Also returns the
-    /// shards that do not answer.
+    /// Returns the consumer groups whose names sort after `after`, ordered by name. Omits groups that the
+    /// caller may not use. Also returns the numbers of the shards that do not answer.
     async fn groups_after(&self, after: &str) -> Result<(Vec<Listed>, Vec<u32>), Status> {
         let list = |shard: u8| timeout(SHARD_TIMEOUT, self.streams.groups_of(vec![shard]));
         let mut groups = Vec::new();
@@ -127,8 +127,11 @@ impl Call<'_> {
         Ok(self.page(request).await?.0)
     }
 
-    /// The offsets are read before the ends, both linearizably, and ends only grow. So an offset that a
-    /// consumer has reached by reading the present records is never found past the end.
+    /// Finds committed offsets that are past the end of their partitions. With `apply`, lowers them to that
+    /// end.
+    ///
+    /// A valid offset is never mistaken for such an offset: committed offsets are read before end offsets,
+    /// both linearizably, and end offsets only grow.
     pub async fn rewind(
         &self,
         request: pb::OffsetsRewindRequest,
@@ -150,7 +153,8 @@ impl Call<'_> {
         Ok(pb::OffsetsRewindResponse { page: Some(page) })
     }
 
-    /// Returns a page of groups, and each offset in that page as it is stored, in the same order.
+    /// Returns a page of consumer groups. Also returns the stored form of each committed offset, in the order
+    /// in which the page lists the offsets.
     async fn page(
         &self,
         pb::ConsumerGroupListRequest { topic: only, after }: pb::ConsumerGroupListRequest,
@@ -199,7 +203,8 @@ impl Call<'_> {
         Ok((pb::ConsumerGroupListResponse { groups, silent_shards, next: next.unwrap_or_default() }, stored))
     }
 
-    /// The ends of the partitions are read after the offsets, so that the lag is never too low.
+    /// Fills in the end offset and the lag for each committed offset. The end offsets are read after the
+    /// committed offsets, so that the lag is never too low.
     async fn add_lag(&self, groups: &mut [pb::ConsumerGroup], partitions: Vec<(u8, PartitionId)>) {
         let mut distinct = partitions.clone();
         distinct.sort_unstable();

@@ -1,7 +1,7 @@
-//! Finds the records that have lost blocks, and gives up shards that have no replica left.
+//! Finds the records whose blocks are lost, and resets shards that have no replica left.
 //!
 //! Such a shard cannot say which blocks it needs, so no volume can finish a move while the directory lists
-//! it. The empty shard that takes its place has another id, so the blocks of the old one are removed as
+//! the shard. A reset replaces it by an empty shard with a new id, so the old shard's blocks are removed as
 //! garbage.
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{Call, partitions, status_of};
 
-/// A page of losses ends after this time.
+/// The time after which a search for lost records returns its page. The next call continues the search.
 const PAGE_TIME: Duration = Duration::from_secs(3);
 
 impl Call<'_> {
@@ -50,7 +50,8 @@ impl Call<'_> {
                         }));
                         next = more;
                     }
-                    // Retention has moved the partition's start, which the next page reads again.
+                    // Retention has moved the partition's start past `offset`. End this page; the next call
+                    // reads the new start.
                     Err(Error::OffsetOutOfRange) => {
                         return Ok(pb::TopicLossesResponse { next: rest, ..page });
                     }
@@ -61,8 +62,8 @@ impl Call<'_> {
         Ok(page)
     }
 
-    /// Returns what a reset gives up, and the directory's entries for that. The catalog comes last, so that a
-    /// reset that was interrupted can be repeated.
+    /// Returns the plan of a reset, and the directory entries to remove. The catalog's entry comes last, so
+    /// that an interrupted reset can be repeated.
     async fn plan_reset(&self) -> Result<(pb::ShardsResetResponse, Vec<DirectoryEntry>), Status> {
         self.caller.confirm_read().await?;
         let survey = &self.caller.as_node().cluster.survey(Duration::ZERO).await.survey;
@@ -94,7 +95,8 @@ impl Call<'_> {
         Ok((plan, entries))
     }
 
-    /// Sets the offsets that the groups of the other shards have committed in the lost shards to 0.
+    /// Resets committed offsets to 0 for all partitions in the `lost` shards. This affects the consumer
+    /// groups in the surviving shards.
     async fn clear_offsets(&self, lost: &[u32]) -> Result<(), Error> {
         let is_lost = |shard: u8| lost.contains(&shard.into());
         // An interrupted reset may have removed a shard without replacing it.
@@ -115,9 +117,11 @@ impl Call<'_> {
         Ok(())
     }
 
+    /// Replaces the shards that have no replica left by empty shards. Without `apply`, only returns the plan.
+    ///
     /// A member that was joining a shard may still have a replica on its disk, without running that replica.
     /// So while the directory lists such a member, the reset must be forced. It must also be forced if the
-    /// catalog is lost, because all shards are then given up, even those that still have replicas.
+    /// catalog is lost, because all shards are then discarded, even those that still have replicas.
     pub async fn reset_lost(
         &self,
         request: pb::ShardsResetRequest,
@@ -138,7 +142,8 @@ impl Call<'_> {
                  on its disk; --force resets them all the same",
             ));
         }
-        // Clear the offsets first: any request may replace a shard once its directory entry is gone.
+        // Clear the offsets first. Once a shard's directory entry is gone, any request may create the new
+        // shard, and consumers would read it at their old offsets.
         if !plan.topics.is_empty() {
             self.clear_offsets(&plan.shards).await.map_err(|error| {
                 Status::failed_precondition(format!(

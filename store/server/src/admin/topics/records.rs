@@ -13,15 +13,16 @@ use tonic::Status;
 
 use super::{Call, invalid, only, partition, status_of};
 
-/// A read fetches batches of this size, and its response ends with the record that exceeds it.
+/// The number of bytes of batches that a read fetches. It also limits the response, which ends with the first
+/// record that reaches this total size.
 const READ_BYTES: u32 = 1 << 20;
 
-/// An estimate of the memory that a record or a header takes beside its bytes.
+/// The estimated memory overhead of one record or record header.
 const OVERHEAD_BYTES: usize = 64;
 
 const MAX_WAIT_MS: u32 = 2_000;
 
-/// A partition with an offset, and the number of the partition's shard.
+/// A read position, as (shard number, (partition, offset)).
 type Position = (u8, (PartitionId, i64));
 
 pub(super) fn resolve(topic: &Topic, positions: &[pb::TopicPosition]) -> Result<Vec<Position>, Status> {
@@ -67,8 +68,8 @@ fn weight(record: &pb::TopicRecord) -> usize {
     OVERHEAD_BYTES + record.key.len() + record.value.len() + headers
 }
 
-/// Returns the committed records in these batches from the offsets of their reads on, until the response is
-/// full.
+/// Decodes the fetched batches into a response, until the response is full. Skips control batches, aborted
+/// transactions, and records before the requested offset.
 fn open(fetched: Vec<(Read, Fetched)>) -> Result<pb::TopicReadResponse, Status> {
     let mut response = pb::TopicReadResponse::default();
     let mut left = READ_BYTES as usize;
@@ -93,7 +94,8 @@ fn open(fetched: Vec<(Read, Fetched)>) -> Result<pb::TopicReadResponse, Status> 
                         "quorate: the batch at {place} cannot be opened: {why}"
                     )));
                 }
-                // Return the records before a malformed batch. A read that begins at that batch fails.
+                // The response is full, or this batch is malformed: return the records so far. A malformed
+                // batch is reported by the read that begins at it.
                 _ => return Ok(response),
             }
         }

@@ -1,5 +1,6 @@
-//! The service for transactions across keyspaces and topics. The keyspaces' host runs a transaction; this
-//! module adds the [parts of the shards](quorate_streams::outbox), and turns their results into offsets.
+//! The service for transactions across keyspaces and topics. The etcd service runs the transaction. This
+//! module adds the shards as [participants](quorate_streams::outbox), and converts their results into record
+//! offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,14 +28,14 @@ type Place = (PartitionId, i64);
 
 type RecordKey<'r> = (PartitionId, &'r [u8]);
 
-/// The records of a transaction, arranged for the shards.
+/// The records of a transaction, grouped by shard.
 #[derive(Default)]
 struct Plan<'r> {
     time_ms: u64,
-    /// By the number of each shard, its part and the keys of its records.
+    /// Maps a shard's number to the shard's part of the transaction, and to the keys of that part's records.
     shards: BTreeMap<u8, (Part, Vec<RecordKey<'r>>)>,
-    /// The places of the records in each list, by the name of the request's part and by whether the list is
-    /// the one for success.
+    /// The place of each record in the request. The key is the name of the request's part, and a flag: true
+    /// for its `success_records`, false for its `failure_records`.
     places: BTreeMap<(&'r str, bool), Vec<Place>>,
 }
 
@@ -49,7 +50,7 @@ fn to_record(message: &pb::TransactionRecord, timestamp: i64) -> Record<'_> {
 }
 
 impl<'r> Plan<'r> {
-    /// Adds one of the two lists of a part, as one batch for each partition.
+    /// Adds a part's `success_records` or `failure_records` to the plan, as one batch for each partition.
     fn add(&mut self, topic: &Topic, part: &'r pb::TransactionPart, is_success: bool) -> Result<(), Status> {
         let now_ms = self.time_ms as i64;
         let keyless = quorate_node::entropy() as u32;
@@ -104,7 +105,8 @@ impl Call<'_> {
         Ok(plan)
     }
 
-    /// Returns the work of each shard once all have room for it, and the guards that reserve that room.
+    /// Waits until every shard has capacity for its part of the transaction. Returns each shard's site id and
+    /// work, and the guards that keep the capacity reserved.
     async fn works(&self, plan: &Plan<'_>) -> Result<(Vec<(SiteId, Work)>, Vec<Counted<'_>>), Status> {
         let works = Vec::from_iter(plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied())));
         let sizes = plan.shards.keys().zip(&works).map(|(number, work)| (*number, work.payload.len()));

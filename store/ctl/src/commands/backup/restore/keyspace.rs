@@ -26,7 +26,8 @@ impl Task<'_> {
         }
         let wanted =
             pb::KeyspaceSettings { port: if self.name == self.group.name { saved.port } else { 0 }, ..saved };
-        // Load with no port, so that clients cannot write early, and with enough quota for a full keyspace.
+        // During the load the keyspace has no port, so that clients cannot write to it early. It also gets a
+        // temporary quota, so that even the snapshot of a full keyspace fits.
         let quota_bytes = self.entry.bytes.saturating_mul(4).saturating_add(BASE_QUOTA_BYTES);
         let loading = pb::KeyspaceSettings { port: 0, quota_bytes, ..saved };
         let found = existing.iter().find_map(|group| match group.kind {

@@ -1,6 +1,6 @@
-//! Restores a topic in two passes over its file. The first sends the ranges of records that the partitions do
-//! not have yet. The second sends the offsets of consumers, which the members check against the restored
-//! ends.
+//! Restores a topic in two passes over its file. The first pass sends the ranges of records that the
+//! partitions do not have yet. The second pass sends the consumers' committed offsets, which the members
+//! check against the end offsets of the restored partitions.
 
 use bytes::Bytes;
 use prost::Message;
@@ -26,8 +26,8 @@ impl Task<'_> {
             }
             self.session.warn(format_args!("{} was not saved whole: {failure}", self.group));
         }
-        // The entry's hash identifies the saved content, because the entry has the topic's id and settings,
-        // and the checksum of its file.
+        // The hash of the manifest entry identifies the saved content, because the entry has the topic's id,
+        // its settings and the checksum of its file.
         let origin = Bytes::copy_from_slice(&Sha256::digest(self.entry.encode_to_vec()));
         let step = |step: Step, offsets| {
             self.session.call(&pb::TopicRestoreRequest {
@@ -62,7 +62,8 @@ impl Task<'_> {
         sealed::for_each_page(&self.file, |_, page| page.items.into_iter().try_for_each(&mut visit)).map(drop)
     }
 
-    /// Reads the batches of a range from the pool. Returns none if the range is left out.
+    /// Reads the record batches of an offset range from the pool. The result is empty if the range has no
+    /// batches, or is skipped as lost or damaged.
     fn batches(&self, item: &pb::SavedItem) -> Result<Bytes> {
         match item.contents.first().map(|content| self.read(content)) {
             Some(Ok(batches)) => return Ok(batches),

@@ -1,11 +1,11 @@
-//! Saves topics. The offsets of the consumers of all topics are read before any records. So no saved offset
-//! is past the saved end of its partition. And if an application reads one topic and writes to another, the
-//! run has its output for all input before its saved offset.
+//! Saves topics. The committed offsets of all topics are read before any records, so no saved offset is past
+//! the saved end of its partition. This order also protects an application that reads one topic and writes to
+//! another: if the saved offset says that a record was consumed, the backup has the resulting output too.
 //!
 //! The topic's file has a page for each range of records, in order within each partition. The batches are in
-//! the pool. A segment is known there by its blob, so only the first run that needs it reads it. The newest
-//! records of a partition are not in a segment yet. Each run reads them, and stores them if they have
-//! changed.
+//! the pool. A segment's file is named after its blob, so later runs reuse the file and do not read the
+//! segment again. The newest records of a partition are not in a segment yet. Each run reads them, and stores
+//! them if they have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -23,7 +23,7 @@ use crate::commands::backup::{Result, hex, sealed};
 use crate::commands::files::counted;
 use crate::commands::incomplete;
 
-/// The pages of committed offsets, by the id of their topic and by their shard.
+/// The pages of committed offsets, keyed by (topic id, shard number).
 pub(super) type Offsets = BTreeMap<(Bytes, u32), Vec<Vec<pb::SavedOffset>>>;
 
 /// One attempt to save a topic.
@@ -42,8 +42,8 @@ struct Output {
 }
 
 impl Run<'_> {
-    /// Saves a topic, except for what is in shards that have been given up. If that fails because more shards
-    /// have lost their majority, it gives them up, too, and begins again.
+    /// Saves a topic, except for its data in `lost_shards`. If more shards lose their majority during the
+    /// attempt, adds them to `lost_shards` and starts again.
     pub(super) fn topic(&self, name: &str, topic: &pb::SavedTopic, path: &Path) -> Result<pb::BackupEntry> {
         loop {
             let lost = locked(&self.lost_shards).clone();
@@ -56,7 +56,7 @@ impl Run<'_> {
         }
     }
 
-    /// Reads the offsets for all topics. What cannot be read now is tried again with its topic.
+    /// Reads the committed offsets of all topics. A failed read is retried when its topic is saved.
     fn all_offsets(&self, lost_shards: &BTreeSet<u32>) -> Offsets {
         let mut all = Offsets::new();
         for shard in (0..self.shards).filter(|shard| !lost_shards.contains(shard)) {
@@ -85,8 +85,8 @@ impl Run<'_> {
         Ok(pages)
     }
 
-    /// Gives up the shards that have no majority now, for the rest of the run. Returns whether any is new, or
-    /// `None` if the status is not available.
+    /// Adds the shards that have no majority now to `lost_shards`, so that the rest of the run skips them.
+    /// Returns whether the set has grown, or `None` if the cluster's status is not available.
     pub(super) fn give_up_shards(&self) -> Option<bool> {
         let stuck = self.stuck_groups()?;
         let numbers =
@@ -143,9 +143,9 @@ impl Attempt<'_> {
         pages.into_iter().try_for_each(|offsets| self.write(pb::SavedItem { offsets, ..Default::default() }))
     }
 
-    /// Saves a partition at least up to the end that it has now. A compaction may have dropped records from a
-    /// segment because newer ones supersede them, so a compacted partition is saved up to the end that it had
-    /// when its last segment was read.
+    /// Saves a partition at least up to its current end offset. For a compacted topic, that goal is updated
+    /// whenever a segment is read. Compaction may have dropped records from the segment, and the backup must
+    /// then include the newer records that supersede them.
     fn partition(&self, partition: u32, shard: u32) -> Result<()> {
         let mut request = pb::RangeSaveRequest { topic_id: self.topic.id.clone(), partition, offset: 0 };
         let compacts =
@@ -185,7 +185,8 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Copies batches to the pool unless they are there. Returns what the topic's file records of them.
+    /// Copies record batches to the pool, unless the pool has them already. Returns a reference to the pool
+    /// file, to be stored in the topic's file.
     fn copy(&self, shard: u32, mut content: pb::SavedContent) -> Result<pb::SavedContent> {
         // No bucket has a slash in its name, so the files of topics and buckets never share a name.
         let name = Name::new(&format!("topic/{}/{shard}", hex(&self.topic.id)), &content);

@@ -80,7 +80,7 @@ impl Replay<'_> {
     }
 }
 
-/// Records an answer of which only the header matters.
+/// Records only the header of a call's answer.
 macro_rules! note {
     ($replay:ident, $label:literal, $call:expr) => {
         $replay.note($label, $call, |answer| at(answer.header))
