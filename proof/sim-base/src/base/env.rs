@@ -95,8 +95,7 @@ pub struct Env {
     /// Nodes that hang, each with the time span in which its peers know so from unanswered pings.
     pub silent: BTreeMap<NodeId, Range<u64>>,
     pub releases: Releases,
-    /// The notifications that the simulated object store has yet to receive, each with the index of the node
-    /// that it concerns.
+    /// The notices that the simulated object store has yet to receive. Each comes with the index of its node.
     pub notices: Vec<(usize, Notice)>,
     queue: BinaryHeap<Scheduled>,
     scheduled: u64,
