@@ -47,28 +47,22 @@ impl Run<'_> {
     pub(super) fn topic(&self, name: &str, topic: &pb::SavedTopic, path: &Path) -> Result<pb::BackupEntry> {
         loop {
             let lost = locked(&self.lost_shards).clone();
-            self.offsets.get_or_init(|| self.all_offsets(&lost));
             let output = Mutex::new(Output { file: sealed::Writer::create(path)?, bytes: 0, unreadable: 0 });
-            match (Attempt { run: self, name, topic, output }).save(&lost) {
+            let attempt = Attempt { run: self, name, topic, output };
+            match self.read_offsets_once(&lost).and_then(|()| attempt.save(&lost)) {
                 Err(error) if has_code(&error, Code::Unavailable) && self.give_up_shards() == Some(true) => {}
                 result => return result,
             }
         }
     }
 
-    /// Reads the committed offsets of all topics. A failed read is retried when its topic is saved.
-    fn all_offsets(&self, lost_shards: &BTreeSet<u32>) -> Offsets {
-        let mut all = Offsets::new();
-        for shard in (0..self.shards).filter(|shard| !lost_shards.contains(shard)) {
-            for topic in &self.topics {
-                match self.offsets_of(topic, shard) {
-                    Ok(pages) => drop(all.insert((topic.id.clone(), shard), pages)),
-                    Err(error) if has_code(&error, Code::NotFound) => {}
-                    Err(_) => break,
-                }
-            }
+    fn read_offsets_once(&self, lost_shards: &BTreeSet<u32>) -> Result<()> {
+        if self.offsets.get().is_none() {
+            let shards = (0..self.shards).filter(|shard| !lost_shards.contains(shard));
+            let all = all_offsets(shards, &self.topics, |topic, shard| self.offsets_of(topic, shard))?;
+            self.offsets.get_or_init(|| all);
         }
-        all
+        Ok(())
     }
 
     fn offsets_of(&self, topic: &pb::SavedTopic, shard: u32) -> Result<Vec<Vec<pb::SavedOffset>>> {
@@ -96,6 +90,25 @@ impl Run<'_> {
         lost.extend(numbers.collect::<Vec<u32>>());
         Some(lost.len() > before)
     }
+}
+
+/// Reads the committed offsets of all topics that still exist. Fails if any read fails: repeating that read
+/// later could give offsets that are newer than the records saved in the meantime.
+fn all_offsets(
+    shards: impl Iterator<Item = u32>,
+    topics: &[pb::SavedTopic],
+    read: impl Fn(&pb::SavedTopic, u32) -> Result<Vec<Vec<pb::SavedOffset>>>,
+) -> Result<Offsets> {
+    let mut all = Offsets::new();
+    for shard in shards {
+        for topic in topics {
+            match read(topic, shard) {
+                Err(error) if has_code(&error, Code::NotFound) => {}
+                pages => drop(all.insert((topic.id.clone(), shard), pages?)),
+            }
+        }
+    }
+    Ok(all)
 }
 
 impl Attempt<'_> {
@@ -138,6 +151,7 @@ impl Attempt<'_> {
 
     fn offsets(&self, shard: u32) -> Result<()> {
         let known = self.run.offsets.get().and_then(|all| all.get(&(self.topic.id.clone(), shard)));
+        // Only a deleted topic has no entry. Reading its offsets again returns the error that says so.
         let pages =
             known.map_or_else(|| self.run.offsets_of(self.topic, shard), |pages| Ok(pages.clone()))?;
         pages.into_iter().try_for_each(|offsets| self.write(pb::SavedItem { offsets, ..Default::default() }))
@@ -203,5 +217,19 @@ impl Attempt<'_> {
             sink(&data)
         })?;
         Ok(pb::SavedContent { file: name.to_bytes(), ..content })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_offsets_are_kept_unless_all_were_read() {
+        let topics = ["input", "output"].map(|id| pb::SavedTopic { id: id.into(), ..Default::default() });
+        let read =
+            |_: &pb::SavedTopic, shard| if shard < 2 { Ok(Vec::new()) } else { Err(incomplete("page")) };
+        assert_eq!(all_offsets(0..2, &topics, read).expect("two shards answer").len(), 4);
+        assert!(all_offsets(0..3, &topics, read).is_err());
     }
 }
