@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_api::proto::etcdserverpb::RequestOp;
 use quorate_api::proto::etcdserverpb::request_op::Request as Op;
 use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionListRequest, TransactionPart};
+use quorate_api::proto::v3electionpb::LeaderRequest;
 use quorate_harness::raw::{self, Raw};
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
@@ -96,10 +97,14 @@ async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
     cluster.await_write(&[0]);
     let is_in_doubt = async || {
         let member = cluster.raw(0).with_timeout(Duration::from_secs(1));
-        assert!(member.call(puts(&["up", "default", "down"], "k", 0)).await.is_err());
+        assert!(member.call(puts(&["up", "default", "down"], "e/1", 0)).await.is_err());
         doubts(&cluster, 0).await >= 2
     };
     wait_until!(is_in_doubt().await, TIMEOUT, "no transaction is prepared");
+    // The locked key would be the leader of the election `e`, so the election must wait as any read does.
+    let member = cluster.raw(0).with_timeout(Duration::from_secs(1));
+    let waited = member.call(LeaderRequest { name: "e".into() }).await.expect_err("the key is locked");
+    assert!(!waited.message().contains("election: no leader"), "{waited}");
     for (name, why) in [("down", "start m2 first"), ("up", "unfinished transactions")] {
         let output = cluster.run(&[0], &["keyspace", "delete", name, "--command-timeout=30s"]);
         assert!(
@@ -109,7 +114,7 @@ async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
     }
     cluster.ok(0, &["keyspace", "delete", "down", "--force", "--command-timeout=30s"]);
     wait_until!(doubts(&cluster, 0).await == 0, TIMEOUT, "transactions stay in doubt");
-    assert_eq!(cluster.ok(0, &["get", "k"]), "");
+    assert_eq!(cluster.ok(0, &["get", "e/1"]), "");
     let is_refused = async || {
         let answer = cluster.raw(0).call(puts(&["up"], "k", 0)).await;
         answer.expect_err("it takes no transactions").message().contains("is being deleted")

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::ApiError;
 use quorate_api::proto::{etcdserverpb as pb, mvccpb};
+use quorate_keyspace::LockWait;
 use quorate_kv::{
     Applied, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, KeyValue, LeaseId, Op,
     OpResult, Outcome, Put, Range, SortOrder, SortTarget, Txn, TxnOutcome, WatchCreate, validate,
@@ -200,7 +201,8 @@ impl Caller<'_> {
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
-        match Read::Range(range).answer(self.principal()?, self.as_node(), &self.state())? {
+        let (read, wait) = (Read::Range(range), LockWait::default());
+        match read.answer_unlocked(self.principal()?, self.as_node(), wait, self.deadline()).await? {
             KvResponse::Range(found) => {
                 let revision = found.header.map_or(0, |header| header.revision);
                 Ok((revision, found.kvs.into_iter().next()))
