@@ -17,7 +17,7 @@ export ETCDCTL_API=3
 scratch=$(mktemp -d)
 watcher=
 passed=0
-# Who is asking: flags of the client.
+# The client's flags for authentication.
 as=()
 # The client logs in within its dial timeout. The default, 2 s, is too short to hash a password on a busy machine.
 timeouts=(--dial-timeout 20s --command-timeout 20s)
@@ -207,7 +207,7 @@ watches() {
     same 'watch with history and previous values' "$(tr -s '|' <<<"$wanted")" "$(tr '\n' '|' <"$out" | tr -s '|')"
 
     watch "$out" "$p/w/3"
-    # What is put before the watch stands is not its business: put until it has seen one.
+    # A watch misses puts made before it is established, so put until it reports one.
     local tries
     for tries in $(seq 100); do
         ctl put "$p/w/3" live >/dev/null
@@ -221,7 +221,7 @@ watches() {
 
 leases() {
     local granted id begun seen left out=$scratch/watch from tries
-    # No more of its time may be gone than has passed.
+    # The lease's TTL must not fall by more than the time that has elapsed.
     begun=$SECONDS
     granted=$(ctl lease grant 300)
     like 'lease grant' 'lease [0-9a-f]{1,16} granted with TTL\(300s\)' "$granted"

@@ -82,7 +82,7 @@ chmod +x /usr/local/bin/systemctl
 dpkg --install /quorate.deb
 grep '^--quiet --system restart quorate.service' /calls
 
-# Settings and data stay, until they are purged; data even then.
+# A removal keeps settings and data. A purge keeps only the data.
 dpkg --remove quorate
 grep '^stop .*quorate.service' /calls
 [ -e /etc/default/quorate ]

@@ -78,7 +78,7 @@ class Options:
         return max(1, round(amount * self.scale))
 
     def essential(self, amount: int) -> int:
-        """Scales an amount without which a figure means something else. It is whole from a scale of 0.1 on."""
+        """Scales an amount that must stay large to be meaningful. It shrinks only below a scale of 0.1."""
         return min(amount, self.scaled(10 * amount))
 
 

@@ -24,10 +24,10 @@ import time
 
 QUORATE = pathlib.Path(__file__).resolve().parent.parent / "target/release/quorate"
 
-# For a write, in seconds; one that a hanging leader was sent is never answered.
+# The timeout of a write, in seconds. A write sent to a hanging leader is never answered.
 DEADLINE = 0.2
 
-# After the last failure, so that the members have connected and follow a leader.
+# The pause after the last failure, so that the members have connected and follow a leader.
 SETTLE = 2.0
 
 
@@ -124,7 +124,7 @@ class Cluster:
 
     def hang(self):
         leader = self.leader()
-        # Heartbeats must not always have the same distance to the failure.
+        # Varies the time between the last heartbeat and the failure.
         time.sleep(random.uniform(0, 0.2))
         self.members[leader].send_signal(signal.SIGSTOP)
         try:

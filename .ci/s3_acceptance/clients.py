@@ -103,7 +103,7 @@ def rclone(it: Setting) -> None:
     before = it.listed()
     same(len(before), 2000)
     command("sync", source, f"{remote}/tree")
-    # Whatever was sent again would have another time.
+    # A file that was uploaded again would have a new modification time.
     same(it.listed(), before)
     command("sync", f"{remote}/tree", it.folder / "copy")
     same_trees(source, it.folder / "copy")

@@ -62,7 +62,7 @@ class Answer:
 
     @property
     def code(self) -> str:
-        """That of an error, or else the status."""
+        """The S3 error code, or else the HTTP status."""
         found = re.search(rb"<Error><Code>(\w+)</Code>", self.body)
         return found[1].decode() if found else str(self.status)
 
@@ -172,7 +172,7 @@ class Setting:
         self.s3.delete_bucket(Bucket=name)
 
     def set_policy(self, *statements: tuple[str, str, str]) -> None:
-        """Each has an effect, an action, and what follows the bucket in its resource. They are for everybody."""
+        """Sets a bucket policy for all principals. A statement is (effect, action, resource suffix)."""
         written = [
             {"Effect": effect, "Principal": "*", "Action": f"s3:{action}", "Resource": f"arn:aws:s3:::{self.bucket}{rest}"}
             for effect, action, rest in statements

@@ -66,7 +66,7 @@ export class Api {
     this.origin = origin;
     this.token = "";
     this.keyspace = "";
-    /** Called when the member no longer knows who asks. */
+    /** Called when the member no longer accepts the token. */
     this.onLoggedOut = () => {};
   }
 

@@ -32,7 +32,7 @@ export function fromText(text) {
 }
 
 /**
- * The text that these bytes are, or null if they are none.
+ * Decodes UTF-8. Returns null if the bytes are invalid.
  *
  * @param {Uint8Array} bytes
  */

@@ -36,7 +36,7 @@ export class Console {
     this.scope = keyspace ? this.#enter(keyspace) : this.home;
     this.cluster = new Cluster(this.home.session, this.changed);
     this.home.onLogout = () => this.cluster.forget();
-    /** What was read last: it is read again when something of it changes. */
+    /** Identifies the view that was loaded last. A change causes a reload. */
     this.opened = "";
   }
 
@@ -52,7 +52,7 @@ export class Console {
     this.changed();
   }
 
-  /** What the view that is open is about: the cluster is that of the page's port. */
+  /** The scope of the open view. Cluster-wide views use the keyspace of the page's port. */
   get shown() {
     const isOfKeyspace = ["keys", "watch", "leases", "users"].includes(this.route.view);
     return isOfKeyspace ? this.scope : this.home;
@@ -139,7 +139,7 @@ export class Console {
     }
   }
 
-  /** Read what a view needs when it is opened, and end what it followed when it is left. */
+  /** Load a view's data when it is opened, and stop its watches when it is left. */
   #open() {
     const { scope, route } = this;
     const { session } = this.shown;

@@ -3,7 +3,7 @@
 import { after, compare, fromBase64, prefixEnd, toBase64 } from "./bytes.js";
 
 /**
- * From a key up to another one, which is not in it; without an end if that is null.
+ * A half-open range of keys. A null end means no upper bound.
  *
  * @typedef {{ from: Uint8Array, to: Uint8Array | null }} Range
  */
@@ -67,7 +67,7 @@ export function merge(ranges) {
 }
 
 /**
- * What of `ranges` is in `within`.
+ * The intersection of `ranges` and `within`.
  *
  * @param {Range[]} ranges
  * @param {Range} within

@@ -132,7 +132,7 @@ export class Page {
   /** @param {string[]} whats */
   act(...whats) {
     const { player, show } = this;
-    // Who acts leaves the tour or the story, and goes on freely in the same world.
+    // A visitor who acts leaves the tour or the story, and continues in the same world.
     const run = player.runs[0];
     if (!run || whats.length === 0) return;
     player.stop = Infinity;

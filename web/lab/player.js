@@ -45,7 +45,7 @@ export class Player {
     if (!this.isPlaying) return true;
     const isBusy = this.runs.some((run) => run.history.between(this.t, this.t).some((flight) => flight.purpose !== "beat"));
     this.pace += ((isBusy ? 1 : QUIET) - this.pace) * 0.15;
-    // Real time is real.
+    // Quiet periods are sped up only in slow motion.
     const pace = this.speed < 0 ? this.pace : 1;
     const rate = Math.max(1000 * 2 ** this.speed * pace, this.hurry);
     this.seek(Math.min(this.t + passed * rate, this.stop));
@@ -59,7 +59,7 @@ export class Player {
   }
 
   /**
-   * To the event before or after that can be told.
+   * Jumps to the previous or next event that has a description.
    * @param {-1 | 1} direction
    * @param {Words} words
    */

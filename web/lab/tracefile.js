@@ -7,7 +7,7 @@ const COMPARED_BYTES = 2 << 20;
 const END_BYTES = 1 << 20;
 const BEFORE_US = 100_000;
 
-/** Kinds that only one of the two has. */
+/** Kinds of events that occur only in the file or only in the page's run. */
 const OWN = new Set(["header", "state", "timer", "mend", "violation", "end"]);
 
 /**

@@ -9,7 +9,7 @@ import { Metrics } from "../metrics.js";
 
 /** @typedef {import('../api.js').Answer} Answer */
 
-/** Milliseconds between two questions. */
+/** Milliseconds between two polls. */
 const INTERVAL = 2000;
 
 /** With more groups than this, the pause grows in proportion. */
@@ -76,7 +76,7 @@ export class Cluster {
     return this.session.isRoot && !this.session.needsLogin && !this.isKeyspacePort;
   }
 
-  /** The next user may have other rights. Answers that are under way go to what was known before. */
+  /** The next user may have other rights. Responses in flight update only the discarded state. */
   forget() {
     this.known = Cluster.#nothing();
   }

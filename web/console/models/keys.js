@@ -30,7 +30,7 @@ export class Keys {
     this.changed = changed;
     /** @type {Level | null} */
     this.root = null;
-    /** That of the store when the tree was the same. */
+    /** The store's revision when the tree last matched it. */
     this.revision = "";
     this.ended = new AbortController();
     /** @type {KeyRecord | null} */

@@ -30,7 +30,7 @@ export class Scope {
     this.data = this.#begin();
   }
 
-  /** What is read for those who look, before anything is. */
+  /** Creates the keyspace's models, with nothing loaded yet. */
   #begin() {
     const { api, session, changed } = this;
     const only = () => (session.hasUsers && !session.isRoot ? session.user : "");
@@ -65,7 +65,7 @@ export class Scope {
     this.session.logout();
   }
 
-  /** End what is followed. */
+  /** Stop all watches. */
   close() {
     this.data.live.stop();
     this.data.keys.stop();

@@ -57,7 +57,7 @@ export class Level {
     try {
       while (this.hasMore && this.entries.length < start + PAGE) {
         await this.#step(api, limit);
-        // A large folder fills answers with what is skipped, so small ones do.
+        // After a folder, request few keys: most may be in a folder, and be skipped.
         limit = this.entries.at(-1)?.isFolder ? STEP : PAGE;
         changed();
       }

@@ -11,7 +11,7 @@ import { problem, size, table } from "./parts.js";
 /** A clock that is off by more milliseconds than this is mentioned. */
 const CLOCK_OFFSET = 60_000;
 
-/** Blocks that take more than twice their bytes and these on the disk are mentioned. Pack files have tables and padding. */
+/** Disk use is reported above twice the blocks' size plus this. Pack files have tables and padding. */
 const OVERHEAD = 32 * 2 ** 20;
 
 /**

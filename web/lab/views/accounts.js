@@ -9,7 +9,7 @@ import { hueClass } from "./svg.js";
 /** @import { Cell } from "./grid.js" */
 
 const SHOWN = 6;
-// How an entry of a log looks that is as far.
+// Each answer uses the CSS class of a log entry at the same stage.
 const CLASSES = { asked: "writing", yes: "stored", committed: "committed", aborted: "aborted" };
 
 export class Accounts {

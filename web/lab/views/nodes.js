@@ -162,7 +162,7 @@ export class Nodes {
 }
 
 /**
- * Sets an attribute that has changed. Others cost the browser time.
+ * Sets an attribute only if it has changed, to save the browser work.
  * @param {Element} element
  * @param {string} name
  * @param {string} value

@@ -5,7 +5,7 @@
 const LINE = 17;
 // A remark further from its moment than this would mislead.
 const FARTHEST = 2.5 * LINE;
-// More than fit, so that a busy moment costs no time.
+// Limits the work at a busy moment. Fewer remarks than this fit anyway.
 const MOST = 60;
 const BY_WEIGHT = ["send", "commit", "request", "start", "mend", "cut", "reply", "crash", "role", "violation"];
 const ALARMS = new Set(["crash", "violation", "cut"]);

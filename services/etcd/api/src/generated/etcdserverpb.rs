@@ -634,7 +634,7 @@ pub struct MemberRemoveResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<Member>,
-    /// The rest is not in etcd, whose clients skip it.
+    /// The remaining fields are not in etcd, whose clients skip them.
     /// If the member did not answer: blocks of objects that no other member which answers has, or that they could not be counted in time.
     #[prost(uint64, tag = "1001")]
     pub blocks_without_copy: u64,
@@ -852,11 +852,11 @@ pub struct StatusResponse {
     pub db_size_quota: i64,
     #[prost(message, optional, tag = "13")]
     pub downgrade_info: ::core::option::Option<DowngradeInfo>,
-    /// The rest is not in etcd, whose clients skip it.
+    /// The remaining fields are not in etcd, whose clients skip them.
     /// The member's release.
     #[prost(string, tag = "1001")]
     pub release: ::prost::alloc::string::String,
-    /// The level of the cluster, and the highest that the member can do: see docs/operate/upgrading.md.
+    /// The level of the cluster, and the highest that the member supports: see docs/operate/upgrading.md.
     #[prost(uint32, tag = "1002")]
     pub level: u32,
     #[prost(uint32, tag = "1003")]

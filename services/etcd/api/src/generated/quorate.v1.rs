@@ -11,7 +11,7 @@ pub struct KeyspaceSettings {
     /// How many members have a replica. 0 for the cluster's number.
     #[prost(uint32, tag = "3")]
     pub replicas: u32,
-    /// Writes that each member takes per second; a second's worth can come at once. 0 for no limit.
+    /// The writes that each member accepts per second, with bursts of up to one second's worth. 0 for no limit.
     #[prost(uint32, tag = "4")]
     pub writes_per_second: u32,
 }
@@ -19,13 +19,13 @@ pub struct KeyspaceSettings {
 pub struct Keyspace {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The id of its group; no other keyspace ever has it.
+    /// The id of the keyspace's group. Ids are never reused.
     #[prost(uint32, tag = "2")]
     pub id: u32,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<KeyspaceSettings>,
-    /// The following is what a member that has the keyspace says; 0 if none answers.
-    /// The member that leads it.
+    /// The id of the keyspace's leader. This field, `revision` and `in_use_bytes` are reported by a member
+    /// that has a replica. They are 0 if no such member answers.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
     #[prost(int64, tag = "5")]
@@ -33,13 +33,13 @@ pub struct Keyspace {
     /// Bytes of data in use.
     #[prost(uint64, tag = "6")]
     pub in_use_bytes: u64,
-    /// The members that have a replica, or are to have one.
+    /// The members that are assigned a replica.
     #[prost(uint64, repeated, tag = "7")]
     pub replicas: ::prost::alloc::vec::Vec<u64>,
-    /// Those of them that may not have all data yet.
+    /// The members in `replicas` that may not have all data yet.
     #[prost(uint64, repeated, tag = "8")]
     pub joining: ::prost::alloc::vec::Vec<u64>,
-    /// Others that still have a replica.
+    /// The members that are no longer in `replicas`, but still have a replica.
     #[prost(uint64, repeated, tag = "9")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
     #[prost(enumeration = "keyspace::Access", tag = "10")]
@@ -64,9 +64,9 @@ pub mod keyspace {
         Unknown = 0,
         /// Every client may do everything.
         Open = 1,
-        /// It requires the users of the default keyspace.
+        /// The keyspace requires the users of the default keyspace.
         Closed = 2,
-        /// Its own authentication is on.
+        /// The keyspace's own authentication is on.
         OwnUsers = 3,
     }
     impl Access {
@@ -96,7 +96,7 @@ pub mod keyspace {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceCreateRequest {
-    /// A label of a host name: lower-case letters, digits, and hyphens inside; at most 63.
+    /// A DNS label: at most 63 lower-case letters, digits and hyphens, with no hyphen at either end.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
@@ -137,7 +137,7 @@ pub struct KeyspaceDeleteResponse {}
 pub struct KeyspaceMoveRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// As many as the keyspace has replicas.
+    /// The ids of the target members, one for each replica of the keyspace.
     #[prost(uint64, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<u64>,
 }
@@ -154,26 +154,26 @@ pub struct KeyspaceLoadRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceLoadResponse {
-    /// Loaded so far.
+    /// The number of records loaded so far.
     #[prost(uint64, tag = "1")]
     pub records: u64,
-    /// Of the keyspace, in the last message; 0 before.
+    /// The keyspace's revision in the last message; 0 in earlier ones.
     #[prost(int64, tag = "2")]
     pub revision: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Node {
-    /// Its id as a member of the cluster.
+    /// The node's member id.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<NodeSettings>,
-    /// Of keyspaces other than the default one, which every member has.
+    /// The node's number of replicas. The default keyspace, which every member has, is not counted.
     #[prost(uint32, tag = "4")]
     pub replicas: u32,
-    /// Replicas that have yet to come or to go.
+    /// The number of replicas that are still moving to or from the node.
     #[prost(uint32, tag = "5")]
     pub moving: u32,
 }
@@ -249,14 +249,14 @@ pub mod saved_group {
         Topic(super::SavedTopic),
     }
 }
-/// What the directory has of a bucket.
+/// A bucket's settings in the directory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedBucket {
-    /// 0 for the cluster's number. A restore into a bucket that exists keeps that bucket's.
+    /// 0 for the cluster's number of replicas. A restore into an existing bucket keeps that bucket's number.
     #[prost(uint32, tag = "1")]
     pub replicas: u32,
 }
-/// What the catalog has of a topic.
+/// A topic's entry in the catalog.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavedTopic {
     /// The topic's UUID. A restored topic gets a new one.
@@ -276,7 +276,7 @@ pub struct SavedTopicSetting {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-/// A setting that the cluster has chosen itself stays.
+/// Settings that the target cluster has already set are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettingsRestoreRequest {
     #[prost(message, optional, tag = "1")]
@@ -348,7 +348,7 @@ pub struct SavedItem {
     /// The bytes that the record does not contain.
     #[prost(message, repeated, tag = "3")]
     pub contents: ::prost::alloc::vec::Vec<SavedContent>,
-    /// In a restore: the backup lacks some of them, so the version is left out.
+    /// In a restore: the backup lacks some of `contents`, so the version is left out.
     /// For a range: the run could not read its batches.
     #[prost(bool, tag = "4")]
     pub lost: bool,
@@ -491,7 +491,7 @@ pub struct BlobsMissingResponse {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub blobs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// All fields but `data` count only in the first message.
+/// All fields but `data` are read from the first message only.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlobRestoreRequest {
     #[prost(string, tag = "1")]
@@ -528,7 +528,7 @@ pub struct BucketLossesResponse {
 pub struct LostVersion {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// As S3 writes it.
+    /// The version's id, in the form that the S3 API returns.
     #[prost(string, tag = "2")]
     pub version_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -661,7 +661,7 @@ pub struct TopicRestoreResponse {
     #[prost(int64, repeated, tag = "2")]
     pub ends: ::prost::alloc::vec::Vec<i64>,
 }
-/// All fields but `data` count only in the first message.
+/// All fields but `data` are read from the first message only.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RangeRestoreRequest {
     #[prost(string, tag = "1")]
@@ -681,10 +681,10 @@ pub struct RangeRestoreResponse {}
 /// The file `manifest` of a run.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupManifest {
-    /// 1. A program refuses a format that it does not know.
+    /// The version of the format, currently 1. A program refuses a version that it does not know.
     #[prost(uint32, tag = "1")]
     pub format: u32,
-    /// When the run began, since the Unix epoch.
+    /// When the run began, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
     pub begun_ms: u64,
     #[prost(message, optional, tag = "3")]
@@ -702,7 +702,7 @@ pub struct BackupEntry {
     /// The size of the snapshot, of all versions of objects, or of all batches.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
-    /// Versions of objects, with delete markers.
+    /// The number of object versions, including delete markers.
     #[prost(uint64, tag = "4")]
     pub versions: u64,
     /// Why the group, or a part of it, could not be saved.
@@ -715,7 +715,7 @@ pub struct ObjectSummary {
     pub key: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub size: u64,
-    /// Since 1970.
+    /// The time of the last modification, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub modified_ms: u64,
     #[prost(string, tag = "4")]
@@ -725,13 +725,13 @@ pub struct ObjectSummary {
 pub struct ObjectListRequest {
     #[prost(string, tag = "1")]
     pub bucket: ::prost::alloc::string::String,
-    /// Keys that have a `/` after it are rolled up into folders.
+    /// Only keys with this prefix are listed. Keys with a `/` after the prefix are rolled up into folders.
     #[prost(string, tag = "2")]
     pub prefix: ::prost::alloc::string::String,
     /// The `next` of the page before.
     #[prost(string, tag = "3")]
     pub after: ::prost::alloc::string::String,
-    /// Objects and folders together. At most 1,000, which 0 means, too.
+    /// The maximum number of objects and folders together, up to 1,000. 0 means 1,000.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
 }
@@ -739,7 +739,7 @@ pub struct ObjectListRequest {
 pub struct ObjectListResponse {
     #[prost(message, repeated, tag = "1")]
     pub objects: ::prost::alloc::vec::Vec<ObjectSummary>,
-    /// Each ends in `/`.
+    /// Each folder's name ends in `/`.
     #[prost(string, repeated, tag = "2")]
     pub folders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Empty on the last page.
@@ -771,7 +771,7 @@ pub struct ObjectPutRequest {
     /// The next bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
-    /// The following counts in the first request only.
+    /// This field and the following ones are read from the first request only.
     #[prost(string, tag = "2")]
     pub bucket: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -781,7 +781,7 @@ pub struct ObjectPutRequest {
     pub size: u64,
     #[prost(string, tag = "5")]
     pub content_type: ::prost::alloc::string::String,
-    /// Without it, the object must not exist.
+    /// Allows replacing an existing object. Otherwise the object must not exist.
     #[prost(bool, tag = "6")]
     pub replace: bool,
 }
@@ -824,16 +824,17 @@ pub struct MemberActivity {
     pub drained: bool,
     #[prost(string, tag = "4")]
     pub zone: ::prost::alloc::string::String,
-    /// Of the default keyspace, such as `NOSPACE`.
+    /// The member's alarms in the default keyspace, such as `NOSPACE`.
     #[prost(string, repeated, tag = "5")]
     pub alarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The highest level that it can do. 0 if it does not answer.
+    /// The highest level that the member supports; 0 if it does not answer.
     #[prost(uint32, tag = "6")]
     pub max_level: u32,
-    /// The following is empty if it does not answer, or has a release without a history.
+    /// This field and the following ones are empty if the member does not answer, or its release keeps no
+    /// history.
     #[prost(string, tag = "7")]
     pub release: ::prost::alloc::string::String,
-    /// The last entry of the default keyspace's log that it has applied.
+    /// The index of the last entry that the member has applied in the default keyspace.
     #[prost(uint64, tag = "8")]
     pub applied: u64,
     /// How long ago each sample was taken, the oldest first.
@@ -847,7 +848,7 @@ pub struct Series {
     /// A name that ends in `_total` is that of a counter, which begins at 0 when the member starts.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// One for each of `ages_ms`.
+    /// One value for each sample in `MemberActivity.ages_ms`.
     #[prost(uint64, repeated, tag = "2")]
     pub values: ::prost::alloc::vec::Vec<u64>,
 }
@@ -861,7 +862,7 @@ pub struct Grant {
 }
 /// Nested message and enum types in `Grant`.
 pub mod grant {
-    /// Each includes those before it.
+    /// Each level of access includes the lower ones.
     #[derive(
         Clone,
         Copy,
@@ -908,7 +909,7 @@ pub struct AccessKey {
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Since 1970.
+    /// The time of creation, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub created_ms: u64,
     #[prost(message, repeated, tag = "4")]
@@ -920,7 +921,7 @@ pub struct AccessKeyCreateRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
     pub grants: ::prost::alloc::vec::Vec<Grant>,
-    /// Both, for a key that clients have already; or neither, for a random one.
+    /// Set both `id` and `secret` to import an existing key, or neither to generate a random one.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -951,31 +952,32 @@ pub struct AccessKeyDeleteResponse {}
 pub struct Bucket {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The members that have a replica of its records, or are to have one. Its blocks are on all members.
+    /// The members that are assigned a replica of the bucket's records. Its blocks are spread over all members.
     #[prost(uint64, repeated, tag = "2")]
     pub replicas: ::prost::alloc::vec::Vec<u64>,
-    /// Those of them that may not have all records yet.
+    /// The members in `replicas` that may not have all records yet.
     #[prost(uint64, repeated, tag = "3")]
     pub joining: ::prost::alloc::vec::Vec<u64>,
-    /// Others that still have a replica.
+    /// The members that are no longer in `replicas`, but still have a replica.
     #[prost(uint64, repeated, tag = "4")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
-    /// False if no majority of its replicas has answered. The following is 0 then.
+    /// Whether a majority of the replicas has answered. If not, `objects`, `created_ms` and `bytes` are 0.
     #[prost(bool, tag = "5")]
     pub answers: bool,
-    /// Keys whose latest version is not a delete marker.
+    /// The number of keys whose latest version is not a delete marker.
     #[prost(uint64, tag = "6")]
     pub objects: u64,
-    /// Since 1970.
+    /// The time of creation, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub created_ms: u64,
     /// The size of all versions, and of the parts of uploads in progress, without their replicas. It is 0 unless `counted`.
     #[prost(uint64, tag = "8")]
     pub bytes: u64,
-    /// False below level 6, while a bucket of an earlier level is being counted, and unless it `answers`.
+    /// Whether `bytes` is known. It is unknown below level 6, while a bucket of an earlier level is being
+    /// counted, and if `answers` is false.
     #[prost(bool, tag = "9")]
     pub counted: bool,
-    /// Its own number of replicas; 0 if it has the cluster's.
+    /// The number of replicas set for this bucket; 0 if it uses the cluster's number.
     #[prost(uint32, tag = "10")]
     pub own_replicas: u32,
 }
@@ -1005,7 +1007,7 @@ pub struct BucketDeleteResponse {}
 pub struct FilesRenameRequest {
     #[prost(string, tag = "1")]
     pub bucket: ::prost::alloc::string::String,
-    /// Two keys; or two folders, if both end in `/`.
+    /// `from` and `to` are the keys of objects, or folders if both end in `/`.
     #[prost(string, tag = "2")]
     pub from: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -1016,7 +1018,7 @@ pub struct FilesRenameRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilesRenameResponse {
-    /// Objects.
+    /// The number of objects that were renamed.
     #[prost(uint32, tag = "1")]
     pub renamed: u32,
 }
@@ -1026,71 +1028,72 @@ pub struct FilesMember {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Volumes of which it has a replica, or is to have one.
+    /// The number of volumes that are assigned to the member.
     #[prost(uint32, tag = "3")]
     pub volumes: u32,
-    /// Those of them that it is still fetching.
+    /// How many of these volumes the member is still fetching.
     #[prost(uint32, tag = "4")]
     pub joining: u32,
-    /// Others that it is handing over.
+    /// The number of other volumes, which the member is handing over.
     #[prost(uint32, tag = "5")]
     pub leaving: u32,
-    /// Absent if it does not answer.
+    /// Absent if the member does not answer.
     #[prost(message, optional, tag = "6")]
     pub report: ::core::option::Option<FilesReport>,
-    /// Absent also if it cannot be asked for this, below level 6.
+    /// Absent if the member does not answer, or cannot be asked for its health below level 6.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<FilesHealth>,
-    /// It runs, but has no report because its release has no object store.
+    /// The member runs, but has no report because its release has no object store.
     #[prost(bool, tag = "8")]
     pub older_release: bool,
 }
 /// How far a member's report can be trusted, and what is wrong with the member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilesHealth {
-    /// It has compared its disk with all buckets since it last had a reason to doubt. Otherwise `missing` is only a lower bound.
+    /// The member has compared its disk with all buckets since the last event that may have left blocks missing.
+    /// Otherwise `FilesReport.missing` is only a lower bound.
     #[prost(bool, tag = "1")]
     pub counted: bool,
-    /// Some of the buckets that do not answer it.
+    /// Some of the buckets that did not answer the member's last round of repair.
     #[prost(string, repeated, tag = "2")]
     pub silent_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Why its disk takes no blocks, if that is not for lack of room.
+    /// Why the member's disk accepts no blocks, unless the reason is lack of space.
     #[prost(string, tag = "3")]
     pub disk_failure: ::prost::alloc::string::String,
-    /// Reads of blocks that its disk has failed.
+    /// The number of block reads that have failed on the member's disk.
     #[prost(uint64, tag = "4")]
     pub unreadable: u64,
-    /// What its blocks take on the disk.
+    /// The disk space that the member's blocks occupy.
     #[prost(uint64, tag = "5")]
     pub used_bytes: u64,
-    /// Its disk has not finished a write for a second.
+    /// Writes are pending, and the member's disk has finished none of them for a second.
     #[prost(bool, tag = "6")]
     pub stalled: bool,
-    /// By how much its clock is ahead of the cluster's time.
+    /// How far the member's clock is ahead of the cluster's time; 0 if that is not known.
     #[prost(int64, tag = "7")]
     pub clock_offset_ms: i64,
 }
-/// What a member says of itself. Counts of events begin when it starts.
+/// A member's own statistics. Counters of events begin at 0 when the member starts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilesReport {
-    /// On its disk.
+    /// The number of blocks on the member's disk.
     #[prost(uint64, tag = "1")]
     pub blocks: u64,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
-    /// It takes no more data.
+    /// The member accepts no more data.
     #[prost(bool, tag = "3")]
     pub full: bool,
-    /// Blocks that it ought to have and has not, as far as its rounds of repair have found.
+    /// Blocks that the member should have but lacks, as found by its rounds of repair.
     #[prost(uint64, tag = "4")]
     pub missing: u64,
-    /// Blocks that it has fetched from others.
+    /// Blocks that the member has fetched from others.
     #[prost(uint64, tag = "5")]
     pub fetched: u64,
-    /// Blocks that it has removed after other members had them.
+    /// Blocks that the member has removed after handing them over to other members.
     #[prost(uint64, tag = "6")]
     pub handed_over: u64,
-    /// Blocks that it has removed as garbage.
+    /// Blocks that the member has removed as garbage.
     #[prost(uint64, tag = "7")]
     pub swept: u64,
     /// Blocks that failed their checksum.
@@ -1101,7 +1104,7 @@ pub struct FilesReport {
     pub repairs: u64,
     #[prost(bool, tag = "10")]
     pub scrubbing: bool,
-    /// Blocks verified by the scrub that was asked for last.
+    /// Blocks verified by the most recently requested scrub.
     #[prost(uint64, tag = "11")]
     pub scrubbed: u64,
 }
@@ -1112,10 +1115,10 @@ pub struct FilesStatusResponse {
     /// The voters.
     #[prost(message, repeated, tag = "1")]
     pub members: ::prost::alloc::vec::Vec<FilesMember>,
-    /// None before the first bucket or key.
+    /// The number of volumes; 0 until the first bucket or access key is created.
     #[prost(uint32, tag = "2")]
     pub volumes: u32,
-    /// Those of them that members are joining or leaving.
+    /// The number of volumes that members are joining or leaving.
     #[prost(uint32, tag = "3")]
     pub moving: u32,
 }
@@ -1123,12 +1126,12 @@ pub struct FilesStatusResponse {
 pub struct FilesSweepRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilesScrubRequest {}
-/// The first is from before the work, the last from after it. Others come about twice a second.
+/// The progress of a sweep or scrub: sent before the work, about twice a second during it, and after it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FilesProgress {
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<FilesStatusResponse>,
-    /// True in the last.
+    /// True in the last message.
     #[prost(bool, tag = "2")]
     pub done: bool,
 }
@@ -1173,10 +1176,10 @@ pub struct MemberHealth {
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "member_health::State", tag = "3")]
     pub state: i32,
-    /// The file system of its data directory.
+    /// The file system of the member's data directory.
     #[prost(message, optional, tag = "4")]
     pub data_disk: ::core::option::Option<DiskSpace>,
-    /// The file system of its blocks, which may be the same.
+    /// The file system of the member's blocks, which may be the same as `data_disk`.
     #[prost(message, optional, tag = "5")]
     pub files_disk: ::core::option::Option<DiskSpace>,
 }
@@ -1195,10 +1198,10 @@ pub mod member_health {
     )]
     #[repr(i32)]
     pub enum State {
-        /// It is not connected to the called member, does not answer, or is stopping.
+        /// The member is not connected to the called member, does not answer, or is stopping.
         Down = 0,
         Up = 1,
-        /// It is up, but its release sends no report.
+        /// The member is up, but its release sends no report.
         OlderRelease = 2,
     }
     impl State {
@@ -1240,7 +1243,7 @@ pub struct GroupHealth {
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "group_health::State", tag = "3")]
     pub state: i32,
-    /// The number of replicas that it should have.
+    /// The number of replicas that the group should have.
     #[prost(uint32, tag = "4")]
     pub wanted: u32,
     /// The voters that have a current replica.
@@ -1265,14 +1268,14 @@ pub mod group_health {
     )]
     #[repr(i32)]
     pub enum State {
-        /// The reports do not show whether it serves.
+        /// The reports do not show whether the group serves requests.
         Unknown = 0,
         Healthy = 1,
-        /// It serves, with fewer current replicas than it should have.
+        /// The group serves requests, with fewer current replicas than it should have.
         UnderReplicated = 2,
         NoLeader = 3,
         NoQuorum = 4,
-        /// No member that answers has its data.
+        /// None of the members that answer has the group's data.
         NoCopy = 5,
     }
     impl State {
@@ -1358,7 +1361,7 @@ pub mod affected_group {
     pub enum Fate {
         /// No replica is left.
         Lost = 0,
-        /// It continues from the replica on `member`, without the writes that only lost members had.
+        /// The group continues from the replica on `member`, without the writes that only lost members had.
         Rebuilt = 1,
         /// A volume that may lack the blocks that only lost members had.
         Incomplete = 2,
@@ -1440,7 +1443,7 @@ pub struct TopicPosition {
 pub struct TopicCreateRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 0 means 1.
+    /// The number of partitions; 0 means 1.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     #[prost(message, repeated, tag = "3")]
@@ -1470,7 +1473,7 @@ pub struct TopicSummary {
     pub silent_partitions: u32,
     #[prost(uint64, tag = "4")]
     pub records: u64,
-    /// The size of one copy.
+    /// The size of the topic's records, without replication.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
 }
@@ -1684,7 +1687,7 @@ pub struct CommittedOffset {
     pub answers: bool,
     #[prost(int64, tag = "5")]
     pub end_offset: i64,
-    /// The number of records that the partition has from `offset` on.
+    /// The number of records in the partition at or after `offset`.
     #[prost(uint64, tag = "6")]
     pub lag: u64,
 }
@@ -1701,7 +1704,7 @@ pub struct ConsumerGroupResetRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    /// Each offset is from the start to the end of its partition; -2 stands for the start, and -1 for the end.
+    /// Each offset must lie within its partition; -2 stands for the start, and -1 for the end.
     #[prost(message, repeated, tag = "3")]
     pub to: ::prost::alloc::vec::Vec<TopicPosition>,
 }
@@ -1713,7 +1716,7 @@ pub struct ConsumerGroupResetResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetsRewindRequest {
-    /// Otherwise nothing changes, and the response is the plan.
+    /// Carries out the plan. If false, nothing changes, and the response only shows the plan.
     #[prost(bool, tag = "1")]
     pub apply: bool,
     /// Empty for the first page, and then the previous response's `page.next`.
@@ -1728,7 +1731,7 @@ pub struct OffsetsRewindResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardsResetRequest {
-    /// Otherwise nothing changes, and the response is the plan.
+    /// Carries out the plan. If false, nothing changes, and the response only shows the plan.
     #[prost(bool, tag = "1")]
     pub apply: bool,
 }
@@ -1794,7 +1797,7 @@ pub struct TransactionRecord {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionCommitRequest {
-    /// One for each keyspace and each topic.
+    /// One part for each keyspace and each topic.
     #[prost(message, repeated, tag = "1")]
     pub parts: ::prost::alloc::vec::Vec<TransactionPart>,
     #[prost(enumeration = "CommitProtocol", tag = "2")]
@@ -1816,7 +1819,8 @@ pub struct TransactionCommitResponse {
 pub struct TransactionResult {
     #[prost(string, tag = "1")]
     pub keyspace: ::prost::alloc::string::String,
-    /// Not set if only the outcome was asked for, or is known because a leader has changed. Its header has the revision. Revisions of different keyspaces cannot be compared.
+    /// Not set with `outcome_only`, or if only the outcome is known because a leader has changed. The header has
+    /// the keyspace's revision. Revisions of different keyspaces cannot be compared.
     #[prost(message, optional, tag = "2")]
     pub response: ::core::option::Option<super::super::etcdserverpb::TxnResponse>,
     /// For a topic, the place of each record that was appended, in the order of the list. An offset is -1 in the cases in which a keyspace
@@ -1835,10 +1839,10 @@ pub struct TransactionListResponse {
 pub struct TransactionInDoubt {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// The keyspace that has prepared it, or `shard/NUMBER` for a shard of the topics.
+    /// The keyspace that has prepared the transaction, or `shard/NUMBER` for a shard of the topics.
     #[prost(string, tag = "2")]
     pub keyspace: ::prost::alloc::string::String,
-    /// All that take part.
+    /// All participants of the transaction.
     #[prost(string, repeated, tag = "3")]
     pub keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(enumeration = "CommitProtocol", tag = "4")]
@@ -1897,7 +1901,7 @@ pub mod keyspaces_server {
     pub trait Keyspaces: Send + Sync + 'static {
         /// Returns once the member that was asked serves the keyspace, and the keyspace has a leader.
         async fn keyspace_create(&self, request: Request<KeyspaceCreateRequest>) -> RpcResult<KeyspaceCreateResponse>;
-        /// All keyspaces but the default one, by name.
+        /// Lists all keyspaces but the default one, ordered by name.
         async fn keyspace_list(&self, request: Request<KeyspaceListRequest>) -> RpcResult<KeyspaceListResponse>;
         /// Replaces all settings.
         async fn keyspace_set(&self, request: Request<KeyspaceSetRequest>) -> RpcResult<KeyspaceSetResponse>;
@@ -1978,9 +1982,9 @@ pub mod backups_server {
         type BlobRestoreStream: ResponseStream<BlobRestoreResponse>;
         /// Answers once, when all bytes of the blob are committed.
         async fn blob_restore(&self, request: Request<Streaming<BlobRestoreRequest>>) -> RpcResult<Self::BlobRestoreStream>;
-        /// Which objects need a backup because no running member has their bytes, among the next page of a bucket's records.
+        /// Scans the next page of a bucket's records for objects whose bytes no running member has.
         async fn bucket_losses(&self, request: Request<BucketLossesRequest>) -> RpcResult<BucketLossesResponse>;
-        /// All topics. None of the calls that save creates the shards, and all read linearizably.
+        /// Lists all topics. The calls that save topics read linearizably, and never create the shards.
         async fn topics_plan(&self, request: Request<TopicsPlanRequest>) -> RpcResult<TopicsPlanResponse>;
         /// The next page of the offsets that the consumer groups of one shard have committed for a topic.
         async fn offsets_save(&self, request: Request<OffsetsSaveRequest>) -> RpcResult<OffsetsSaveResponse>;
@@ -2092,18 +2096,18 @@ pub mod files_server {
 
     #[tonic::async_trait]
     pub trait Files: Send + Sync + 'static {
-        /// The only answer that has the key's secret.
+        /// Creates an access key. No other response contains the key's secret.
         async fn access_key_create(&self, request: Request<AccessKeyCreateRequest>) -> RpcResult<AccessKeyCreateResponse>;
         async fn access_key_list(&self, request: Request<AccessKeyListRequest>) -> RpcResult<AccessKeyListResponse>;
         async fn access_key_delete(&self, request: Request<AccessKeyDeleteRequest>) -> RpcResult<AccessKeyDeleteResponse>;
         async fn bucket_create(&self, request: Request<BucketCreateRequest>) -> RpcResult<BucketCreateResponse>;
-        /// All buckets, by name.
+        /// Lists all buckets, ordered by name.
         async fn bucket_list(&self, request: Request<BucketListRequest>) -> RpcResult<BucketListResponse>;
-        /// It must be empty.
+        /// Deletes a bucket, which must be empty.
         async fn bucket_delete(&self, request: Request<BucketDeleteRequest>) -> RpcResult<BucketDeleteResponse>;
         /// Renames an object, or all objects of a folder, in one step. No data are copied.
         async fn files_rename(&self, request: Request<FilesRenameRequest>) -> RpcResult<FilesRenameResponse>;
-        /// What each member stores and lacks. It is answered without a majority, too.
+        /// Reports the blocks that each member stores and lacks. It needs no quorum.
         async fn files_status(&self, request: Request<FilesStatusRequest>) -> RpcResult<FilesStatusResponse>;
         type FilesSweepStream: ResponseStream<FilesProgress>;
         /// Applies lifecycle rules, begins the next epoch of every bucket, and removes the blocks that are garbage then. What is garbage
@@ -2193,7 +2197,7 @@ pub mod buckets_server {
 
     #[tonic::async_trait]
     pub trait Buckets: Send + Sync + 'static {
-        /// Changes the settings of a bucket, or creates one with them. Replicas move after it has returned.
+        /// Changes the settings of a bucket, or creates one with them. Replicas move after the call has returned.
         async fn bucket_set(&self, request: Request<BucketSetRequest>) -> RpcResult<BucketSetResponse>;
     }
 
