@@ -26,7 +26,7 @@ const OUTPUT: &str = "target/fuzz";
 
 const USAGE: &str = "usage: cargo xtask fuzz [TARGET…] [--seconds N]";
 
-/// Runs each named target, or all targets, for some time.
+/// Runs each named fuzz target, or all targets, for some time.
 ///
 /// # Errors
 /// Fails if the fuzzer finds an input that makes a target fail, or if the arguments are wrong.

@@ -15,19 +15,19 @@ use crate::tree::root;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// The folder in which the page is built, separate from Cargo's own output.
+/// The folder in which the lab's web page is built, separate from Cargo's own output.
 const OUTPUT: &str = "target/lab-page";
 
 /// The folders that are copied into the output: each one's path in the repository, and its name there.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
-/// The path at which the page expects the WebAssembly module. The tests in `web/tests` load it from the same
-/// path. The file is not committed.
+/// The path at which the lab's web page expects the WebAssembly module. The tests in `web/tests` load it from
+/// the same path. The file is not committed.
 const MODULE: &str = "web/lab/lab.wasm";
 
 const PORT: u16 = 8931;
 
-/// Builds the page, and serves it until Ctrl-C. With `--build`, it only builds the page.
+/// Builds the lab's web page, and serves it until Ctrl-C. With `--build`, it only builds the page.
 ///
 /// # Errors
 /// Fails if a build or the server fails. For a missing prerequisite, the message says how to get it.

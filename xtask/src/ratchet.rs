@@ -95,7 +95,8 @@ fn measure(tree: &Tree) -> Sizes {
     sizes
 }
 
-/// Parses the table. Returns each item with its allowed size and its line number in the table.
+/// Parses the text of `xtask/ratchet.txt`. Returns each item with its allowed size and its line number in the
+/// table.
 fn parse(text: &str) -> Result<Sizes, Finding> {
     let mut sizes = Sizes::new();
     for (at, line) in text.lines().enumerate() {

@@ -19,7 +19,7 @@ const CRATE_FOLDERS: [&str; 5] = ["protocols/*", "platform/*", "services/*/*", "
 
 const LOCKS: &str = "Cargo.lock";
 
-/// The input of the checks.
+/// The repository's paths and texts, in memory: the input of the checks of `cargo xtask verify`.
 #[derive(Debug, Default)]
 pub struct Tree {
     /// The text of each file, by its path relative to the root.

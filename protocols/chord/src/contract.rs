@@ -90,13 +90,13 @@ pub enum Event {
 /// Why a request was refused. Nothing was changed; a retry may succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This node is not a member.
+    /// This node is not a member of the ring.
     NotMember,
     /// Too many lookups are running: the node has reached `max_lookups`.
     TooMany,
     /// The request ran out of nodes to try, because nodes that it needed did not answer.
     NoAnswer,
-    /// Another member has this node's identifier. Join with a different identifier.
+    /// Another member of the ring has this node's identifier. Join with a different identifier.
     Taken,
 }
 
@@ -110,7 +110,8 @@ pub enum Effect {
     Found {
         lookup: LookupId,
         owner: Peer,
-        /// The number of hops from this node to the owner's predecessor; 0 if this node is that predecessor.
+        /// The number of hops from this node to the key's predecessor on the ring; 0 if this node is
+        /// that predecessor.
         hops: u32,
         /// The number of this lookup's requests that timed out or reached a node that is not a member.
         timeouts: u32,
@@ -136,9 +137,9 @@ pub enum Effect {
         upto: Id,
         to: Peer,
     },
-    /// No successor is left: this node is no longer a member, and should join again.
+    /// No successor is left: this node is no longer a member of the ring, and should join again.
     Lost,
-    /// This node has left.
+    /// This node has left the ring.
     Left,
 }
 

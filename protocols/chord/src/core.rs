@@ -15,7 +15,7 @@ use crate::rules::{Corrected, Rules};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// Not a member, and not joining.
+    /// Not a member of the ring, and not joining.
     Outside,
     /// The node is joining the ring; no other node points to it yet.
     Joining,
@@ -28,11 +28,12 @@ pub enum Phase {
 pub struct View {
     pub own: Peer,
     pub phase: Phase,
-    /// True if the node is the only member, and so its own successor.
+    /// True if the node is the only member of the ring, and so its own successor.
     pub alone: bool,
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
-    /// The pending query for another node's pointers: its reason, the node queried, and its token.
+    /// The pending query for another node's predecessor and successors: its reason, the node queried, and its
+    /// token.
     pub asking: Option<(Reason, Peer, Token)>,
     /// A node whose `Notify` arrived while the query in `asking` was pending. The `Notify` is handled once
     /// that query has ended.
@@ -51,7 +52,8 @@ pub struct Chord<R = Corrected> {
     pub(crate) predecessor: Option<Peer>,
     pub(crate) successors: Vec<Peer>,
     pub(crate) fingers: Fingers,
-    /// The pending query whose answer may change a pointer. A node has at most one such query at a time.
+    /// The pending query whose answer may change this node's predecessor or successors. A node has at most
+    /// one such query at a time.
     pub(crate) exchange: Option<Exchange>,
     pub(crate) notified: Option<Peer>,
     pub(crate) departed: Option<Peer>,
@@ -224,13 +226,14 @@ impl<R: Rules> Chord<R> {
         Message::State { token, own: self.config.own, predecessor, successors }
     }
 
-    /// Returns a new token for a request.
+    /// Returns a new request id.
     pub(crate) fn token(&mut self) -> Token {
         self.token = Token(self.token.0.wrapping_add(1));
         self.token
     }
 
-    /// Takes this node out of the ring: clears its pointers and abandons everything in progress.
+    /// Takes this node out of the ring: clears its predecessor and successors, and abandons everything in
+    /// progress.
     pub(crate) fn end_membership(&mut self, phase: Phase, effects: &mut Effects) {
         self.phase = phase;
         self.alone = false;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::id::{Id, Peer};
 
-/// The number of fingers, for identifiers of 64 bits.
+/// The number of fingers (routing table entries), for identifiers of 64 bits.
 pub(crate) const FINGERS: u8 = 64;
 
 /// A node's fingers.
@@ -64,8 +64,8 @@ impl Fingers {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
-    /// Returns the number of the finger to refresh next. Successive calls cycle through the fingers from
-    /// `first` to the last.
+    /// Returns the number of the finger (routing table entry) to refresh next. Successive calls cycle through
+    /// the fingers from `first` to the last.
     pub fn take_next(&mut self, first: u8) -> u8 {
         let number = if self.next < first || self.next >= FINGERS { first } else { self.next };
         self.next = number + 1;

@@ -29,7 +29,7 @@ impl Id {
     }
 }
 
-/// A node and its position.
+/// A node and its position on the ring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     pub id: Id,

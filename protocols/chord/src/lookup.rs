@@ -60,12 +60,12 @@ impl<R: Rules> Chord<R> {
         Next::Closer(peers)
     }
 
-    /// Starts the lookup that refreshes the next finger.
+    /// Starts the lookup that refreshes the next finger (routing table entry).
     pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
         let own = self.config.own.id;
         let Some(head) = self.successors.first().copied() else { return };
-        // Fingers whose start is at or before the first successor point to that successor, and need no
-        // lookup.
+        // Fingers whose start (this node's identifier plus 2^i) is at or before the first successor point to
+        // that successor, and need no lookup.
         let first = (0..FINGERS).find(|number| !start(own, *number).within(own, head.id)).unwrap_or(FINGERS);
         if first > 0 {
             self.fingers.set(own, 0, head);
@@ -151,7 +151,7 @@ impl<R: Rules> Chord<R> {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }
 
-    /// Queries the next candidate.
+    /// Queries the lookup's next candidate: the unasked node nearest to the key.
     fn ask_next(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         let Some(peer) = lookup.candidates.pop() else {
             return self.lookup_failed(lookup, effects);
@@ -163,7 +163,7 @@ impl<R: Rules> Chord<R> {
         self.lookups.insert(token, lookup);
     }
 
-    /// Removes and returns the lookup with this token, if it waits for an answer from `from`.
+    /// Removes and returns the lookup with this token (request id), if it waits for an answer from `from`.
     fn take_lookup(&mut self, from: NodeId, token: Token) -> Option<Lookup> {
         let asked = self.lookups.get(&token)?.asked?;
         if asked.node == from { self.lookups.remove(&token) } else { None }

@@ -35,7 +35,7 @@ pub enum Message {
     Busy {
         token: Token,
     },
-    /// The sender is not a member.
+    /// The sender is not a member of the ring.
     Absent {
         token: Token,
     },
@@ -76,7 +76,7 @@ pub enum Message {
     Routed {
         token: Token,
         owner: Peer,
-        /// The number of nodes visited up to the owner's predecessor.
+        /// The number of nodes visited up to the one just before the key on the ring.
         hops: u32,
     },
     /// The sender leaves the ring.

@@ -43,7 +43,7 @@ const CANDIDATES: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Caller(LookupId),
-    /// The lookup refreshes the finger with this number.
+    /// The lookup refreshes the finger (routing table entry) with this number.
     Finger(u8),
     /// The lookup finds this node's position in the ring.
     Join,

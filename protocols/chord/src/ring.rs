@@ -39,12 +39,14 @@ impl<R: Rules> Chord<R> {
         send(effects, to.node, Message::Query { token });
     }
 
-    /// Removes and returns the pending exchange, if it has this token and waits for an answer from `from`.
+    /// Removes and returns the pending query, if it has this token (request id) and waits for an answer from
+    /// `from`.
     fn take_exchange(&mut self, from: NodeId, token: Token) -> Option<Exchange> {
         self.exchange.take_if(|exchange| exchange.token == token && exchange.to.node == from)
     }
 
-    /// Handles the timeout of an exchange: repeats the query, or considers the receiver dead.
+    /// Handles the timeout of the pending query for a node's predecessor and successors: repeats the query,
+    /// or considers the receiver dead.
     pub(crate) fn expire_exchange(&mut self, effects: &mut Effects) {
         let Some(exchange) = self.exchange.as_mut().filter(|exchange| exchange.deadline <= self.now) else {
             return;
@@ -74,7 +76,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Starts a round of stabilisation.
+    /// Starts a round of stabilisation, which updates the successor list by querying the first successor.
     pub(crate) fn stabilise(&mut self, effects: &mut Effects) {
         if self.phase != Phase::Member || self.exchange.is_some() {
             return;
@@ -88,7 +90,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Handles the answer to a query.
+    /// Handles the answer to a query for a node's predecessor and successors.
     pub(crate) fn on_state(
         &mut self,
         from: NodeId,
@@ -165,7 +167,7 @@ impl<R: Rules> Chord<R> {
         self.rectify(peer, effects);
     }
 
-    /// Handles a queried node that does not answer, or is not a member.
+    /// Handles a queried node that does not answer, or is not a member of the ring.
     fn on_unreachable(&mut self, exchange: Exchange, effects: &mut Effects) {
         self.fingers.forget(exchange.to);
         match exchange.reason {

@@ -63,8 +63,8 @@ pub struct Config {
     /// The maximum number of transactions waiting for locks. It also bounds the records that wait to be
     /// applied: the site counts as overloaded at `4 * max_waiting + max_coordinating` such records.
     pub max_waiting: usize,
-    /// The maximum number of records that are proposed but not yet applied. Further records wait. Must be at
-    /// least 1.
+    /// The maximum number of log records that are proposed but not yet applied. Further records wait. Must be
+    /// at least 1.
     pub max_proposed: usize,
     /// The maximum number of waiting reads.
     pub max_reads: usize,
@@ -124,7 +124,7 @@ pub enum Event {
         /// interpret it.
         payload: Bytes,
     },
-    /// This record is durable, and next in the log.
+    /// This record of the commit protocol is durable, and next in the log.
     Applied(Record),
     /// This replica proposed the record, but the log has refused it, for example because of overload.
     Lost(Record),

@@ -14,7 +14,8 @@ impl<S: Resource> State<S> {
         &self.resource
     }
 
-    /// Returns the resource for modification. The caller must not change data that is locked.
+    /// Returns the site's data store (its `Resource`) for modification. The caller must not change data that
+    /// is locked.
     pub fn resource_mut(&mut self) -> &mut S {
         &mut self.resource
     }

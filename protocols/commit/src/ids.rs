@@ -47,7 +47,7 @@ impl Timestamp {
     }
 }
 
-/// The caller's id of a read.
+/// The caller's id of a read as of a timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 

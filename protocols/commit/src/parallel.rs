@@ -43,8 +43,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
             return;
         }
         if asked.stage == Stage::Deciding {
-            // The coordinator proposed to abort, but the staging record was applied first, so the abort had
-            // no effect. The votes decide.
+            // The coordinator proposed to abort, but the staging record (`Record::Ready`) was applied first,
+            // so the abort had no effect. The votes decide.
             asked.stage = Stage::Asking;
         }
         if asked.votes.len() == asked.works.len() {

@@ -26,11 +26,11 @@ use crate::record::{Record, Subject};
 /// applied. Further sites get no answer, and enquire again.
 const ASKERS: usize = 64;
 
-/// A record that is not applied yet.
+/// A log record of the commit protocol that is not applied yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     pub(crate) record: Record,
-    /// Sites to notify once the record is applied.
+    /// Sites that asked about the transaction, to be answered once the record is applied.
     pub(crate) askers: Vec<SiteId>,
     standing: Standing,
 }
@@ -84,7 +84,7 @@ impl Proposals {
         self.fill(config, effects);
     }
 
-    /// Registers `asker` to be notified once the record is applied.
+    /// Registers the site `asker` to be answered once the pending log record for `subject` is applied.
     pub(crate) fn ask(&mut self, subject: Subject, asker: SiteId) {
         if let Some(proposal) = self.all.get_mut(&subject)
             && proposal.askers.len() < ASKERS
@@ -102,7 +102,7 @@ impl Proposals {
         Some(proposal)
     }
 
-    /// Proposes waiting records while fewer than `max_proposed` are in flight.
+    /// Proposes waiting log records while fewer than `max_proposed` are in flight.
     pub(crate) fn fill(&mut self, config: &Config, effects: &mut Effects) {
         while self.all.len() - self.waiting.len() < config.max_proposed.max(1) {
             let Some((_, subject)) = self.waiting.pop_first() else { return };

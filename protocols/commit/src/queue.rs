@@ -38,7 +38,8 @@ fn needs(record: &Record) -> Option<(Seniority, &Work)> {
 }
 
 impl<S: Resource, R: Rules> Step<'_, S, R> {
-    /// Proposes this record if its locks are free. Otherwise its transaction waits or is aborted (wait-die).
+    /// Proposes this log record if the locks that its transaction needs are free. Otherwise its transaction
+    /// waits or is aborted (wait-die).
     pub(crate) fn acquire(&mut self, record: Record, effects: &mut Effects) {
         let Some((seniority, work)) = needs(&record) else { return };
         let known = self.driver.intents.holds(seniority.1) || self.driver.wanted.holds(seniority.1);

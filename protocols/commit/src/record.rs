@@ -233,7 +233,7 @@ pub(crate) fn decode_sites(input: &mut Reader) -> Result<Vec<SiteId>, Malformed>
     if sites.len() > PARTICIPANTS { Err(Malformed("too many participants")) } else { Ok(sites) }
 }
 
-/// Decodes the sites' answers, with the same limit as `decode_sites`.
+/// Decodes the results of a transaction's reads, by site, with the same limit as `decode_sites`.
 pub(crate) fn decode_answers(input: &mut Reader) -> Result<Vec<(SiteId, Bytes)>, Malformed> {
     let answers: Vec<(SiteId, Bytes)> = input.list()?;
     if answers.len() > PARTICIPANTS { Err(Malformed("too many answers")) } else { Ok(answers) }

@@ -35,8 +35,8 @@ impl<S: Resource, R: Rules> Site<S, R> {
         Site::decode_part(config, input, |resource: S| resource)
     }
 
-    /// Writes an image of the durable state. The image is the same at all replicas that have applied the same
-    /// records.
+    /// Writes an image (a snapshot) of the durable state. The image is the same at all replicas that have
+    /// applied the same records.
     pub fn encode(&self, out: &mut Writer) {
         self.state.encode(out);
     }

@@ -74,7 +74,7 @@ pub struct CoordinatorDecision {
     pub answers: Vec<(SiteId, Bytes)>,
 }
 
-/// What a record changed.
+/// What applying a log record changed in the site's durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A `Prepare` record has cast a Yes vote, or a `Prepare` or `Refuse` record came too late to have any
@@ -101,7 +101,8 @@ pub(crate) enum Change {
     Moved,
 }
 
-/// The durable state of a site, with its resource. A [`Driver`](crate::Driver) applies records to it.
+/// The durable state of a site, with the data store `S` on which transactions act. A
+/// [`Driver`](crate::Driver) applies records to it.
 #[derive(Clone, Debug)]
 pub struct State<S> {
     pub(crate) resource: S,
@@ -109,7 +110,7 @@ pub struct State<S> {
     pub(crate) finished: BTreeMap<TxnId, Resolution>,
     pub(crate) ready: BTreeMap<TxnId, Ready>,
     pub(crate) verdicts: BTreeMap<TxnId, CoordinatorDecision>,
-    /// Committed transactions that not all participants have acknowledged.
+    /// Committed transactions that this site coordinates, and that not all participants have acknowledged.
     pub(crate) open: BTreeSet<TxnId>,
     /// The locks, derived from `prepared`.
     pub(crate) locks: Locks,

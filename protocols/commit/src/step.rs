@@ -180,7 +180,7 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         self.driver.proposals.ask(subject, asker);
     }
 
-    /// Returns true if too many records are waiting to be applied. Requests from other sites are then
+    /// Returns true if too many log records are waiting to be applied. Requests from other sites are then
     /// dropped; their senders will repeat them.
     pub(crate) fn is_full(&self) -> bool {
         self.driver.proposals.len() >= 4 * self.config.max_waiting + self.config.max_coordinating

@@ -250,7 +250,8 @@ impl<S: Resource, R: Rules> Step<'_, S, R> {
         peers.iter().for_each(|to| send(effects, *to, txn, body.clone()));
     }
 
-    /// Ends an attempt: sends its `goal` as the decision to all participants and the coordinator.
+    /// Ends this site's attempt to decide the transaction: sends its `goal` as the decision to all
+    /// participants and the coordinator.
     fn conclude(&mut self, txn: TxnId, peers: &[SiteId], effects: &mut Effects) {
         let Some(doubt) = self.driver.doubts.get_mut(&txn) else { return };
         let Some(goal) = doubt.attempt.as_ref().and_then(|attempt| attempt.goal) else { return };

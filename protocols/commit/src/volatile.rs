@@ -19,14 +19,14 @@ pub(crate) struct Volatile {
     pub(crate) proposals: Proposals,
     pub(crate) coordinating: BTreeMap<TxnId, Coordination>,
     pub(crate) notifying: BTreeMap<TxnId, Notification>,
-    /// Records that wait for locks, the oldest transaction first.
+    /// Log records, not yet proposed, whose transactions wait for locks, the oldest transaction first.
     pub(crate) waiting: BTreeMap<Seniority, Record>,
-    /// The locks that the waiting records need.
+    /// The locks that the transactions in `waiting` need.
     pub(crate) wanted: Locks,
     /// The locks reserved for records that are proposed but not applied yet.
     pub(crate) intents: Locks,
     pub(crate) doubts: BTreeMap<TxnId, Doubt>,
-    /// True if locks have changed since the waiting records were last checked.
+    /// True if locks have changed since the transactions that wait for locks were last checked.
     pub(crate) locks_changed: bool,
 }
 
@@ -40,7 +40,8 @@ impl Volatile {
     }
 }
 
-/// A Yes vote: its prepare timestamp, whether the comparisons hold, and the results of reads.
+/// A Yes vote: its prepare timestamp, whether the transaction's comparisons hold at that participant, and the
+/// results of reads.
 pub(crate) type Yes = (Timestamp, bool, Bytes);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +118,7 @@ pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 pub(crate) struct Attempt {
     pub(crate) ballot: Ballot,
     pub(crate) told: BTreeMap<SiteId, Told>,
-    /// The decision that the attempt aims at, once determined.
+    /// The decision that this attempt to terminate the transaction aims at, once determined.
     pub(crate) goal: Option<Decision>,
     pub(crate) acks: BTreeSet<SiteId>,
 }

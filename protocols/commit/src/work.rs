@@ -67,9 +67,10 @@ fn smaller<'a>(one: &'a Option<Bytes>, two: &'a Option<Bytes>) -> &'a Option<Byt
 pub struct Work {
     /// The keys and ranges that the transaction may read, including comparisons.
     pub reads: Vec<Span>,
-    /// The keys and ranges that the transaction may write, in either branch.
+    /// The keys and ranges that the transaction may write, in either branch (etcd's `success` or `failure`).
     pub writes: Vec<Span>,
-    /// The operations for the resource, which are opaque to the core.
+    /// The operations for the site's data store (its `Resource`). The commit protocol does not interpret
+    /// them.
     pub payload: Bytes,
 }
 

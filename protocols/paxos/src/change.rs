@@ -29,7 +29,7 @@ use crate::message::Body;
 use crate::rules::Rules;
 
 impl<R: Rules> Paxos<R> {
-    /// Begins a change to `target`, if that is possible now.
+    /// Begins a membership change to `target`, if that is possible now.
     pub(crate) fn change(&mut self, target: &Membership, out: Out) {
         let commit = self.node.commit;
         let RoleState::Leader(leader) = &mut self.state else { return };

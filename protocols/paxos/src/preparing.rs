@@ -57,9 +57,9 @@ pub(crate) struct Preparing {
 /// An acceptor that was asked for a promise.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Asked {
-    /// The first slot of the next part of the acceptor's report.
+    /// The first slot of the next part of the acceptor's report of its accepted entries.
     next: Index,
-    /// The acceptor has promised, and its whole report has arrived.
+    /// The acceptor has promised, and its whole report of accepted entries has arrived.
     promised: bool,
     commit: Index,
     /// If the acceptor has compacted slots that it was asked to report: the last slot that it has
@@ -109,7 +109,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Handles a promise, or a part of one.
+    /// Handles an acceptor's promise, which reports all or a part of its accepted entries.
     pub(crate) fn promise(
         &mut self,
         from: NodeId,

@@ -22,7 +22,7 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Asks the target of a transfer to campaign, once it has the whole log.
+    /// Asks the target of a leadership transfer to campaign, once it has the whole log.
     pub(crate) fn send_timeout_now(&mut self, out: Out) {
         if let RoleState::Leader(leader) = &mut self.state
             && let Some(to) =

@@ -246,7 +246,7 @@ impl Writer {
         }
     }
 
-    /// Returns the segments, in order, for a vectored write.
+    /// Returns the buffers of encoded bytes, in order, for a vectored write.
     pub fn into_segments(mut self) -> Vec<Bytes> {
         if !self.tail.is_empty() {
             self.segments.push(self.tail.freeze());
@@ -254,7 +254,7 @@ impl Writer {
         self.segments
     }
 
-    /// Returns all bytes in one buffer. Copies only if there is more than one segment.
+    /// Returns all bytes in one buffer. Copies only if there is more than one buffer to join.
     pub fn into_bytes(self) -> Bytes {
         let len = self.len;
         let mut segments = self.into_segments();

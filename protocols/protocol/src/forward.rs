@@ -29,14 +29,15 @@ use crate::client::ClientMessage;
 use crate::contract::{Config, DropReason};
 use crate::ids::NodeId;
 
-/// Messages are sent again after this many heartbeat intervals without an acknowledgement.
+/// Forwarded proposals are sent again after this many heartbeat intervals without an acknowledgement.
 const RETRY_HEARTBEATS: u32 = 3;
 
 /// A retransmission after a timeout ([`RETRY_HEARTBEATS`]) carries at most this many times
 /// `max_message_bytes` bytes. The limit does not apply after a lost connection, when all messages are resent.
 const RETRY_MESSAGES: usize = 8;
 
-/// After this many election timeouts, a message's proposals are no longer resent: their client has given up.
+/// After this many election timeouts, a forwarded message's proposals are no longer resent: their client has
+/// given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
 
 /// Identifies a forwarded message.
@@ -59,7 +60,7 @@ fn total_bytes(proposals: &[Bytes]) -> usize {
 #[derive(Clone, Debug)]
 pub struct Forwards {
     next_stream: u64,
-    /// One stream for each pair of a leader and its round. The current one comes last.
+    /// One stream of forwarded messages for each pair of a leader and its round. The current one comes last.
     streams: VecDeque<Stream>,
     /// Bytes of proposals that are not acknowledged.
     bytes: usize,
@@ -79,12 +80,13 @@ struct Stream {
     waited: u32,
     /// True if the stream's leader and round were still the current ones at the last tick.
     is_present: bool,
-    /// The leader takes no more messages of this stream.
+    /// The leader takes no more messages of this stream, because its leadership has ended.
     is_over: bool,
 }
 
 impl Stream {
-    /// Returns the unacknowledged messages, oldest first, up to `max_bytes` in total, but at least one.
+    /// Returns the unacknowledged `Forward` messages, oldest first, up to `max_bytes` in total, but at least
+    /// one.
     fn messages(&self, max_bytes: usize) -> impl Iterator<Item = (NodeId, ClientMessage)> {
         let first = self.last.number + 1 - self.pending.len() as u64;
         let mut bytes = 0;
@@ -172,7 +174,8 @@ impl Forwards {
         rest
     }
 
-    /// Returns the messages to resend to `peer` after the connection to it was lost or re-established.
+    /// Returns the `Forward` messages to resend to `peer` after the connection to it was lost or
+    /// re-established.
     pub fn resend(&self, peer: NodeId) -> Vec<(NodeId, ClientMessage)> {
         let to_peer = self.streams.iter().filter(|stream| stream.leader == peer);
         to_peer.flat_map(|stream| stream.messages(if stream.is_present { usize::MAX } else { 0 })).collect()
@@ -238,16 +241,16 @@ impl Hash for Forwards {
 pub struct TakenForwards {
     /// The last round that this node has led since it started; 0 for none.
     round: u64,
-    /// The progress of each stream, by sender and stream id.
+    /// The progress of each stream of forwarded proposals, by sender and stream id.
     streams: BTreeMap<(NodeId, u64), Taken>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Taken {
-    /// The number of the last message taken.
+    /// The number of the last forwarded message whose proposals the leader has accepted.
     last: u64,
     is_acknowledged: bool,
-    /// Bytes taken since the last acknowledgement.
+    /// Bytes of forwarded proposals accepted since the last acknowledgement.
     bytes: usize,
 }
 
@@ -294,8 +297,8 @@ impl TakenForwards {
         (true, answer)
     }
 
-    /// Returns an acknowledgement for each stream that awaits one. The leader calls this once per heartbeat
-    /// interval.
+    /// Returns an acknowledgement for each stream of forwarded proposals that awaits one. The leader calls
+    /// this once per heartbeat interval.
     pub fn acknowledge(&mut self) -> Vec<(NodeId, ClientMessage)> {
         let round = self.round;
         let due = self.streams.iter_mut().filter(|(_, taken)| !taken.is_acknowledged);

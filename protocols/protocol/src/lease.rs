@@ -19,7 +19,7 @@ use crate::ids::NodeId;
 /// long expired.
 const MAX_ROUNDS: usize = 64;
 
-/// The leader's side of a lease.
+/// The leader's side of a read lease, under which it serves reads without a round of heartbeats.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Lease {
     /// The number of each recent heartbeat round, and the tick in which it was sent.
@@ -36,7 +36,7 @@ impl Lease {
         self.sent.push_back((round, tick));
     }
 
-    /// Gives up the lease for the rest of this leadership.
+    /// Gives up the read lease for the rest of this leadership.
     pub fn revoke(&mut self) {
         self.revoked = true;
     }
@@ -56,11 +56,11 @@ struct Promise {
     until: u64,
 }
 
-/// The voter's side of a lease, and the clock that both sides use.
+/// The voter's side of a read lease, and the clock that this node uses both as voter and as leader.
 #[derive(Clone, Debug)]
 pub struct VoterLease {
     enabled: bool,
-    /// How long a promise lasts.
+    /// How long a voter's promise to refuse other candidates lasts.
     promised_ticks: u64,
     /// Ticks since the node started.
     clock: u64,
@@ -113,7 +113,7 @@ impl VoterLease {
     }
 }
 
-/// Hashes only the promise, and leaves out the configuration and the clock.
+/// Hashes only the promise to refuse other candidates, and leaves out the configuration and the clock.
 impl Hash for VoterLease {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.promise.hash(state);

@@ -63,7 +63,7 @@ impl Log {
         self.base
     }
 
-    /// Returns the id of the last entry, or the base if the log is empty.
+    /// Returns the id of the last entry, or that of the last purged entry if the log is empty.
     pub fn last(&self) -> LogId {
         self.run.entries().back().map_or(self.base, |entry| entry.id)
     }
@@ -95,7 +95,7 @@ impl Log {
     }
 
     /// Returns the ballot of the entry at `index`, if the log contains that entry or `index` is the log's
-    /// base.
+    /// base (the last purged entry).
     pub fn ballot(&self, index: Index) -> Option<Ballot> {
         if index == self.base.index {
             return Some(self.base.ballot);
@@ -179,7 +179,8 @@ impl Log {
     }
 
     /// Searches backwards from `index`, and returns the first entry found with a round of at most `round`.
-    /// Returns the base if there is none. When two logs conflict, the result is the next entry to compare.
+    /// Returns the base (the last purged entry) if there is none. When two logs conflict, the result is the
+    /// next entry to compare.
     pub fn last_at_or_below(&self, index: Index, round: u64) -> LogId {
         let mut at = index.min(self.last().index).max(self.base.index);
         while let Some(ballot) = self.ballot(at) {

@@ -95,12 +95,12 @@ impl Membership {
         self.voters.is_empty() && self.learners.is_empty()
     }
 
-    /// Returns the voters of the incoming configuration.
+    /// Returns the voters of the current configuration; during a joint change, those of the new one.
     pub fn voters(&self) -> &Voters {
         &self.voters
     }
 
-    /// Returns the voters of the outgoing configuration; empty unless joint.
+    /// Returns the voters of the old configuration during a joint change; otherwise empty.
     pub fn outgoing(&self) -> &Voters {
         &self.outgoing
     }
@@ -109,7 +109,7 @@ impl Membership {
         &self.learners
     }
 
-    /// Returns true if the node votes in either configuration.
+    /// Returns true if the node votes in the current configuration or, during a joint change, in the old one.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(node) || self.outgoing.contains(node)
     }
@@ -128,25 +128,27 @@ impl Membership {
         self.nodes().into_iter().filter(|&node| node != own).collect()
     }
 
-    /// Returns every voter but `own`, of both configurations, ascending.
+    /// Returns every voter but `own`, of both the old and the new configuration if joint, ascending.
     pub fn other_voters(&self, own: NodeId) -> Vec<NodeId> {
         self.nodes().into_iter().filter(|&node| node != own && self.is_voter(node)).collect()
     }
 
-    /// Returns true if `holds` is true for a majority of the voters of each configuration.
+    /// Returns true if `holds` is true for a majority of the voters of each configuration (old and new, if
+    /// joint).
     pub fn has_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         self.voters.has_quorum(&holds) && (self.outgoing.is_empty() || self.outgoing.has_quorum(&holds))
     }
 
-    /// Returns true if `holds` is true for enough voters of each configuration to choose a value.
+    /// Returns true if `holds` is true for enough voters of each configuration (old and new, if joint) to
+    /// choose a value.
     pub fn has_write_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let enough = |voters: &Voters, write| voters.has_at_least(voters.write_quorum(write), &holds);
         enough(&self.voters, self.write_quorum)
             && (self.outgoing.is_empty() || enough(&self.outgoing, self.outgoing_write_quorum))
     }
 
-    /// Returns true if `holds` is true for enough voters of each configuration to elect a leader, that is, to
-    /// intersect every write quorum.
+    /// Returns true if `holds` is true for enough voters of each configuration (old and new, if joint) to
+    /// elect a leader, that is, to intersect every write quorum.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
         let enough = |voters: &Voters, write| voters.has_at_least(voters.election_quorum(write), &holds);
         enough(&self.voters, self.write_quorum)
@@ -169,8 +171,8 @@ impl Membership {
         }
     }
 
-    /// Returns the largest value that a majority of the voters has reached or exceeded, in each
-    /// configuration. `value` gives each voter's value. Returns `None` if there are no voters.
+    /// Returns the largest value that a majority of the voters has reached or exceeded, in each configuration
+    /// (old and new, if joint). `value` gives each voter's value. Returns `None` if there are no voters.
     pub fn reached<T: Ord>(&self, value: impl Fn(NodeId) -> T) -> Option<T> {
         let new = self.voters.reached(&value)?;
         match self.outgoing.reached(&value) {

@@ -35,7 +35,7 @@ pub enum ProgressState {
     Probe { paused: bool },
     /// The logs agree, and the leader sends new entries as they are proposed.
     Replicate,
-    /// Waiting for a snapshot to be made, sent and installed.
+    /// The peer waits for a snapshot to be made, sent and installed.
     Snapshot {
         /// The last index that the snapshot covers; `None` while it is being made.
         at: Option<Index>,

@@ -27,7 +27,7 @@ pub type PendingRead = (NodeId, u64);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct LeaderReads {
-    /// The reads that have arrived since the last round began.
+    /// The reads that have arrived since the last round of heartbeats began.
     waiting: Vec<PendingRead>,
     /// The number of heartbeat rounds begun so far.
     round: u64,
@@ -37,13 +37,13 @@ pub struct LeaderReads {
 #[derive(Clone, Debug, Hash)]
 struct Round {
     number: u64,
-    /// The commit index when the round began.
+    /// The commit index when the round of heartbeats began.
     index: Index,
     reads: Vec<PendingRead>,
 }
 
 impl LeaderReads {
-    /// Returns the number of the last round.
+    /// Returns the number of the last round of heartbeats.
     pub fn round(&self) -> u64 {
         self.round
     }
@@ -53,7 +53,8 @@ impl LeaderReads {
         self.round
     }
 
-    /// Queues a read for the next round. Returns false if the queue is full; the read has then failed.
+    /// Queues a read for the next round of heartbeats. Returns false if the queue is full; the read has then
+    /// failed.
     #[must_use]
     pub fn queue(&mut self, read: PendingRead) -> bool {
         let has_room = self.waiting.len() < MAX_WAITING;
@@ -75,12 +76,13 @@ impl LeaderReads {
         begins
     }
 
-    /// Returns the number of the round in flight.
+    /// Returns the number of the heartbeat round in flight.
     pub fn in_flight(&self) -> Option<u64> {
         self.in_flight.as_ref().map(|round| round.number)
     }
 
-    /// Takes the index and the reads of the round in flight. Call this once a quorum has confirmed the round.
+    /// Takes the read index and the reads of the heartbeat round in flight. Call this once a quorum has
+    /// confirmed the round.
     pub fn take_in_flight(&mut self) -> Option<(Index, Vec<PendingRead>)> {
         self.in_flight.take().map(|round| (round.index, round.reads))
     }
@@ -98,17 +100,17 @@ impl LeaderReads {
 #[derive(Clone, Debug, Hash)]
 pub struct FollowerReads {
     next_token: u64,
-    /// Maps each request's token to its read, and to the number of ticks for which the read has waited.
+    /// Maps each request's token (id) to its read, and to the number of ticks for which the read has waited.
     asked: BTreeMap<u64, (ReadId, u32)>,
 }
 
 impl FollowerReads {
-    /// Creates an empty set of reads. The first request gets the token `first_token + 1`.
+    /// Creates an empty set of reads. The first request gets the token (request id) `first_token + 1`.
     pub fn new(first_token: u64) -> Self {
         FollowerReads { next_token: first_token, asked: BTreeMap::new() }
     }
 
-    /// Registers a read, and returns the token of the request to send.
+    /// Registers a read, and returns the token (id) of the request to send.
     pub fn ask(&mut self, id: ReadId) -> u64 {
         self.next_token = self.next_token.wrapping_add(1);
         self.asked.insert(self.next_token, (id, 0));

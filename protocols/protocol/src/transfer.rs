@@ -18,7 +18,7 @@ pub struct Transfer(Option<Active>);
 #[derive(Clone, Debug, Hash)]
 struct Active {
     to: NodeId,
-    /// The target was asked to campaign.
+    /// The node that is to lead next was asked to campaign.
     sent: bool,
     /// Ticks since the transfer began.
     ticks: u32,
@@ -33,8 +33,8 @@ impl Transfer {
         self.0.as_ref().is_some_and(|transfer| transfer.to == node)
     }
 
-    /// Begins a transfer to `to`, which replaces any transfer to another target. Returns false if a transfer
-    /// to `to` is already active. If it returns true, the caller must bring the target up to date.
+    /// Begins a leadership transfer to `to`, which replaces any transfer to another target. Returns false if
+    /// a transfer to `to` is already active. If it returns true, the caller must bring the target up to date.
     #[must_use]
     pub fn begin(&mut self, to: NodeId) -> bool {
         let is_new = !self.is_to(to);
@@ -57,7 +57,7 @@ impl Transfer {
         Some(transfer.to)
     }
 
-    /// Advances time by one tick, and aborts the transfer after `election_ticks`.
+    /// Advances time by one tick, and aborts the leadership transfer after `election_ticks`.
     pub fn tick(&mut self, election_ticks: u32) {
         if let Some(transfer) = &mut self.0 {
             transfer.ticks += 1;

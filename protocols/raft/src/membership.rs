@@ -19,7 +19,7 @@ use crate::message::{Body, Term};
 use crate::rules::Rules;
 
 impl<R: Rules> Raft<R> {
-    /// Begins a change to `target`, if that is possible now.
+    /// Begins a membership change to `target`, if that is possible now.
     pub(crate) fn change(&mut self, target: &Membership, out: Out) {
         let commit = self.node.commit;
         let committed = (commit, Term(self.log.round(commit)));

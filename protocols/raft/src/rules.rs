@@ -70,8 +70,9 @@ pub trait Rules {
     }
 
     /// Returns the length of a lease in the leader's ticks, counted from when it sent the heartbeat. A voter
-    /// keeps its promise for `election_ticks` of its own ticks. The lease is shorter, because the first of
-    /// those ticks may be nearly over, and the voter's clock may be faster (§8; dissertation §6.4.1).
+    /// keeps its promise to refuse other candidates for `election_ticks` of its own ticks. The lease is
+    /// shorter, because the first of those ticks may be nearly over, and the voter's clock may be faster (§8;
+    /// dissertation §6.4.1).
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }

@@ -80,17 +80,17 @@ impl Bounded {
         &self.ring
     }
 
-    /// Returns the owner of a key; `None` if the key has not been inserted, or there are no nodes.
+    /// Returns the node that holds a key; `None` if the key has not been inserted, or there are no nodes.
     pub fn owner(&self, key: Key) -> Option<NodeId> {
         self.owners.get(&key).copied().flatten()
     }
 
-    /// Returns every key and its owner.
+    /// Returns every key and the node that holds it.
     pub fn owners(&self) -> impl Iterator<Item = (Key, Option<NodeId>)> {
         self.owners.iter().map(|(key, owner)| (*key, *owner))
     }
 
-    /// Returns the present capacity of a node.
+    /// Returns how many keys a node may hold at present.
     pub fn capacity(&self, node: NodeId) -> usize {
         let total = self.ring.nodes().iter().map(|node| u64::from(node.weight)).sum();
         let weight = self.ring.node(node).map_or(0, |node| node.weight);
@@ -101,8 +101,8 @@ impl Bounded {
         self.owners.values().filter(|owner| **owner == Some(node)).count()
     }
 
-    /// Adds keys, and returns all moves. Placing a new key counts as a move. Keys that are already present
-    /// are ignored.
+    /// Adds keys, and returns every change of a key's node, including the first placement of a new key. Keys
+    /// that are already present are ignored.
     pub fn insert(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let mut next = self.owners.clone();
         keys.into_iter().for_each(|key| {
@@ -111,20 +111,20 @@ impl Bounded {
         self.settle(next.into_keys())
     }
 
-    /// Removes keys, and returns all moves.
+    /// Removes keys, and returns every change of a key's node.
     pub fn forget(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let gone: BTreeSet<Key> = keys.into_iter().collect();
         let left: Vec<Key> = self.owners.keys().copied().filter(|key| !gone.contains(key)).collect();
         self.settle(left.into_iter())
     }
 
-    /// Adds a node, and returns all moves.
+    /// Adds a node, and returns the keys that change nodes.
     pub fn add(&mut self, node: Node) -> Result<Vec<Move>, Refused> {
         self.ring.add(node)?;
         Ok(self.settle(self.owners.clone().into_keys()))
     }
 
-    /// Removes a node, and returns all moves.
+    /// Removes a node, and returns the keys that change nodes.
     pub fn remove(&mut self, node: NodeId) -> Vec<Move> {
         self.ring.remove(node);
         self.settle(self.owners.clone().into_keys())

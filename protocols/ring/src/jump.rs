@@ -20,7 +20,7 @@ use quorate_protocol::NodeId;
 use crate::hash::mix;
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// Returns the bucket of a key among `0..buckets`; 0 if there are none.
+/// Returns the hash bucket of a key among `0..buckets`; 0 if there are none.
 pub fn jump(key: Key, buckets: u32) -> u32 {
     let mut state = key.0;
     let (mut bucket, mut next) = (0, 0u64);

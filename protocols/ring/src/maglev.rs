@@ -23,10 +23,10 @@ use quorate_protocol::NodeId;
 use crate::hash::{mix, xxh64};
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// The table size in the paper's experiments.
+/// The size of the lookup table in the Maglev paper's experiments.
 const ENTRIES: u32 = 65_537;
 
-/// Marks a free entry.
+/// Marks an entry of the lookup table that no node has taken yet.
 const FREE: u32 = u32::MAX;
 
 /// The seeds of the two hashes (offset and skip) that define a node's order of preference for the entries.
@@ -37,7 +37,7 @@ const SEEDS: [u64; 2] = [0, 1];
 pub struct Maglev {
     size: u32,
     nodes: Vec<Node>,
-    /// For each entry, an index into `nodes`; empty if all weights are 0.
+    /// For each entry of the lookup table, an index into `nodes`; empty if all weights are 0.
     table: Vec<u32>,
 }
 

@@ -65,7 +65,7 @@ pub enum Refused {
     /// There are more nodes, or more weight, than the lookup table has space for: use a larger table, or
     /// smaller weights.
     Full,
-    /// The table's size must be a prime above 2.
+    /// The size of Maglev's lookup table must be a prime above 2.
     NotPrime(u32),
 }
 
@@ -116,7 +116,8 @@ pub trait Placement {
     }
 }
 
-/// Takes `count` nodes from `walk`, one per zone in each round. `zones` is the number of zones in the walk.
+/// Takes `count` nodes from `walk`, in passes that each take one node per zone. `zones` is the number of
+/// zones in the walk.
 fn spread(walk: impl Iterator<Item = Node>, zones: usize, count: usize) -> Vec<NodeId> {
     let mut chosen = Vec::with_capacity(count.min(64));
     let mut seen = BTreeSet::new();

@@ -32,9 +32,9 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
     bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
 }
 
-/// Runs [`rebalance`] so that each node has its share, rounded up or down, as far as zones allow. An upper
-/// bound alone would not achieve that: a joining node would get only the excess replicas of the nodes above
-/// the bound. With few groups, that is much less than its share.
+/// Runs [`rebalance`] so that each node has its share of the replicas, rounded up or down, as far as zones
+/// allow. An upper bound alone would not achieve that: a joining node would get only the excess replicas of
+/// the nodes above the bound. With few groups, that is much less than its share.
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
     // A second pass, with shares rounded down, moves replicas from nodes above that share to nodes below it.

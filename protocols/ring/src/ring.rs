@@ -27,8 +27,8 @@ use quorate_protocol::NodeId;
 use crate::hash::xxh64;
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// Returns the position of a node's n-th token: the XXH64 hash, with seed 0, of the node's id and `n`, both
-/// little-endian.
+/// Returns the position of a node's n-th token (point on the ring): the XXH64 hash, with seed 0, of the
+/// node's id and `n`, both little-endian.
 pub fn token(node: NodeId, n: u32) -> u64 {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&node.0.to_le_bytes());
@@ -50,7 +50,8 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Creates an empty ring on which a node of weight 1 gets `virtual_nodes` tokens. 0 is treated as 1.
+    /// Creates an empty ring on which a node of weight 1 gets `virtual_nodes` tokens (points on the ring). 0
+    /// is treated as 1.
     pub fn new(virtual_nodes: u32) -> Self {
         let virtual_nodes = virtual_nodes.max(1);
         let mut ring =
@@ -69,7 +70,7 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Returns the tokens in order, with their nodes.
+    /// Returns the tokens (points on the ring) in order, with their nodes.
     pub fn tokens(&self) -> &[(u64, NodeId)] {
         &self.tokens
     }
@@ -84,7 +85,7 @@ impl Ring {
         self.walk(key).map(|node| node.id).find(|id| room(*id))
     }
 
-    /// Adds a node's tokens, unsorted.
+    /// Adds a node's tokens (its points on the ring), unsorted.
     fn enter(&mut self, node: Node) -> Result<(), Refused> {
         let Err(at) = self.nodes.binary_search_by_key(&node.id, |node| node.id) else {
             return Err(Refused::Known(node.id));
@@ -112,7 +113,8 @@ impl Ring {
         self.starts.resize(1 << bits, self.tokens.len() as u32);
     }
 
-    /// Returns the index of the first token at or after `place`; the number of tokens if there is none.
+    /// Returns the index of the first token (point on the ring) at or after `place`; the number of tokens if
+    /// there is none.
     fn seek(&self, place: u64) -> usize {
         let mut at = self.starts[(place >> self.shift) as usize] as usize;
         while self.tokens.get(at).is_some_and(|(token, _)| *token < place) {

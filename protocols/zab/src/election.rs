@@ -27,7 +27,7 @@ use crate::rules::Rules;
 pub(crate) struct Looking {
     /// This node's vote; `None` if it may not campaign itself and has seen no candidate that it can vote for.
     pub vote: Option<Vote>,
-    /// The other nodes' votes in this round.
+    /// The other nodes' votes in this election round.
     pub votes: BTreeMap<NodeId, NodeId>,
     /// True if the leader requested this election for a leadership transfer. That leader's messages are
     /// ignored during the election.

@@ -33,7 +33,7 @@ pub(crate) struct Following {
     pub transfer: bool,
     /// This node has accepted the leader's current epoch.
     pub accepted: bool,
-    /// The log is a prefix of the leader's history.
+    /// This follower's log is a prefix of the leader's history.
     pub synced: bool,
     /// The last session whose first message (`Sync` or `Snapshot`) was processed; 0 before the first.
     pub session: u64,
@@ -74,7 +74,8 @@ impl Following {
         }
     }
 
-    /// Returns a fresh state, with no session yet, for following the same leader in a new epoch.
+    /// Returns a fresh state, with no synchronisation session yet, for following the same leader in a new
+    /// epoch.
     pub fn in_new_epoch(&self) -> Self {
         Following::new(self.leader, self.vote, self.transfer)
     }
@@ -91,8 +92,8 @@ impl Following {
         }
     }
 
-    /// Returns true if there is no session, or a message of the latest session has not arrived. `last` is the
-    /// last index of this node's log.
+    /// Returns true if there is no synchronisation session, or a message of the latest session has not
+    /// arrived. `last` is the last index of this node's log.
     pub fn is_missing_any(&self, last: Index) -> bool {
         let behind = self.sent > last || (self.sent_led && !self.led);
         self.session == 0 || self.session < self.heard || behind
@@ -120,7 +121,8 @@ impl Following {
     }
 }
 
-/// Messages of a session that arrived out of order, and are held back until the gap before them is filled.
+/// Messages of a synchronisation session that arrived out of order, and are held back until the gap before
+/// them is filled.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Early {
     /// The entries of each held-back proposal, keyed by the index just before its first entry.
@@ -130,7 +132,7 @@ pub(crate) struct Early {
 }
 
 impl Early {
-    /// Holds back entries that follow `prev`.
+    /// Holds back entries that arrived out of order. They follow the index `prev`.
     pub fn hold(&mut self, prev: Index, entries: Vec<Entry>, config: &Config) {
         self.bytes += size(&entries);
         if let Some(before) = self.proposals.insert(prev, entries) {

@@ -21,11 +21,12 @@ pub(crate) struct Leader {
     /// earlier, so the history is durable once this write is durable.
     joins: Seq,
     pub has_joined: bool,
-    /// The number of sessions begun in this epoch.
+    /// The number of synchronisation sessions with followers begun in this epoch.
     pub sessions: u64,
 }
 
-/// A Zab leader's session with one peer. [`Peer::counts`] is true once the peer has acknowledged NEWLEADER.
+/// A Zab leader's synchronisation session with one peer. [`Peer::counts`] is true once the peer has
+/// acknowledged NEWLEADER.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
     /// The session's number; 0 if there is no session, and the peer must ask to be synchronised.
@@ -64,7 +65,8 @@ pub(crate) fn new_peer() -> Peer<Session> {
     peer
 }
 
-/// Resets the peer for session `number`, whose entries follow `prev`. NEWLEADER is due after index `goal`.
+/// Resets the peer for synchronisation session `number`, whose entries follow `prev`. NEWLEADER is due after
+/// index `goal`.
 pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, goal: Index) {
     let mut new = Peer::new(prev.next());
     (new.counts, new.active, new.round, new.priority) = (false, peer.active, peer.round, peer.priority);
@@ -72,8 +74,8 @@ pub(crate) fn begin_session(peer: &mut Peer<Session>, number: u64, prev: Index, 
     *peer = new;
 }
 
-/// Ends the peer's session. The entries that the peer has acknowledged still count towards quorums, until a
-/// new session begins.
+/// Ends the peer's synchronisation session. The entries that the peer has acknowledged still count towards
+/// quorums, until a new session begins.
 pub(crate) fn end_session(peer: &mut Peer<Session>) {
     peer.extra.number = 0;
     peer.stalled = 0;
@@ -90,8 +92,8 @@ pub(crate) fn is_stalled(peer: &Peer<Session>) -> bool {
     awaits_answer(peer) && peer.stalled >= STALLED_HEARTBEATS
 }
 
-/// Resumes the session after the last acknowledged entry. If the peer already has some of the resent entries,
-/// it just acknowledges them again.
+/// Resumes the peer's synchronisation session after the last acknowledged entry. If the peer already has some
+/// of the resent entries, it just acknowledges them again.
 pub(crate) fn rewind(peer: &mut Peer<Session>) {
     peer.probe();
     peer.state = ProgressState::Replicate;

@@ -22,7 +22,7 @@ impl History {
     }
 }
 
-/// The state of a vote's sender.
+/// The role of a vote's sender in the leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum State {
     Looking,
@@ -69,22 +69,22 @@ pub enum Body {
         history: History,
         /// The last entry of the follower's log that may agree with the leader's log.
         end: LogId,
-        /// The last session the follower has heard of in this epoch; 0 for none.
+        /// The last synchronisation session the follower has heard of in this epoch; 0 for none.
         heard: u64,
     },
-    /// Begins a session: the logs agree up to `prev`. The follower truncates its log after `prev` (TRUNC),
-    /// and later messages bring the entries that it lacks (DIFF).
+    /// Begins a synchronisation session: the logs agree up to `prev`. The follower truncates its log after
+    /// `prev` (TRUNC), and later messages bring the entries that it lacks (DIFF).
     Sync {
         session: u64,
         prev: LogId,
     },
-    /// Begins a session with the attached snapshot of the state machine (SNAP).
+    /// Begins a synchronisation session with the attached snapshot of the state machine (SNAP).
     Snapshot {
         session: u64,
         id: LogId,
         membership: Membership,
     },
-    /// NEWLEADER: marks where the leader's history ended when the session began.
+    /// NEWLEADER: marks where the leader's history ended when the follower's synchronisation session began.
     NewLeader {
         session: u64,
         last: LogId,
@@ -123,7 +123,7 @@ pub enum Body {
         session: u64,
         /// The index of the last entry sent in the follower's synchronization session.
         sent: Index,
-        /// NEWLEADER was sent in the session.
+        /// NEWLEADER was sent in the follower's synchronisation session.
         led: bool,
         /// True if a quorum has acknowledged NEWLEADER in this epoch.
         established: bool,

@@ -47,8 +47,8 @@ pub trait Rules {
         true
     }
 
-    /// The initial history is committed, and the leader begins to propose, when a quorum has acknowledged
-    /// NEWLEADER (§V-A, phase 2).
+    /// The new leader's initial history (its log when it was elected) is committed, and the leader begins to
+    /// propose, when a quorum has acknowledged NEWLEADER (§V-A, phase 2).
     fn may_establish(acknowledged: bool) -> bool {
         acknowledged
     }
@@ -102,8 +102,8 @@ pub trait Rules {
     }
 
     /// Returns the length of a lease in the leader's ticks, counted from when it sent the heartbeat. A voter
-    /// keeps its promise for `election_ticks` of its own ticks. The lease is shorter, because the first of
-    /// those ticks may be nearly over, and the voter's clock may be faster.
+    /// keeps its promise to refuse other candidates for `election_ticks` of its own ticks. The lease is
+    /// shorter, because the first of those ticks may be nearly over, and the voter's clock may be faster.
     fn lease_ticks(election_ticks: u32, drift_percent: u8) -> u32 {
         election_ticks.saturating_sub(1) * 100 / (100 + u32::from(drift_percent))
     }

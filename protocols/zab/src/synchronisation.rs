@@ -47,9 +47,9 @@ impl<R: Rules> Zab<R> {
         ends.into_iter().for_each(|(node, end)| self.synchronise(node, end, 0, out));
     }
 
-    /// Begins a session with a follower whose log may agree with the leader's up to `end`. `heard` is the
-    /// last session that the follower knew of when it asked to be synchronised. Does nothing if a later
-    /// session has begun since.
+    /// Begins a synchronisation session with a follower whose log may agree with the leader's up to `end`.
+    /// `heard` is the last session that the follower knew of when it asked to be synchronised. Does nothing
+    /// if a later session has begun since.
     pub(crate) fn synchronise(&mut self, to: NodeId, end: LogId, heard: u64, out: Out) {
         let last = self.log.last().index;
         let RoleState::Leading(leader) = &mut self.state else { return };
@@ -112,8 +112,8 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Sends NEWLEADER, once per session. It is due when the follower has been sent all entries up to `goal`,
-    /// the last index of the leader's log when the session began.
+    /// Sends NEWLEADER, once per synchronisation session. It is due when the follower has been sent all
+    /// entries up to `goal`, the last index of the leader's log when the session began.
     pub(crate) fn send_new_leader(&mut self, to: NodeId, out: Out) {
         let RoleState::Leading(leader) = &mut self.state else { return };
         let Some(peer) = leader.peers.get_mut(&to) else { return };

@@ -24,7 +24,7 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Asks the target of a transfer to campaign, once it has the whole log.
+    /// Asks the target of a leadership transfer to campaign, once it has the whole log.
     pub(crate) fn send_timeout_now(&mut self, out: Out) {
         if let RoleState::Leading(leader) = &mut self.state
             && let Some(to) =

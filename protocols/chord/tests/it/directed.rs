@@ -303,7 +303,7 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Puts the token of the node's pending query into an answer, so that the node accepts it.
+/// Puts the token (request id) of the node's pending query into an answer, so that the node accepts it.
 fn fitting(mut message: Message, number: Option<Token>) -> Message {
     if let Message::State { token, .. } | Message::Busy { token } | Message::Absent { token } = &mut message
         && let Some(number) = number

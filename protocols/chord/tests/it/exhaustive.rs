@@ -94,7 +94,7 @@ struct Rings<R: Rules> {
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 
-/// Returns the message with its token set to 0.
+/// Returns the message with its token (request id) set to 0.
 fn numberless(mut message: Message) -> Message {
     if let Message::Query { token }
     | Message::State { token, .. }

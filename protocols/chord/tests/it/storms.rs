@@ -75,8 +75,8 @@ fn within_the_assumptions_the_invariant_always_holds() {
     }
 }
 
-/// Finds the first seed whose storm fails under the rules `R` but passes under the correct rules. Returns
-/// that seed and the violation.
+/// Finds the first seed whose run with random faults fails under the rules `R` but passes under the correct
+/// rules. Returns that seed and the violation.
 fn first_wrong<R: Rules, const SUCCESSORS: usize>() -> (u64, String) {
     let sound = |seed| storm::<Corrected, SUCCESSORS>(seed, 40).wrong.is_none();
     let found =

@@ -19,7 +19,7 @@
 use crate::common::storm::{Tally, Weather, storm};
 use quorate_commit::{Paper, Protocol, Retirement, Termination};
 
-/// The number of storms of each kind.
+/// The number of storms (runs with random faults) of each kind.
 const SEEDS: u64 = 100;
 
 fn given(name: &str) -> Option<u64> {
@@ -37,7 +37,8 @@ fn storms(weather: Weather) {
     }
     println!("{weather:?}: {all:?}");
     let seeds = seeds as usize;
-    // Check that the storms were not trivial: they produced enough commits, aborts and reads.
+    // Check that the runs with random faults were not trivial: they produced enough commits, aborts and
+    // reads.
     assert!(all.committed > 5 * seeds && all.aborted > seeds && all.reads > seeds, "{all:?}");
 }
 

@@ -70,7 +70,7 @@ broken_rules! {
         TrustsClocks => election_ticks,
     }
     fn revokes_lease_on_transfer() -> bool {
-        /// The leader keeps its lease after it has asked the target of a transfer to campaign.
+        /// The leader keeps its lease after it has asked the target of a leadership transfer to campaign.
         LeadsTwice => false,
     }
     fn honors_lease_after_restart() -> bool {

@@ -28,7 +28,8 @@ fn check(directory: &Bounded) {
     }
 }
 
-/// Applies moves to a map of owners. Fails if a move's `from` is not the key's owner in that map.
+/// Applies moves to a map from each key to the node that owns it. Fails if a move's `from` is not the key's
+/// owner in that map.
 fn carry_out(moves: &[Move], owners: &mut BTreeMap<Key, NodeId>) {
     for Move { key, from, to } in moves {
         assert_eq!(owners.remove(key), *from);
@@ -127,7 +128,7 @@ proptest! {
         }
         let owned = |(key, owner): (Key, Option<NodeId>)| owner.map(|owner| (key, owner));
         prop_assert_eq!(&followed, &directory.owners().filter_map(owned).collect());
-        // Building the placement in one step gives the same owners.
+        // Building the placement in one step puts every key on the same node.
         let mut whole = Bounded::new(directory.ring().clone(), Factor::percent(percent));
         whole.insert(directory.owners().map(|(key, _)| key));
         prop_assert!(whole.owners().eq(directory.owners()));

@@ -16,7 +16,7 @@ fn error(p: f64) -> f64 {
     4.0 * (p * (1.0 - p) / KEYS as f64).sqrt()
 }
 
-/// Returns the owner of each of the `KEYS` test keys.
+/// Returns the node responsible for each of the `KEYS` test keys.
 fn owners(placement: &impl Placement) -> Vec<NodeId> {
     keys(KEYS).map(|key| placement.owner(key).unwrap()).collect()
 }
@@ -163,8 +163,8 @@ fn shares_are_proportional_to_weights() {
     };
     check(loads(&Rendezvous::of(&weighted).unwrap(), KEYS), 0.0);
     check(loads(&Maglev::of(&weighted).unwrap(), KEYS), 0.001);
-    // A node of weight w has 1000 w tokens, so its share has a relative standard deviation of 1/√(1000 w).
-    // Allow four times the deviation for w = 1, which is the largest.
+    // A node of weight w has 1000 w points on the ring, so its share has a relative standard deviation of
+    // 1/√(1000 w). Allow four times the deviation for w = 1, which is the largest.
     check(loads(&Ring::of(1_000, &weighted).unwrap(), KEYS), 4.0 / 1_000f64.sqrt());
     assert_eq!(Jump::of(&weighted).unwrap_err(), Refused::Weight(NodeId(2)));
 }

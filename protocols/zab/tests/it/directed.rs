@@ -156,8 +156,9 @@ fn dropped_early_messages_are_requested_again() {
     assert!(matches!(said[..], [Body::AckEpoch { end, heard: 1, .. }] if end == id(3, 2)), "{said:?}");
 }
 
-/// A follower's request to be synchronised must not begin a second session if it arrives twice, or late.
-/// Otherwise requests and sessions can trigger each other endlessly (`sim --protocol zab --seed 418`).
+/// A follower's request to be synchronised must not begin a second synchronisation session if it arrives
+/// twice, or late. Otherwise requests and sessions can trigger each other endlessly
+/// (`sim --protocol zab --seed 418`).
 #[test]
 fn one_request_begins_one_session() {
     let (mut zab, _) = leader();
@@ -170,8 +171,8 @@ fn one_request_begins_one_session() {
     assert_eq!([ask(2, 2), ask(2, 2), ask(2, 2), ask(2, 0), ask(2, 3)], [1, 0, 0, 0, 1]);
 }
 
-/// If entries stay unacknowledged for long, the leader resends them within the same session. So
-/// acknowledgements that are only delayed still count.
+/// If entries stay unacknowledged for long, the leader resends them within the same synchronisation session.
+/// So acknowledgements that are only delayed still count.
 #[test]
 fn a_session_outlives_late_answers() {
     let (mut zab, _) = leader();

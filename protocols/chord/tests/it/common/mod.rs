@@ -34,7 +34,8 @@ pub fn wrong(views: &[View], principals: usize) -> Option<String> {
     chord_ring::check(&nodes(views), principals).err().map(|violation| violation.detail)
 }
 
-/// Returns true if the ring is ideal: all pointers are correct for the set of members.
+/// Returns true if the ring is ideal: all predecessors and successor lists are correct for the set of
+/// members.
 pub fn ideal(views: &[View], limit: usize) -> bool {
     chord_ring::ideal(&nodes(views), limit)
 }

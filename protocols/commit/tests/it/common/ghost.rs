@@ -40,7 +40,7 @@ impl Ghost {
         self.begun.entry(txn).or_insert(StartedTxn { protocol, works });
     }
 
-    /// Checks a site after one of its steps.
+    /// Checks a site after it has handled an event.
     pub fn look<R: Rules>(&mut self, id: SiteId, site: &Site<Store, R>) -> Result<(), String> {
         for (txn, decision) in site.verdicts() {
             self.decides(id, true, txn, decision)?;

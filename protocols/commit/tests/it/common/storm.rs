@@ -28,7 +28,8 @@ pub struct Weather {
     /// If true, the test's observer (`Ghost`) checks neither the core's own invariants nor durability; see
     /// `Ghost::blind`.
     pub blind: bool,
-    /// If set, one site begins to retire during the storm, and is removed as soon as it reaches this stage.
+    /// If set, one site begins to retire during the run with random faults, and is removed as soon as it
+    /// reaches this stage.
     pub removal: Option<Retirement>,
     pub steps: usize,
 }

@@ -94,7 +94,7 @@ impl<R: Rules> World<R> {
         Timestamp(self.now.saturating_add_signed(self.skew.get(&site).copied().unwrap_or(0)))
     }
 
-    /// Steps a replica and processes its effects.
+    /// Passes an event to replica `at` of the site `id`, and processes the effects.
     pub fn step(&mut self, id: SiteId, at: usize, event: Event) -> Result<(), String> {
         let place = self.places.get_mut(&id).expect("the site is there");
         let Some(replica) = place.replicas[at].as_mut() else { return Ok(()) };
