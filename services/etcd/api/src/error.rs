@@ -165,7 +165,7 @@ errors! {
     KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
-    /// Loading a snapshot failed: records are missing, or two loads ran at the same time.
+    /// Loading a snapshot failed: some of its key changes are missing, or two loads ran at the same time.
     LoadInterrupted: Aborted, "quorate: another load has begun, or the snapshot is damaged: load it again";
     /// The request concerns the whole cluster, but was sent to a keyspace other than the default one.
     OnlyDefaultKeyspace: FailedPrecondition, "quorate: only the default keyspace serves this";

@@ -23,14 +23,14 @@ use crate::schema::Schema;
 /// The default of `--max-request-bytes`: 1.5 MiB.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = 1_572_864;
 
-/// The transport accepts this much beyond `--max-request-bytes`: 512 KiB.
+/// The gRPC transport accepts this much beyond `--max-request-bytes`: 512 KiB.
 pub const RECEIVE_OVERHEAD_BYTES: usize = 524_288;
 
 /// The most bytes that etcd adds to a request before it checks the size: 14 for a header with a 64-bit
 /// request id, and 1 for the request's tag within the log entry. The length prefix is counted separately.
 const ENTRY_OVERHEAD_BYTES: usize = 15;
 
-/// Returns the largest message the transport accepts.
+/// Returns the largest message that the gRPC transport accepts, in bytes.
 pub const fn max_receive_bytes(max_request_bytes: usize) -> usize {
     max_request_bytes.saturating_add(RECEIVE_OVERHEAD_BYTES)
 }

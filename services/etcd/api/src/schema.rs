@@ -60,7 +60,7 @@ pub struct Field {
     pub kind: Kind,
 }
 
-/// The types that the proto files use.
+/// The field types that the proto files use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Bool,
@@ -142,7 +142,7 @@ impl Schema {
     }
 }
 
-/// The declarations of the files, before the names of types are resolved.
+/// The declarations of the proto files, before the names of types are resolved.
 #[derive(Default)]
 struct Declared {
     names: Vec<String>,

@@ -21,8 +21,8 @@ fn murmur2(key: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// Returns the partition for a record. A record with a key gets the same partition as in Kafka's Java client.
-/// For a record without a key, `keyless` is used in place of the key's hash.
+/// Returns the partition for a Kafka record. A record with a key gets the same partition as in Kafka's Java
+/// client. For a record without a key, `keyless` is used in place of the key's hash.
 pub fn partition_for(key: Option<&[u8]>, keyless: u32, partitions: u32) -> u32 {
     (key.map_or(keyless, murmur2) & 0x7fff_ffff) % partitions.max(1)
 }

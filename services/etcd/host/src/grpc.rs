@@ -72,7 +72,7 @@ const REFLECTION: [Route<Reflection>; 2] = [
     ("grpc.reflection.v1alpha.ServerReflection", reflection_server::dispatch),
 ];
 
-/// Returns all services of a group, as routes of the HTTP server.
+/// Returns all gRPC services of a keyspace, as routes of the HTTP server.
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
     let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);

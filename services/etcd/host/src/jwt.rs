@@ -35,14 +35,14 @@ pub struct Jwt {
 pub struct Claims {
     pub user: Bytes,
     pub revision: u64,
-    /// The group to which the user belongs.
+    /// The id of the keyspace to which the user belongs.
     pub group: GroupId,
-    /// The expiry in unix seconds; `None` for a token that never expires.
+    /// The token's expiry in unix seconds; `None` for a token that never expires.
     pub expires: Option<u64>,
 }
 
 impl Jwt {
-    /// Reads the keys.
+    /// Reads the keys that sign and verify tokens.
     ///
     /// # Errors
     /// Returns a [`KeyError`] if a key is missing, unreadable or unusable, or if the public and private keys

@@ -17,7 +17,7 @@ pub struct Metrics {
     pub leases_expired: Counter,
     pub leases_granted: Counter,
     pub leases_revoked: Counter,
-    /// Renewals that this member has granted as the leader.
+    /// Lease renewals that this member has granted as the leader.
     pub leases_renewed: Counter,
     /// The numbers of successful and of failed `/health` checks.
     pub health_success: AtomicU64,

@@ -36,12 +36,12 @@ impl Config {
     }
 }
 
-/// The content of an entry.
+/// The content of an entry of a keyspace's log.
 #[derive(Debug)]
 pub enum Proposal {
     /// A request with its encoded bytes, which are kept if the command has to wait for locks.
     Request(Request, Bytes),
-    /// A record of a transaction across keyspaces.
+    /// A log record of the atomic commit of a transaction across keyspaces.
     Record(Record),
 }
 

@@ -24,7 +24,7 @@ use crate::state::Keyspace;
 /// the host must answer it before the state changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
-    /// For a read of one key, the transaction that held the key at the first check.
+    /// For a read of one key, the transaction that held the key's lock at the first check.
     holder: Option<TxnId>,
 }
 

@@ -11,7 +11,8 @@
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
 use quorate_protocol::NodeId;
 
-/// The approximate size of a record, not counting its key and value. A lease counts as the same size.
+/// The approximate size of one stored version of a key, not counting its key and value. A lease counts as the
+/// same size.
 const OVERHEAD_BYTES: u64 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub struct Quota {
     is_full: bool,
     /// True if some member has raised `CORRUPT`.
     is_corrupt: bool,
-    /// The size of the largest request that was refused since the alarm was last cleared.
+    /// The size of the largest request that was refused since the alarm `NOSPACE` was last cleared.
     refused: u64,
 }
 
@@ -60,8 +61,8 @@ impl Quota {
         if bytes == 0 || !self.is_full && self.fits(proposed + bytes) {
             return Ok(bytes);
         }
-        // Remember the refusal, so that the alarm is raised. A request that exceeds the whole quota is
-        // exempt: it can never fit, and its alarm would needlessly block all other writes.
+        // Remember the refusal, so that the alarm `NOSPACE` is raised. A request that exceeds the whole quota
+        // is exempt: it can never fit, and its alarm would needlessly block all other writes.
         if self.limit.is_none_or(|limit| bytes <= limit) {
             self.refused = self.refused.max(bytes);
         }
@@ -101,8 +102,8 @@ impl Quota {
         self.limit.is_none_or(|limit| self.in_use.saturating_add(bytes) <= limit)
     }
 
-    /// Returns true if there is enough room to clear the alarm. The largest refused request must fit, and so
-    /// must a margin: `max_request_bytes` or a tenth of the quota, whichever is less.
+    /// Returns true if there is enough room to clear the alarm `NOSPACE`. The largest refused request must
+    /// fit, and so must a margin: `max_request_bytes` or a tenth of the quota, whichever is less.
     fn has_room(&self, max_request_bytes: u64) -> bool {
         let margin = max_request_bytes.min(self.limit.unwrap_or(0) / 10);
         self.fits(margin.max(self.refused).max(1))

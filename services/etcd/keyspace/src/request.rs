@@ -31,7 +31,7 @@ pub use quorate_kv::MAX_TXN_DEPTH as MAX_DEPTH;
 /// The version byte of a request from an anonymous client.
 pub const ANONYMOUS_VERSION: u8 = 1;
 
-/// The version of a request with a principal.
+/// The version byte of a request that names its caller (a `Principal`).
 pub const PRINCIPAL_VERSION: u8 = 2;
 
 /// Why a command is not encoded.
@@ -48,7 +48,7 @@ pub fn level_of(command: &Command) -> u32 {
     command.level()
 }
 
-/// A command with the origin of its request.
+/// A command with the member that proposed it, and that member's number for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The proposing member.
@@ -85,8 +85,8 @@ pub fn encode_request_by(
     command: &Command,
 ) -> Result<Bytes, EncodeError> {
     let needs = match command {
-        // The command that raises the level is proposed only once all members support the new level. So it
-        // may be encoded while the cluster is still one level lower.
+        // The command that raises the cluster's level is proposed only once all members support the new
+        // level. So it may be encoded while the cluster is still one level lower.
         Command::Level(next) => next.saturating_sub(1),
         command => level_of(command),
     };

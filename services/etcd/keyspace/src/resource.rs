@@ -12,8 +12,8 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use crate::request::{decode_request, encode_request};
 use crate::spans::txn_work;
 
-/// The first byte of an encoded result. It distinguishes results from the protobuf messages that earlier
-/// releases stored instead, which never begin with this byte.
+/// The first byte of an encoded transaction result. It distinguishes results from the protobuf messages that
+/// earlier releases stored instead, which never begin with this byte.
 const RESULT_TAG: u8 = 0;
 
 pub struct Data<S> {
@@ -24,7 +24,7 @@ pub struct Data<S> {
     pub events: Vec<Event>,
 }
 
-/// An entry whose command waits for locks.
+/// A log entry whose command waits for the locks of a prepared transaction.
 pub struct BlockedCommand {
     pub entry: Bytes,
     pub work: Work,

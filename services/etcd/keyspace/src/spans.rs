@@ -14,7 +14,7 @@ pub fn span(range: &KeyRange) -> Span {
     }
 }
 
-/// Returns the spans that a command may read and write. A command that touches no keys has none.
+/// Returns the spans of keys that a command may read and write. A command that touches no keys has none.
 pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
     match command {
         Command::Put(put) => Work { writes: Vec::from([Span::Key(put.key.clone())]), ..Work::default() },
@@ -30,7 +30,7 @@ pub fn work<S: Storage>(command: &Command, state: &State<S>) -> Work {
     }
 }
 
-/// Returns the spans that a transaction may read and write in either branch.
+/// Returns the spans of keys that a transaction may read and write in either branch.
 pub fn txn_work(txn: &Txn) -> Work {
     let mut work = Work::default();
     add(txn, &mut work);

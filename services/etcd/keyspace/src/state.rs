@@ -41,8 +41,8 @@ pub struct Keyspace<S> {
 }
 
 impl<S: Storage> Keyspace<S> {
-    /// Executes a request. Returns `None` if the command has to wait; [`Keyspace::unblock`] then executes it
-    /// later.
+    /// Executes a request. Returns `None` if the command has to wait for a transaction's locks;
+    /// [`Keyspace::unblock`] then executes it later.
     pub(crate) fn execute(&mut self, index: u64, request: Request, entry: Bytes) -> Option<Executed> {
         let blocked = &self.site.resource().blocked;
         if self.site.has_locks() || !blocked.is_empty() {
@@ -55,7 +55,7 @@ impl<S: Storage> Keyspace<S> {
         Some(self.run(index, request))
     }
 
-    /// Executes the first blocked command that no longer needs to wait.
+    /// Executes the first blocked command that no longer needs to wait for locks.
     pub(crate) fn unblock(&mut self, index: u64) -> Option<Executed> {
         let blocked = &self.site.resource().blocked;
         let free = (0..blocked.len()).find(|&at| !self.must_wait(&blocked[at].work, &blocked[..at]))?;
@@ -118,8 +118,8 @@ impl<S: Storage> Replicated for Keyspace<S> {
         &mut self.site.resource_mut().store
     }
 
-    /// Writes the state of transactions to the store, before each checkpoint. Doing so after each entry
-    /// instead would slow down even keyspaces that have no transactions.
+    /// Writes the state of transactions across keyspaces to the store, before each checkpoint. Doing so after
+    /// each entry instead would slow down even keyspaces that have no transactions.
     fn save(&mut self) {
         if !self.site.is_blank() {
             let mut out = Writer::new();

@@ -386,7 +386,7 @@ fn a_command_waits_for_its_level() {
     assert_eq!(encode(4, &settle), Err(EncodeError::Level { needs: 5, level: 4 }));
 }
 
-/// Compares the encodings of requests with recorded ones. Each level has its own recording.
+/// Compares the encodings of requests with recorded ones. Each cluster level has its own recording.
 #[test]
 fn an_encoding_never_changes() {
     let kind = |request: &Request| {

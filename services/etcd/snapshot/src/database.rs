@@ -29,7 +29,7 @@ pub struct Database {
 /// A bbolt bucket: a B+tree of keys and values within the file.
 pub enum Bucket {
     Page(u64),
-    /// A bucket that is stored inline: the content of its only page.
+    /// A bbolt bucket (table) that is stored inline: the content of its only page.
     Inline(Vec<u8>),
 }
 
@@ -118,7 +118,7 @@ impl Database {
         damaged(&self.path, what)
     }
 
-    /// Returns the bucket with this name.
+    /// Returns the bbolt bucket (table) with this name.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or is damaged.
@@ -138,7 +138,7 @@ impl Database {
         }
     }
 
-    /// Visits all keys of a bucket, in ascending order.
+    /// Visits all keys of a bbolt bucket (table), in ascending order.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is damaged, or if `visit` fails.
@@ -149,9 +149,9 @@ impl Database {
         }
     }
 
-    /// Visits all keys of the named bucket, in ascending order. A missing bucket counts as empty. `visit`
-    /// returns `None` for a malformed entry. The file then counts as damaged, and `what` is the description
-    /// in the error.
+    /// Visits all keys of the named bbolt bucket (table), in ascending order. A missing bucket counts as
+    /// empty. `visit` returns `None` for a malformed entry. The file then counts as damaged, and `what` is
+    /// the description in the error.
     ///
     /// # Errors
     /// Fails if the file cannot be read, or is damaged.

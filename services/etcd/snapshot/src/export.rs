@@ -114,7 +114,7 @@ impl<W: Write> Write for Hashed<W> {
     }
 }
 
-/// Writes all buckets. Returns the root page.
+/// Writes all bbolt buckets (tables). Returns the root page.
 fn write_buckets<W: Write>(view: &View, pages: &mut Pages<W>) -> Result<u64, SnapshotError> {
     let mut root = Tree::default();
     for name in BUCKETS {

@@ -75,10 +75,10 @@ pub(crate) fn read_meta(database: &mut Database, last: i64) -> Result<Meta, Snap
     Ok(Meta { revision: last.max(compact_revision).max(meta.revision), ..meta })
 }
 
-/// A callback for a record with its revision.
+/// A callback for one put or deletion of a key, with its revision.
 type Take<'t> = &'t mut dyn FnMut(Revision, Record) -> Result<(), SnapshotError>;
 
-/// Passes each record to `take`. Returns the last main revision, or 0.
+/// Passes each put or deletion in the snapshot to `take`. Returns the revision of the last one, or 0.
 pub(crate) fn read_records(database: &mut Database, take: Take<'_>) -> Result<i64, SnapshotError> {
     let Some(bucket) = database.bucket("key")? else {
         return Err(database.damaged("it has no bucket `key`"));

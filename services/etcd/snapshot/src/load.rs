@@ -13,7 +13,7 @@ use crate::import::{read_leases, read_meta, read_records};
 /// The approximate size of a command's content, unless a single record is larger.
 const SLICE_BYTES: usize = 256 << 10;
 
-/// Records that are yet to be sent.
+/// The snapshot's puts and deletions that are collected for the next load command.
 #[derive(Default)]
 struct Slice {
     after: Revision,
@@ -22,7 +22,7 @@ struct Slice {
 }
 
 impl Slice {
-    /// Returns the collected records as a command, and starts the next slice after them.
+    /// Returns the collected puts and deletions as a load command, and starts collecting those after them.
     fn take(&mut self) -> Load {
         let last = self.records.last().map_or(self.after, |(revision, _)| *revision);
         let Slice { after, records, .. } = std::mem::replace(self, Slice { after: last, ..Slice::default() });

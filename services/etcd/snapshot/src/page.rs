@@ -24,7 +24,7 @@ pub const BRANCH: u16 = 0x01;
 pub const LEAF: u16 = 0x02;
 pub const META: u16 = 0x04;
 
-/// The flag that marks an element of a leaf as a bucket.
+/// The flag that marks an element of a leaf page as a bbolt bucket (a nested tree).
 pub const BUCKET: u32 = 0x01;
 
 const MAGIC: u32 = 0xED0C_DAED;

@@ -26,7 +26,7 @@ impl<W: Write> Pages<W> {
         self.next
     }
 
-    /// Writes a node and empties it. Returns its page number.
+    /// Writes a node of the B+tree and empties it. Returns its page number.
     fn write(&mut self, node: &mut Node, kind: u16) -> io::Result<u64> {
         let id = self.next;
         let pages = node.bytes().div_ceil(PAGE_BYTES);
@@ -61,7 +61,7 @@ impl<W: Write> Pages<W> {
     }
 }
 
-/// The elements of a page.
+/// The elements of a page of bbolt's B+tree.
 #[derive(Default)]
 struct Node {
     elements: Vec<Element>,
@@ -103,7 +103,7 @@ impl Node {
 
 /// A tree under construction.
 pub struct Tree {
-    /// The last page of each level; leaves first.
+    /// The last page of each level of the tree; leaves first.
     levels: Vec<Node>,
 }
 
@@ -119,7 +119,7 @@ impl Tree {
         self.push_at(pages, 0, key, value, 0)
     }
 
-    /// Adds a bucket, which is a nested tree. `root` is the number of that tree's root page.
+    /// Adds a bbolt bucket (table), which is a nested tree. `root` is the number of that tree's root page.
     pub fn push_bucket<W: Write>(&mut self, pages: &mut Pages<W>, name: &str, root: u64) -> io::Result<()> {
         let value = [root.to_le_bytes(), [0; 8]].concat();
         self.push_at(pages, 0, name.as_bytes(), &value, BUCKET.into())
@@ -152,7 +152,7 @@ impl Tree {
         self.levels[level].push(key, value, tag)
     }
 
-    /// Writes a level's page, and adds it to the level above.
+    /// Writes the current page of one level of the tree, and adds it to the level above.
     fn flush<W: Write>(&mut self, pages: &mut Pages<W>, level: usize) -> io::Result<()> {
         let first = self.levels[level].first_key();
         let id = pages.write(&mut self.levels[level], kind(level))?;

@@ -52,8 +52,8 @@ pub enum Import {
     /// Adds a page of items. Each blob that they refer to must have been recorded by an earlier `Blob` step.
     /// Pages are numbered from 0.
     Page { number: u64, items: Vec<Saved> },
-    /// Opens the bucket to clients. Fails unless exactly `pages` pages have been added. Repeat this step
-    /// until the restore reports that it is finished.
+    /// Opens the bucket to clients. Fails unless exactly `pages` pages of the backup have been added. Repeat
+    /// this step until the restore reports that it is finished.
     Finish { pages: u64 },
 }
 

@@ -157,7 +157,7 @@ pub enum Command {
     Close,
     /// Reserves the blob of a slow upload, so that it does not count as garbage for the next two epochs.
     Reserve(BlobId),
-    /// Begins the next epoch, and compacts history.
+    /// Begins the bucket's next epoch, and compacts old revisions of its store.
     Sweep,
     /// Deletes the candidates that have expired at `now_ms`, according to the bucket's current lifecycle
     /// rules and state. A majority of the members' clocks must have reached that time. Needs level 6.
@@ -189,7 +189,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns true if the command may stamp a record with the time of its proposal.
+    /// Returns true if the command may stamp a record of the bucket with the time of its proposal.
     pub(crate) fn is_dated(&self) -> bool {
         matches!(
             self,
@@ -240,7 +240,7 @@ pub struct Proposal {
 /// The result of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// The version that was written or removed; `None` while versioning is off.
+    /// The object version that was written or removed; `None` while versioning is off.
     pub version: Option<VersionId>,
     pub is_delete_marker: bool,
     /// The time of the command.
@@ -257,7 +257,7 @@ pub enum Outcome {
     Changed(Vec<Changed>),
     /// One result for each key, with the error if the key was not deleted.
     Deleted(Vec<(Changed, Option<Error>)>),
-    /// The id of the new upload.
+    /// The id of the new multipart upload.
     Upload(u64),
     /// The command has done a part of its work, and should be repeated.
     Unfinished,

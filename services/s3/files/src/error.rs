@@ -20,7 +20,7 @@ pub enum Error {
     NoSuchKey,
     NoSuchVersion,
     NoSuchUpload,
-    /// A part was not uploaded, or has another ETag.
+    /// A part of a multipart upload was not uploaded, or has another ETag.
     InvalidPart,
     PreconditionFailed,
     /// Source and destination are the same, or one folder contains the other.
@@ -42,7 +42,7 @@ pub enum Error {
     NotAllUpgraded,
     /// The member that was asked has no such replica or block. This error is sent only between members.
     NotHere,
-    /// A record cannot be decoded.
+    /// A record in a bucket's state cannot be decoded.
     Damaged,
     /// A member cannot be removed, because the members that stay have not confirmed that they
     /// have copies of its blocks.

@@ -29,7 +29,7 @@ pub struct Rule {
     pub days: Option<u32>,
     /// The Unix time at which the latest version is deleted, as an alternative to `days`.
     pub date_ms: Option<u64>,
-    /// A delete marker is removed once it is the only version.
+    /// A delete marker is removed once it is the only version of its object.
     pub removes_delete_markers: bool,
     /// A noncurrent version is removed this many days after the next newer version was written.
     pub noncurrent_days: Option<u32>,
@@ -50,8 +50,8 @@ fn is_older(days: Option<u32>, since_ms: u64, now_ms: u64) -> bool {
 }
 
 impl Rule {
-    /// Returns true if the version has expired under this rule. The caller must check that the version has
-    /// the rule's tags.
+    /// Returns true if the object version has expired under this lifecycle rule. The caller must check that
+    /// the version has the rule's tags.
     pub(crate) fn is_due(&self, key: &str, version: &Summary, rank: Rank, now_ms: u64) -> bool {
         let applies = self.is_enabled
             && key.starts_with(&self.prefix)

@@ -13,5 +13,5 @@ pub const MAX_RENAMED: usize = 10_000;
 /// The maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 2 << 20;
 
-/// The maximum number of entries and folders in a page.
+/// The maximum number of items, including folders, in a page of a listing or a backup.
 pub const MAX_PAGE: u32 = 1000;

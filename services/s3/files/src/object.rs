@@ -9,19 +9,19 @@ use quorate_volumes::Blob;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionId {
-    /// The version written while versioning was not enabled. A key has at most one.
+    /// The object version written while versioning was not enabled. A key has at most one.
     Null,
     /// The version's [`sequence`](Summary::sequence).
     Number(u64),
 }
 
-/// The fields of a version that a listing shows.
+/// The fields of an object version that a listing shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// A number that is greater for this version than for every earlier version of the key.
     pub sequence: u64,
     pub size: u64,
-    /// The cluster's time when the version was proposed, in milliseconds since the Unix epoch.
+    /// The cluster's time when this object version was proposed, in milliseconds since the Unix epoch.
     pub modified_ms: u64,
     /// The ETag, without quotes.
     pub etag: String,
@@ -78,7 +78,7 @@ impl Content {
     }
 }
 
-/// The record of a version.
+/// What a bucket stores about one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
     /// The summary comes first in the layout, so that a listing decodes nothing else.

@@ -19,7 +19,7 @@ pub struct List {
     /// Keys that contain the delimiter after the prefix are grouped into folders (S3's common prefixes). An
     /// empty delimiter disables this grouping.
     pub delimiter: String,
-    /// The page begins after this key or folder.
+    /// The page of the listing begins after this key or folder.
     pub after: String,
     /// If set, the page begins among the versions of the key `after`, just after this version. In a listing
     /// of multipart uploads, this field holds an upload's id instead.
@@ -61,7 +61,7 @@ pub enum Query {
     Objects(List),
     Versions(List),
     Uploads(List),
-    /// Lists an upload's parts with a number above `after`.
+    /// Lists a multipart upload's parts with a number above `after`.
     Parts {
         key: String,
         upload: u64,
@@ -70,7 +70,7 @@ pub enum Query {
     },
     Lifecycle,
     Document(String),
-    /// Lists a page of the blobs that records refer to in these volumes. `volumes` must be in
+    /// Lists a page of the blobs that the bucket's records refer to in these volumes. `volumes` must be in
     /// ascending order.
     Blobs {
         volumes: Vec<u32>,
@@ -79,7 +79,7 @@ pub enum Query {
     /// Asks which of these blobs are unused: no record refers to them and they are not reserved, either now
     /// or at a revision that a backup holds.
     Unlisted(Vec<BlobId>),
-    /// Asks for a counter that rises with every change except a sweep. Needs level 6.
+    /// Asks for a counter that rises with every change of the bucket except a sweep. Needs level 6.
     Changes,
     /// Asks for the total size of all versions, and of the parts of uploads in progress. Needs level 6.
     Bytes,

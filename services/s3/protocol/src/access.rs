@@ -56,7 +56,7 @@ pub struct Rights<'a> {
     gate: &'a Gate,
     bucket: &'a str,
     key: Option<Arc<AccessKey>>,
-    /// The bucket's policy; `None` for the root key.
+    /// The bucket's policy; `None` for the root access key, which no policy restricts.
     policy: Option<Arc<Policy>>,
     /// The bucket's versioning state. It is read at most once, and only if a denial depends on it.
     versioning: OnceLock<Versioning>,
@@ -85,7 +85,8 @@ impl Gate {
     }
 
     pub async fn rights<'a>(&'a self, caller: Caller<'_>, bucket: &'a str) -> S3Result<Rights<'a>> {
-        // This also blocks access to the store's own buckets, because a leading dot makes a name invalid.
+        // This also blocks access to the internal buckets, such as `.keys`, because a leading dot makes a
+        // name invalid.
         if !is_bucket_name(bucket) {
             return Err(s3_error!(InvalidBucketName, "{bucket:?} is not the name of a bucket"));
         }
@@ -202,8 +203,8 @@ impl Rights<'_> {
         }
     }
 
-    /// Returns the condition under which a version stays noncurrent, or `None` if it is current or has not
-    /// been written yet.
+    /// Returns the condition under which an object version stays noncurrent, or `None` if it is current or
+    /// has not been written yet.
     async fn while_noncurrent(&self, key: &str, number: u64) -> S3Result<Option<Condition>> {
         let latest = match self.gate.files.bucket(self.bucket).await.or_s3()?.object(key, None).await {
             Err(Error::NoSuchKey) => return Ok(None),
@@ -305,7 +306,8 @@ impl Rights<'_> {
     }
 }
 
-/// Adapts the gate to the traits through which `s3s` looks up secret keys and checks access.
+/// Adapts the [`Gate`], which authorizes requests, to the traits through which `s3s` looks up secret keys and
+/// checks access.
 pub struct Hooks(pub Arc<Gate>);
 
 #[async_trait::async_trait]

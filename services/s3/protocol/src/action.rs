@@ -45,7 +45,7 @@ impl Action {
             || matches!(self, Action::AbortMultipartUpload | Action::ListMultipartUploadParts)
     }
 
-    /// Returns the action that S3 requires, depending on whether the request names a version.
+    /// Returns the action that S3 requires, depending on whether the request names an object version.
     pub fn of_version(self, is_named: bool) -> Action {
         match self {
             Action::GetObject if is_named => Action::GetObjectVersion,

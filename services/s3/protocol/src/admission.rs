@@ -57,8 +57,8 @@ struct Held {
 #[derive(Default)]
 struct Leases {
     bodies: Vec<Lease>,
-    /// The number of bytes that were requested for the leases in `bodies`. The leases hold fewer bytes if
-    /// that number exceeds the whole budget.
+    /// The number of bytes that were requested for the memory reservations in `bodies`. They hold fewer bytes
+    /// if that number exceeds the whole budget.
     body_bytes: usize,
     blocks: Vec<Lease>,
 }

@@ -48,7 +48,8 @@ pub enum Access {
     Admin,
 }
 
-/// The error of an operation on keys. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
+/// The error of an operation on access keys. Nothing has changed, except perhaps after
+/// [`Error::OutcomeUnknown`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error(transparent)]

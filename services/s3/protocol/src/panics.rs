@@ -21,7 +21,7 @@ pub fn is_reading_request() -> bool {
     IS_GUARDED.get()
 }
 
-/// Runs a future, and returns `None` if it panics.
+/// Runs a future of the S3 library `s3s`, and returns `None` if it panics.
 pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     poll_fn(|context| {

@@ -26,7 +26,7 @@ use crate::text::escape_controls;
 
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Id and secret of a key with all rights, which no policy restricts.
+    /// Id and secret of an access key with all rights, which no policy restricts.
     pub root_key: Option<(String, String)>,
     /// The domains under which the host `bucket.domain` names a bucket. `localhost` is always included.
     pub domains: Vec<String>,

@@ -47,7 +47,7 @@ pub fn parse_query(query: &str) -> Option<Vec<(String, String)>> {
     query.split('&').filter(|pair| !pair.is_empty()).map(pair).collect()
 }
 
-/// Formats the id of an upload or of a version.
+/// Formats the id of a multipart upload or of an object version.
 pub fn id_text(id: u64) -> String {
     hex(&id.to_be_bytes())
 }

@@ -130,8 +130,8 @@ fn compare_result(number: i32) -> CompareResult {
     }
 }
 
-/// Converts the field that a comparison examines (`target`) and the value to compare it with (`operand`). An
-/// operand that is meant for another field is ignored.
+/// Converts the field that a transaction's comparison examines (`target`) and the value to compare it with
+/// (`operand`). An operand that is meant for another field is ignored.
 fn compare_target(target: i32, operand: Option<TargetUnion>) -> CompareTarget {
     match (PbTarget::try_from(target), operand) {
         (Ok(PbTarget::Version), Some(TargetUnion::Version(version))) => CompareTarget::Version(version),

@@ -18,7 +18,7 @@ use crate::proto::etcdserverpb as pb;
 use crate::proto::mvccpb;
 use pb::response_op::Response;
 
-/// The part of a header that does not depend on the request.
+/// The part of a response header that does not depend on the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answering {
     pub cluster_id: u64,
@@ -115,7 +115,7 @@ fn response_op(op: OpOutcome) -> pb::ResponseOp {
     pb::ResponseOp { response: Some(response) }
 }
 
-/// Converts records to messages. Both types have the same fields in the same order, so the vector is
+/// Converts key-value pairs to messages. Both types have the same fields in the same order, so the vector is
 /// converted in place.
 fn key_values(kvs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {
     kvs.into_iter().map(Into::into).collect()

@@ -44,8 +44,8 @@ pub fn filters(request: &WatchCreateRequest) -> Filters {
     Filters { no_put: has(FilterType::Noput), no_delete: has(FilterType::Nodelete) }
 }
 
-/// Converts an event. `prev_kv` is the key's previous record, if the watcher has asked for it. One event may
-/// go to many watchers, so its bytes are shared, not copied.
+/// Converts an event. `prev_kv` is the key's previous key-value pair, if the watcher has asked for it. One
+/// event may go to many watchers, so its bytes are shared, not copied.
 pub fn event(event: &Event, prev_kv: Option<KeyValue>) -> mvccpb::Event {
     let (kind, kv) = match &event.record {
         Record::Put(kv) => (EventType::Put, kv.clone().into()),

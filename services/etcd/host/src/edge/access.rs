@@ -37,7 +37,7 @@ const OWN_PACKAGE: &str = "quorate.";
 pub struct Access {
     /// The allowed origins; empty allows all.
     origins: Vec<String>,
-    /// The allowed hosts; empty allows all.
+    /// The host names that `--host-whitelist` allows; empty allows all.
     hosts: Vec<String>,
 }
 
@@ -59,7 +59,8 @@ impl Access {
         self.origins.iter().any(|allowed| origin == allowed.as_str() || origin == without_usual_port(allowed))
     }
 
-    /// Returns true if the request comes from a page that is neither the member's own nor named by `--cors`.
+    /// Returns true if the request comes from a web page that is neither served by this member nor named by
+    /// `--cors`.
     fn is_foreign(&self, request: &Request) -> bool {
         let mut origins = request.headers().get_all(header::ORIGIN).iter();
         origins.any(|origin| !self.is_named(origin) && !is_same_origin(request, origin))

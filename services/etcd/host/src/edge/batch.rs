@@ -54,7 +54,7 @@ use quorate_node::replica::waiters::{Arrival, Inbox};
 /// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// The maximum number of reads in progress.
+/// The maximum number of reads in progress in one `Batch`.
 const MAX_READS: usize = 20_000;
 
 /// The maximum number of reads that are executed before the state's lock is released again.

@@ -64,7 +64,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client may take to close its side of a connection that has ended.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The context of a connection.
+/// What an HTTP/2 connection needs to route and serve its calls.
 pub struct Connection {
     pub workers: Arc<Workers>,
     pub info: Arc<ConnectionInfo>,

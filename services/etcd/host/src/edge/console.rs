@@ -20,7 +20,7 @@ use sha1::{Digest, Sha1};
 
 const ROOT: &str = "/console/";
 
-/// The page's Content Security Policy, in the syntax of CSP Level 3.
+/// The console's Content Security Policy, in the syntax of CSP Level 3.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";

@@ -1,4 +1,4 @@
-//! Counts the calls to the services, with their messages and outcomes.
+//! Counts the calls to the gRPC services, with their messages and outcomes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::reply::Reply;
 use crate::keyspace::KeyspaceReplica;
 use crate::metrics::rpcs::Rpc;
 
-/// Counts a call. This is a middleware for the services' routes.
+/// Counts a call. This is a middleware for the gRPC services' routes.
 pub async fn count(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let Some(rpc) = group.shared.metrics.rpcs.get(request.uri().path()).map(Arc::clone) else {
         return next.run(request).await;

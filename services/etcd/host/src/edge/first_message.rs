@@ -19,8 +19,8 @@ use http_body::Frame;
 use super::batch::PREFIX_BYTES;
 use crate::keyspace::KeyspaceReplica;
 
-/// A middleware for the services' routes. If a call's method takes a single request, it ends the call's body
-/// after the first message.
+/// A middleware for the gRPC services' routes. If a call's method takes a single request, it ends the call's
+/// body after the first message.
 pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let rpc = group.shared.metrics.rpcs.get(request.uri().path());
     let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);

@@ -33,7 +33,7 @@ use super::{closing, console, counting, first_message, gateway, health, metrics,
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
 
-/// How long a scrape waits for the survey of the cluster.
+/// How long a scrape of `/metrics` waits for the survey of the cluster.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The routes of a port; cheap to clone.
@@ -64,7 +64,7 @@ fn services(group: &Arc<KeyspaceReplica>) -> Router {
         .layer(from_fn_with_state(Arc::clone(group), counting::count))
 }
 
-/// Delays calls until the replica has caught up. This is a middleware for the services' routes.
+/// Delays calls until the replica has caught up. This is a middleware for the gRPC services' routes.
 async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     match group.catch_up().await {
         Ok(()) => next.run(request).await,

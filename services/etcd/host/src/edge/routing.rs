@@ -47,7 +47,7 @@ struct Apps {
     relays: Relays,
 }
 
-/// The target of a request.
+/// Where a request's keyspace is served: on this member, or on another.
 pub enum Target {
     Here(Arc<KeyspaceReplica>),
     /// Another member serves the keyspace. The request's extensions hold a `RemoteKeyspace` that describes
@@ -134,7 +134,7 @@ impl KeyspaceRouter {
         }))
     }
 
-    /// Returns the handler of a group's requests.
+    /// Returns the handler of a keyspace's requests on this kind of port.
     pub fn app(&self, group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
         let mut apps = self.apps.here.lock();
         apps.entry((group.replica.id, content)).or_insert_with(|| app(group, content)).clone()

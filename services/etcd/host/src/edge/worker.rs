@@ -96,7 +96,7 @@ impl Workers {
         Workers { router, by_group: Mutex::default() }
     }
 
-    /// Returns the worker for a keyspace.
+    /// Returns this edge thread's `Worker` for a keyspace.
     pub fn of(&self, group: &Arc<KeyspaceReplica>) -> Arc<Worker> {
         let mut workers = self.by_group.lock();
         let worker = workers.entry(group.replica.id).or_insert_with(|| {

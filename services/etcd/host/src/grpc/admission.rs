@@ -51,7 +51,7 @@ pub struct Caller<'s> {
 /// The information in an admitted call's headers.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// The deadline for each single proposal or read that the call submits to the group.
+    /// The deadline for each single proposal or read that the call submits to the keyspace's replica.
     pub deadline: Deadline,
     /// The client's deadline for the whole call, if it has set one. It matters only for calls that may
     /// outlast `deadline`, because they wait for other clients or for lengthy work.
@@ -65,7 +65,7 @@ pub struct Admission {
 
 /// The properties of a unary request that its admission depends on.
 pub trait UnaryRequest: Protected {
-    /// Returns true if a learner serves the request.
+    /// Returns true if a learner (a non-voting member) serves the request.
     fn is_for_learners(&self) -> bool {
         false
     }

@@ -39,7 +39,7 @@ pub fn check_root(caller: &Caller<'_>) -> Result<(), ApiError> {
     caller.check(Need::Root)
 }
 
-/// Streams a snapshot that includes every write acknowledged before the call.
+/// Streams a snapshot of the keyspace that includes every write acknowledged before the call.
 ///
 /// # Errors
 /// Fails if the caller is not the cluster's `root`, or if the keyspace has no quorum.
@@ -78,7 +78,7 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
             }),
             Load::Finish(loaded) => {
                 // If the snapshot was taken during a compaction, that compaction may since have removed some
-                // of the snapshot's records. Otherwise no record may be missing from the keyspace.
+                // of the snapshot's key versions. Otherwise none may be missing from the keyspace.
                 let was_compacting = loaded.finished_compaction < loaded.compact_revision;
                 (was_compacting || !is_any_absent) && is_unchanged_since(&state, &loaded)
             }

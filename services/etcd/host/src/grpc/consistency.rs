@@ -76,7 +76,7 @@ impl Consistency {
 }
 
 impl Served {
-    /// Adds the level and the lag to the response's metadata.
+    /// Adds the read's consistency level and the replica's lag to the response's metadata.
     pub fn mark<T>(self, response: &mut Response<T>) {
         let metadata: &mut MetadataMap = response.metadata_mut();
         metadata.insert("quorate-served", AsciiMetadataValue::from_static(self.level));

@@ -98,7 +98,7 @@ pub async fn wait_for_entry(
         _ => issuer(&group),
     };
     if let Some(entry) = early_entry(group, request.headers()) {
-        // A timeout is ignored here: the services then refuse the token if it is still invalid.
+        // A timeout is ignored here: the gRPC services then refuse the token if it is still invalid.
         let _ = group
             .wait_until(group.replica.deadline(Some(EARLY_TIMEOUT)), || !group.replica.is_ahead(entry))
             .await;

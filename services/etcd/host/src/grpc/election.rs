@@ -29,7 +29,7 @@ const MAX_ANSWERS: usize = 64;
 type Answers = Sender<Result<pb::LeaderResponse, Status>>;
 
 impl Caller<'_> {
-    /// Changes the value of a candidate's key. Returns the revision of the write.
+    /// Changes the value of an election candidate's key. Returns the revision of the write.
     async fn proclaim(&self, leader: &pb::LeaderKey, value: bytes::Bytes) -> Result<i64, Status> {
         let put = Put { key: leader.key.clone(), value, lease: leader.lease, ..Put::default() };
         let compare = vec![created_at(&leader.key, leader.rev)];
@@ -40,8 +40,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Sends the client each successive leader and each value that the leader proclaims, until the client has
-    /// gone.
+    /// Sends the client each successive winner (*leader*) of the election, and each value that the leader
+    /// proclaims, until the client has gone.
     async fn observe(&mut self, waiters: &KeyRange, answers: &Answers) -> Result<(), ApiError> {
         while !answers.is_closed() {
             self.renew_deadline();
@@ -76,7 +76,7 @@ impl Caller<'_> {
         Ok(None)
     }
 
-    /// Sends the values that this leader proclaims after `revision`, until its key is deleted.
+    /// Sends the values that this winner of an election proclaims after `revision`, until its key is deleted.
     async fn follow(&self, key: &bytes::Bytes, revision: i64, answers: &Answers) -> Result<(), ApiError> {
         let mut stream = self.watch(single(key), revision);
         while let Some(message) = next(&mut stream, answers).await? {
@@ -107,7 +107,7 @@ impl Caller<'_> {
     }
 }
 
-/// Returns the next message; `None` if the watch has ended or the client has gone.
+/// Returns the next watch message; `None` if the watch has ended or the client has gone.
 async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<WatchMessage>, ApiError> {
     tokio::select! {
         message = stream.next() => match message {

@@ -13,7 +13,7 @@ use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
 use super::operation::{KvRequest, KvResponse, Operation, Read, mismatched, written};
 
-/// The approximate size of the records in one message of a streamed range.
+/// The approximate size of the key-value pairs in one message of a streamed range.
 const CHUNK_BYTES: usize = 1 << 20;
 
 impl Caller<'_> {
@@ -160,7 +160,7 @@ impl pb::kv_server::Kv for Service {
     }
 }
 
-/// Splits an answer into messages. Only the last message carries `header`, `count` and `more`.
+/// Splits the answer to a range into messages. Only the last message carries `header`, `count` and `more`.
 fn chunks(answer: pb::RangeResponse) -> Vec<pb::RangeStreamResponse> {
     let pb::RangeResponse { header, kvs, more, count } = answer;
     let mut parts = vec![pb::RangeResponse::default()];

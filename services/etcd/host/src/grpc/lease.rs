@@ -19,12 +19,12 @@ use super::credentials::StreamCredentials;
 use crate::keyspace::users::Users;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 
-/// The maximum number of renewals on one stream that are in progress, or whose answers the client has not
-/// read yet.
+/// The maximum number of lease renewals on one stream that are in progress, or whose answers the client has
+/// not read yet.
 const MAX_RENEWALS: usize = 64;
 
 impl Caller<'_> {
-    /// Returns a random positive id.
+    /// Returns a random positive lease id.
     fn choose_lease_id(&self) -> LeaseId {
         ((quorate_node::entropy() >> 1) as i64).max(1)
     }

@@ -34,7 +34,7 @@ const MAX_UNREAD: usize = 16;
 /// A client that sends nothing for this long counts as gone.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The longest pause between two proposals of a load.
+/// The longest pause between two proposals while a snapshot is loaded.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Limits the number of snapshots received at the same time; others wait.
@@ -43,10 +43,10 @@ static RECEIVING: Semaphore = Semaphore::const_new(4);
 /// A snapshot file may be twice as large as the quota, plus this many bytes to allow for its free pages.
 const MAX_FREE_BYTES: u64 = 64 << 20;
 
-/// The parts of a snapshot file.
+/// The bytes of a snapshot file, in the pieces in which the client sends them.
 pub type Parts = BoxStream<'static, Result<Bytes, Status>>;
 
-/// What a load does if the keyspace has already been written to.
+/// What loading a snapshot does if the keyspace has already been written to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfWritten {
     Refuse,
@@ -135,7 +135,8 @@ impl Loading {
                 Ok(pb::KeyspaceLoadResponse { records, revision })
             }
             (Err(error), refused) => {
-                // Discard the records loaded so far. If that fails too, the next load or write discards them.
+                // Discard the snapshot's keys loaded so far. If that fails too, the next load or write
+                // discards them.
                 let _ = self.propose(nothing());
                 Err(refused
                     .map_or_else(|| Status::invalid_argument(format!("quorate: {error}")), Status::from))

@@ -36,7 +36,7 @@ impl pb::lock_server::Lock for Service {
         Ok(Response::new(pb::LockResponse { header, key }))
     }
 
-    /// Deletes the key, regardless of which client created it.
+    /// Deletes the lock's key, regardless of which client created it.
     async fn unlock(
         &self,
         request: Request<pb::UnlockRequest>,

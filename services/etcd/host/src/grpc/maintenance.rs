@@ -167,7 +167,8 @@ impl pb::maintenance_server::Maintenance for Service {
         Ok(Response::new(pb::DefragmentResponse { header: None }))
     }
 
-    /// Returns a hash of all records. In contrast, etcd hashes its database file.
+    /// Returns a hash of all stored versions of the keyspace's keys. In contrast, etcd hashes its database
+    /// file.
     async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         let (caller, _) = self.admit(request)?;
         let state = caller.state();

@@ -17,7 +17,7 @@ pub enum Need {
     /// The caller may be any authenticated user. If the answer contains keys, the rights to them are checked
     /// as for [`Need::Keys`].
     User,
-    /// The role `root`.
+    /// The caller needs the role `root`.
     Root,
 }
 

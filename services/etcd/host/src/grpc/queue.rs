@@ -45,26 +45,27 @@ pub fn without_code(error: ApiError) -> Status {
     }
 }
 
-/// Returns the keys of all waiters for `name`.
+/// Returns the keys of all clients that are queued for the lock or election `name`.
 pub fn waiters(name: &[u8]) -> KeyRange {
     // `0` is the byte after `/`, so the range covers exactly the prefix `name/`.
     KeyRange { key: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
 }
 
-/// Returns the key of a waiter, with the lease id in hexadecimal as Go prints it (signed).
+/// Returns the key that stands for a client in the queue, with the lease id in hexadecimal as Go prints it
+/// (signed).
 fn waiter_key(waiters: &KeyRange, lease: LeaseId) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let number = format!("{sign}{:x}", lease.unsigned_abs());
     Bytes::from([&waiters.key, number.as_bytes()].concat())
 }
 
-/// Returns the query for the first waiter, which holds the lock or has won the election.
+/// Returns the query for the first key in the queue, which holds the lock or has won the election.
 pub fn first_of(waiters: &KeyRange) -> Range {
     let (sort_target, sort_order) = (SortTarget::Create, SortOrder::Ascend);
     Range { range: waiters.clone(), sort_target, sort_order, limit: 1, ..Range::default() }
 }
 
-/// Returns the query for the last waiter that was created at or before `revision`.
+/// Returns the query for the last key in the queue that was created at or before `revision`.
 fn last_until(waiters: &KeyRange, revision: i64) -> Range {
     Range { sort_order: SortOrder::Descend, max_create_revision: revision, ..first_of(waiters) }
 }
@@ -85,7 +86,8 @@ pub fn delete_if(key: &Bytes, revision: i64) -> Txn {
     Txn { compare: vec![created_at(key, revision)], success: vec![delete], failure: Vec::new() }
 }
 
-/// Returns the first record read by the transaction's operation at index `at`, if that operation is a range.
+/// Returns the first key-value pair read by the transaction's operation at index `at`, if that operation is a
+/// range.
 fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
     match &outcome.responses.get(at)?.outcome {
         OpResult::Range(range) => range.kvs.first(),
@@ -93,36 +95,37 @@ fn found(outcome: &TxnOutcome, at: usize) -> Option<&KeyValue> {
     }
 }
 
-/// A caller's place in a queue.
+/// A caller's place in the queue of a lock or an election.
 pub struct QueuePosition {
     group: Arc<KeyspaceReplica>,
     pub key: Bytes,
     pub lease: LeaseId,
     pub create_revision: i64,
-    /// The revision of the response that reported this position.
+    /// The revision of the response that reported this position in the queue.
     pub revision: i64,
-    /// The key's value, if the key already existed.
+    /// The value of the caller's key in the queue, if that key already existed.
     pub found_value: Option<Bytes>,
     /// True if no other waiter was ahead in the queue.
     pub is_first: bool,
-    /// True if the key is to be deleted when this position is dropped.
+    /// True if the caller's key is to be deleted from the queue when this position is dropped.
     ends_with_call: bool,
 }
 
 impl QueuePosition {
-    /// Keeps the key after the call, because the caller now holds the lock or has won the election.
+    /// Keeps the caller's key in the queue after the call, because the caller now holds the lock or has won
+    /// the election.
     pub fn keep(mut self) {
         self.ends_with_call = false;
     }
 
-    /// Starts a task that deletes the key, unless `ends_with_call` is false.
+    /// Starts a task that deletes the caller's key from the queue, unless `ends_with_call` is false.
     fn leave(&mut self) -> Option<JoinHandle<()>> {
         if !std::mem::take(&mut self.ends_with_call) {
             return None;
         }
         let (group, delete) = (Arc::clone(&self.group), delete_if(&self.key, self.create_revision));
         Some(self.group.node.runtime.spawn(async move {
-            // If this fails, the key is deleted when its lease ends.
+            // If this fails, the caller's key in the queue is deleted when its lease ends.
             let _ = group.propose_as_node(&Command::Txn(Box::new(delete))).await;
         }))
     }
@@ -197,7 +200,7 @@ impl Caller<'_> {
         Ok((revision, outcome?))
     }
 
-    /// Reads a range linearizably. Returns the revision of the read, and the first record found.
+    /// Reads a range linearizably. Returns the revision of the read, and the first key-value pair found.
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
@@ -218,7 +221,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Waits until all waiters ahead of `place` are gone.
+    /// Waits until all keys ahead of `place` in the queue of a lock or election are gone.
     pub async fn wait_for_turn(
         &mut self,
         waiters: &KeyRange,
@@ -229,8 +232,8 @@ impl Caller<'_> {
         if result.is_err()
             && let Some(left) = place.leave()
         {
-            // Wait until the key is deleted. Otherwise the caller could retry on another member, take over
-            // its old key there, and then lose that key to this deletion.
+            // Wait until the caller's key is deleted from the queue. Otherwise the caller could retry on
+            // another member, take over its old key there, and then lose that key to this deletion.
             let _ = left.await;
         }
         result

@@ -76,7 +76,7 @@ fn send(
     Ok(())
 }
 
-/// A writer that sends its bytes as messages.
+/// A writer that sends a snapshot file as gRPC messages. etcd calls the data of each a *blob*.
 struct Blobs<'a> {
     messages: &'a Sender<Result<pb::SnapshotResponse, Status>>,
     runtime: &'a Handle,

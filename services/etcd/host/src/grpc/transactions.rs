@@ -23,7 +23,7 @@ use crate::keyspace::transactions::response_of;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::replica::ticks::wall_us;
 
-/// The delay before the first retry after a conflict. It grows with each attempt.
+/// The delay before the first retry of a transaction after a conflict. It grows with each attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 

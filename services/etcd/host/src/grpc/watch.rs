@@ -24,10 +24,10 @@ use crate::keyspace::inputs::WatchInput;
 use crate::keyspace::users::Users;
 use crate::keyspace::watch_stream::WatchStream;
 
-/// A stream's requests are not read while its client has more than this many messages unread.
+/// A watch stream's requests are not read while its client has more than this many messages unread.
 const MAX_UNREAD: usize = 4096;
 
-/// How often a stream checks whether it must end.
+/// How often a watch stream checks whether it must end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the server holds back the response headers while it waits for a stream's first request. The limit
@@ -127,7 +127,7 @@ fn is_create(request: &pb::WatchRequest) -> bool {
     matches!(request.request_union, Some(RequestUnion::CreateRequest(_)))
 }
 
-/// The client that has opened a stream.
+/// The client that has opened a watch stream.
 struct Client {
     credentials: StreamCredentials,
     /// True if the client wants the stream to end when there is no leader.

@@ -239,7 +239,7 @@ fn bit_string(content: &[u8]) -> Option<&[u8]> {
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
-    /// Returns the content of the next value, which must have this tag.
+    /// Returns the content of the next DER value, which must have this tag.
     fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
         let (found, rest) = self.0.split_first()?;
         let (&first, rest) = rest.split_first()?;

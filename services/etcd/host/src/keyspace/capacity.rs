@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// The smallest size reported to clients. Clients divide by the size, and even an empty store takes space.
 const MIN_SHOWN_BYTES: u64 = 4096;
 
-/// Returns the size of the data as clients and alerts see it, in bytes.
+/// Returns the size of the keyspace's data as clients and alerts see it, in bytes.
 pub fn shown_bytes(state: &State<Store>) -> i64 {
     state.storage().size().in_use.max(MIN_SHOWN_BYTES) as i64
 }
@@ -47,7 +47,8 @@ impl Capacity {
         self.change(|quota| quota.limit = bytes);
     }
 
-    /// Updates the size and the alarms after a change of the state. Call it with the state's lock held.
+    /// Updates the quota's size in use and the alarms after a change of the state. Call it with the state's
+    /// lock held.
     pub fn update(&self, state: &State<Store>) {
         self.stage(state);
         self.count_staged();

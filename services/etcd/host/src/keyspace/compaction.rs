@@ -21,7 +21,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(3600);
 
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Compacts for as long as the member runs.
+/// Compacts the keyspace's history automatically, for as long as the member runs.
 pub async fn run(group: Arc<KeyspaceReplica>) {
     match group.node.config.auto_compaction {
         AutoCompaction::Off => {}

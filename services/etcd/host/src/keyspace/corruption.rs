@@ -23,10 +23,10 @@ use tokio::time::Instant;
 
 use super::KeyspaceReplica;
 
-/// The maximum number of records that are hashed before the state's lock is released again.
+/// The maximum number of key versions that are hashed before the state's lock is released again.
 const STEP_RECORDS: usize = 1000;
 
-/// The delay before a member that was behind is asked again.
+/// The delay before a member that was behind is asked for its hash again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The members, grouped by the hash of their data.
@@ -43,7 +43,7 @@ impl Census {
         self.by_hash.len() <= 1
     }
 
-    /// Returns the hash that a majority has.
+    /// Returns the data hash that a majority of the members has.
     fn right(&self) -> Option<u32> {
         let majority = |members: &Vec<u64>| members.len() > self.members / 2;
         self.by_hash.iter().find(|(_, members)| majority(members)).map(|(hash, _)| *hash)
@@ -74,8 +74,8 @@ fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
 }
 
 impl KeyspaceReplica {
-    /// Hashes the records up to `revision`, or up to the current revision if that is lower. Returns `None` if
-    /// a compaction has intervened.
+    /// Hashes the stored versions of all keys up to `revision`, or up to the current revision if that is
+    /// lower. Returns `None` if a compaction has intervened.
     pub fn hash_state(&self, revision: i64) -> Option<StateHash> {
         let state = self.state.read();
         let (applied, last) = (state.meta().applied_index, state.revision());
@@ -179,8 +179,8 @@ impl KeyspaceReplica {
     }
 }
 
-/// Checks the followers of every group that this member leads, one after the other, for as long as the member
-/// runs.
+/// Compares data hashes with the followers of every keyspace that this member leads, one after the other, for
+/// as long as the member runs.
 pub async fn run(default: Arc<KeyspaceReplica>) {
     let interval = default.node.config.corrupt_check_time;
     while !interval.is_zero() {

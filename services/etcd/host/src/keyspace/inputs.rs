@@ -8,7 +8,7 @@ pub enum WatchInput {
     Events(Vec<(i64, Vec<Event>)>),
     /// The whole state was replaced, and is now at this revision.
     Jump(i64),
-    /// A stream begins; its messages are to be sent on this channel.
+    /// A watch stream begins; its messages are to be sent on this channel.
     Open(StreamId, UnboundedSender<WatchMessage>),
     Close(StreamId),
     Create(StreamId, WatchCreate),
@@ -18,7 +18,7 @@ pub enum WatchInput {
     Cancel(StreamId, i64),
     /// A client asks for a progress notification.
     Progress(StreamId),
-    /// A client has taken a message from the stream's channel.
+    /// A client has taken a message from this watch stream's channel.
     Delivered(StreamId),
     Stop,
 }

@@ -19,7 +19,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of leases revoked in one interval.
 const MAX_REVOKED: usize = 1000;
 
-/// The delay between two attempts to ask the leader.
+/// The delay between two attempts to ask the leader about a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl KeyspaceReplica {

@@ -35,8 +35,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Waits until recently connected voters count as healthy, so that a client that changes members soon
-    /// after a start need not retry. Does not wait for disconnected voters.
+    /// Waits until recently connected voting members of the cluster count as healthy, so that a client that
+    /// changes members soon after a start need not retry. Does not wait for disconnected voters.
     pub async fn wait_for_new_connections(&self) {
         let newest = self
             .replica
@@ -51,7 +51,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Returns the number of voters that have been connected for a while, this member included.
+    /// Returns the number of the cluster's voting members that have been connected for a while, this member
+    /// included.
     fn healthy_voters(&self) -> usize {
         let since = |id: u64| self.node.peers.connected_since(NodeId(id));
         let is_healthy = |&id: &u64| {
@@ -61,10 +62,10 @@ impl KeyspaceReplica {
         self.replica.view.table().voters().filter(is_healthy).count()
     }
 
-    /// Makes etcd's two checks before a member is added. First, enough voters must have *started*, that is,
-    /// have published their client URLs. Second, all voters must be *healthy*, that is, have been connected
-    /// for a while. The members table repeats the first check when the change is applied. It is made here
-    /// too, so that the client gets the same error as from etcd if both checks fail.
+    /// Makes etcd's two checks before a member is added. First, enough voting members of the cluster must
+    /// have *started*, that is, have published their client URLs. Second, all voters must be *healthy*, that
+    /// is, have been connected for a while. The members table repeats the first check when the change is
+    /// applied. It is made here too, so that the client gets the same error as from etcd if both checks fail.
     ///
     /// # Errors
     /// Fails if a voter is not healthy, or if too few voters have started.
@@ -86,9 +87,10 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Checks, as etcd does before a member is removed, that enough voters remain. A quorum of the remaining
-    /// voters must have *started*, that is, have published their client URLs. Unless the member to be removed
-    /// is down, enough voters must also be *healthy*, that is, have been connected for a while.
+    /// Checks, as etcd does before a member is removed, that enough voting members of the cluster remain. A
+    /// quorum of the remaining voters must have *started*, that is, have published their client URLs. Unless
+    /// the member to be removed is down, enough voters must also be *healthy*, that is, have been connected
+    /// for a while.
     ///
     /// # Errors
     /// Fails if too few voters have started, or if too few are healthy.

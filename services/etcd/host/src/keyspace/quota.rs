@@ -11,7 +11,7 @@ use quorate_protocol::NodeId;
 use super::KeyspaceReplica;
 use quorate_node::replica::conditions::Deadline;
 
-/// How often to check whether there is room again.
+/// How often to check whether the keyspace's quota has room again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl KeyspaceReplica {

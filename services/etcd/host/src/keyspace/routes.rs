@@ -20,7 +20,7 @@ pub struct RemoteKeyspace {
     pub members: Vec<NodeId>,
 }
 
-/// The place where the clients of a keyspace are served.
+/// Where the clients of a keyspace are served: on this member, or on others.
 #[derive(Clone)]
 pub enum Route {
     Here(Arc<KeyspaceReplica>),

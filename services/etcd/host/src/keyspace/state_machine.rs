@@ -113,8 +113,8 @@ impl KindHost for KeyspaceReplica {
             self.watches.send(WatchInput::Events(batches));
         }
         // The quota counts the store's size plus the proposed writes. So the new size must take effect
-        // exactly when these writes stop counting as proposed. If it took effect earlier, they would count
-        // twice; if later, they would briefly not count at all.
+        // exactly when the writes just applied stop counting as proposed. If it took effect earlier, they
+        // would count twice; if later, they would briefly not count at all.
         self.proposer.complete_after(answers, || self.capacity.count_staged());
         outgoing.into_iter().for_each(|message| self.send_txn(message));
     }

@@ -22,7 +22,7 @@ use super::KeyspaceReplica;
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::replica::ticks::wall_us;
 
-/// The delay before an unanswered request is repeated.
+/// The delay before an unanswered request to a transaction's coordinator is repeated.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// From this cluster level on, a keyspace [retires](Retirement) before it is deleted: it refuses new
@@ -72,7 +72,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Delivers an outgoing message. A message to a group without a leader is lost.
+    /// Delivers an outgoing message of a transaction across keyspaces. A message to a group without a leader
+    /// is lost.
     pub(super) fn send_txn(&self, outgoing: Outgoing) {
         let default = self.default_keyspace().map_or(self, |default| default);
         match outgoing {
@@ -137,8 +138,8 @@ impl KeyspaceReplica {
     }
 }
 
-/// Encodes a message for another member. Results from keyspaces are converted to protobuf; results from other
-/// kinds of groups are left unchanged.
+/// Encodes a transaction's message for another member. Results from keyspaces are converted to protobuf;
+/// results from other kinds of groups are left unchanged.
 fn encode(mut message: TxnMessage) -> Bytes {
     let convert = |result: &mut Bytes| {
         if let Some(response) = of_state(result) {
@@ -155,14 +156,14 @@ fn encode(mut message: TxnMessage) -> Bytes {
     Writer::whole(&message)
 }
 
-/// Decodes a keyspace's result for the client. The result is in the state's encoding if it comes from a local
-/// replica, and in protobuf if it comes from another member.
+/// Decodes a keyspace's result of a transaction for the client. The result is in the state's encoding if it
+/// comes from a local replica, and in protobuf if it comes from another member.
 pub fn response_of(result: &Bytes) -> Option<pb::TxnResponse> {
     of_state(result).or_else(|| pb::TxnResponse::decode(result.clone()).ok())
 }
 
-/// Converts a result from the state's encoding to a response. The response must be the same on all members,
-/// so its header has only the revision.
+/// Converts a keyspace's result of a transaction from the state's encoding to a response. The response must
+/// be the same on all members, so its header has only the revision.
 fn of_state(result: &Bytes) -> Option<pb::TxnResponse> {
     let (revision, outcome) = decode_result(result)?;
     Some(response::txn(pb::ResponseHeader { revision, ..Default::default() }, outcome))

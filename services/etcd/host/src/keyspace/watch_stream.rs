@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use super::KeyspaceReplica;
 use super::inputs::WatchInput;
 
-/// Ids of streams, unique within the process.
+/// Ids of watch streams, unique within the process.
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
 
 /// A stream of watch messages. Its watchers end when it is dropped.

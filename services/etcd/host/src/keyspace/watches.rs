@@ -23,7 +23,8 @@ use quorate_node::mailbox::Receiver;
 /// fall behind and are served from history.
 const STREAM_CAPACITY: usize = 1024;
 
-/// The approximate number of records that are read from history before the state's read lock is released.
+/// The approximate number of key changes that are read from history for lagging watchers before the state's
+/// read lock is released.
 const CATCH_UP_RECORDS: usize = 4096;
 
 pub struct Watches {
@@ -42,7 +43,7 @@ impl Watches {
         Watches { group, inputs, hub, streams: BTreeMap::new(), next_progress }
     }
 
-    /// Runs until told to stop.
+    /// Runs the watch thread until told to stop.
     pub fn run(mut self) {
         let mut inputs = Vec::new();
         loop {
@@ -74,7 +75,8 @@ impl Watches {
             }
             WatchInput::Jump(revision) => self.hub.jump(revision),
             WatchInput::Open(stream, sender) => {
-                // The watch hub got no events while no stream was open, so move it to the current revision.
+                // The watch hub got no events while no watch stream was open, so move it to the current
+                // revision.
                 if self.streams.is_empty() {
                     self.hub.jump(self.group.state.read().revision());
                 }
@@ -89,8 +91,8 @@ impl Watches {
             WatchInput::Refuse(stream, why) => self.hub.refuse(stream, CancelReason::Host(why)),
             WatchInput::Cancel(stream, id) => self.hub.cancel(stream, id),
             WatchInput::Progress(stream) => {
-                // The watch hub ignores a progress request while a watcher lags. Catch up first, so that a
-                // brief lag does not make the client ask again.
+                // The watch hub ignores a progress request while a watcher lags. Serve the lagging watchers
+                // first, so that a brief lag does not make the client ask again.
                 self.catch_up();
                 self.hub.progress(stream);
             }

@@ -16,7 +16,7 @@ const BURST: Duration = Duration::from_secs(1);
 pub struct WriteLimit {
     /// Nanoseconds between two writes; 0 for no limit.
     interval: AtomicU64,
-    /// When the next write is due, in nanoseconds.
+    /// When the next write is due at the permitted rate, in nanoseconds.
     next: AtomicU64,
 }
 
@@ -27,7 +27,8 @@ impl WriteLimit {
         self.interval.store(interval, Ordering::Relaxed);
     }
 
-    /// Returns false if a command has to be refused. `now` is the time since an arbitrary fixed moment.
+    /// Returns false if a command exceeds the limit of writes per second. `now` is the time since an
+    /// arbitrary fixed moment.
     pub fn allows(&self, command: &Command, now: Duration) -> bool {
         let interval = self.interval.load(Ordering::Relaxed);
         if interval == 0 || !is_limited(command) {

@@ -36,7 +36,7 @@ impl<S: Storage> Store for State<S> {
     }
 }
 
-/// The store at one revision.
+/// A bucket's key-value store at one revision.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     pub store: &'a dyn Store,
@@ -98,7 +98,7 @@ impl<'a> View<'a> {
         if settings.is_closed { Err(Error::NoSuchBucket) } else { Ok(settings) }
     }
 
-    /// Returns true if a record names the blob, or an upload has reserved it.
+    /// Returns true if a record of the bucket names the blob, or an upload has reserved it.
     pub fn is_listed(&self, id: BlobId) -> bool {
         [keys::blob_prefix(id), keys::reservation(id)].iter().any(|key| self.first(key, key).is_some())
     }
@@ -145,12 +145,13 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Returns the revision before the command.
+    /// Returns the store's revision before the command.
     pub fn revision(&self) -> i64 {
         self.before.revision
     }
 
-    /// Returns the operation's sequence number, which is greater than that of every earlier operation.
+    /// Returns the current operation's sequence number, which is greater than that of every earlier
+    /// operation.
     pub fn sequence(&self) -> u64 {
         let revision = self.revision().unsigned_abs().saturating_add(self.base_revision);
         revision.saturating_mul(MAX_OPERATIONS as u64).saturating_add(self.position)
@@ -179,7 +180,7 @@ impl<'a> Change<'a> {
         !self.keys(prefix, 1).is_empty()
     }
 
-    /// Returns true if the command has put or removed the key.
+    /// Returns true if the command has put or removed this store key.
     pub fn is_written(&self, key: &[u8]) -> bool {
         self.writes.contains_key(key)
     }
@@ -212,7 +213,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Returns the keys that the command has put or removed.
+    /// Returns the store keys that the command has put or removed.
     pub fn written(&self) -> impl Iterator<Item = &[u8]> {
         self.writes.keys().map(|key| &key[..])
     }

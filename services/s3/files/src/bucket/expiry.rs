@@ -24,8 +24,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Deletes the candidate versions that are due to expire. Each is checked against the state before the
-    /// command.
+    /// Deletes the candidate object versions that are due to expire. Each is checked against the state before
+    /// the command.
     pub fn expire_versions(&mut self, candidates: Vec<Candidate>, now_ms: u64) -> Result<(), Error> {
         let rules = self.before.rules()?;
         let expire = |change: &mut Self, candidate: Candidate| {

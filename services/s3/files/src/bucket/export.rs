@@ -26,11 +26,11 @@ pub const HOLD_EPOCHS: u32 = 12;
 /// lookup for every blob that it examines.
 const MAX_HOLDS: usize = 64;
 
-/// A page ends before the record that would make it larger than this.
+/// A page of a backup ends before the record that would make it larger than this.
 const PAGE_BYTES: usize = 768 << 10;
 
-/// The bucket's tables that a backup saves, in the order of their keys. The settings are saved separately.
-/// All other tables are derived from these, or describe work in progress.
+/// The bucket's tables (store keys with the same first byte) that a backup saves, in the order of their keys.
+/// The settings are saved separately. All other tables are derived from these, or describe work in progress.
 const TABLES: [u8; 4] = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT];
 
 impl Change<'_> {
@@ -49,7 +49,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Ends the holds that were not renewed in time. Returns the oldest revision that is still held.
+    /// Ends the backups' holds on revisions that were not renewed in time. Returns the oldest revision that
+    /// is still held.
     pub fn expire_holds(&mut self) -> Result<Option<i64>, Error> {
         let mut oldest = None;
         for revision in self.before.held() {

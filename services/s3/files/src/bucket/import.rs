@@ -25,12 +25,12 @@ use crate::command::Command;
 use crate::error::Error;
 use crate::object::{Attributes, Content, Object, Summary, Versioning};
 
-/// How many entries one command removes from the table of blobs when a restore finishes.
+/// How many mappings from a backup's blobs to their new copies one command removes when a restore finishes.
 const SECTION: usize = 1000;
 
 struct Restore {
-    /// See [`Saved::Settings`]. This field is encoded first, so that a write can read it without decoding the
-    /// others.
+    /// See [`Saved::Settings`]. This field is encoded first, so that a write of an object can read it without
+    /// decoding the others.
     base_revision: u64,
     origin: Bytes,
     pages: u64,

@@ -75,14 +75,14 @@ pub fn from_name(table: u8, name: &[u8]) -> Vec<u8> {
     [table].into_iter().chain(name.iter().map(|byte| byte + 1)).collect()
 }
 
-/// Returns the prefix of a table's keys for this name.
+/// Returns the prefix of the store keys for this object name. `table` is their first byte.
 pub fn of_name(table: u8, name: &[u8]) -> Vec<u8> {
     let mut key = from_name(table, name);
     key.push(0);
     key
 }
 
-/// Extracts the name from a key. The key must begin with a prefix from [`of_name`].
+/// Extracts the object's name from a store key. The key must begin with a prefix from [`of_name`].
 pub fn name_in(key: &[u8]) -> Vec<u8> {
     key.iter().skip(1).map_while(|byte| byte.checked_sub(1)).collect()
 }

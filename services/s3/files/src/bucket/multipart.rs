@@ -32,7 +32,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Removes an upload and its parts, and returns them.
+    /// Removes a multipart upload and its parts, and returns them.
     pub fn end_upload(&mut self, name: &str, id: u64) -> Result<(Upload, Vec<Part>), Error> {
         let key = keys::upload(name.as_bytes(), id);
         let upload = self.get(&key)?.ok_or(Error::NoSuchUpload)?;

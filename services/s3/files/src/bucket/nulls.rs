@@ -20,9 +20,9 @@ use crate::object::{Object, Summary};
 /// The number of versions that one command reads to build the index of null versions.
 const SECTION: usize = 1000;
 
-/// The range of noncurrent versions that the index covers so far.
+/// The range of noncurrent versions that the index of null versions covers so far.
 enum Indexed {
-    /// The index covers the versions whose store key is less than this one.
+    /// The index of null versions covers the versions whose store key is less than this one.
     Before(Bytes),
     All,
 }

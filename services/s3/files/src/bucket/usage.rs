@@ -23,13 +23,15 @@ use crate::object::{Part, Summary};
 /// The number of records that one command reads while the bucket's count of bytes is first being built.
 const SECTION: usize = 1000;
 
-/// The tables whose records have a size, in the order of their keys.
+/// The first key bytes of the records that have a size (object versions and upload parts), in ascending
+/// order.
 const TABLES: [u8; 3] = [keys::LATEST, keys::PART, keys::NONCURRENT];
 
 struct Usage {
-    /// The total size of the counted records. It wraps on overflow, so that no size can make a command fail.
+    /// The total size of the object versions and upload parts counted so far. It wraps on overflow, so that
+    /// no size can make a command fail.
     bytes: u64,
-    /// The records from this key on are not counted yet. `None` if all are.
+    /// The records from this store key on are not counted yet. `None` if all are.
     uncounted: Option<Bytes>,
 }
 

@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::limits::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_RENAMED};
 use crate::object::{Attributes, Content, Object, Summary, VersionId, Versioning};
 
-/// A version, with its key in the store.
+/// An object version, with its key in the store.
 type Stored = (Vec<u8>, Object);
 
 impl Condition {

@@ -46,7 +46,7 @@ impl ObjectStore {
         self.volumes.report()
     }
 
-    /// Returns this member's report, with details about its disk and clock. See
+    /// Returns this member's report on its blocks, with details about its disk and clock. See
     /// [`Volumes::health`](quorate_volumes::Volumes::health).
     pub fn health(&self) -> Health {
         self.volumes.health()
@@ -58,7 +58,7 @@ impl ObjectStore {
         self.volumes.clock_offset_ms()
     }
 
-    /// Asks each voter for its report on its blocks. See
+    /// Asks each voting member of the cluster for its report on its blocks. See
     /// [`Volumes::reports`](quorate_volumes::Volumes::reports).
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.volumes.reports().await
@@ -70,7 +70,7 @@ impl ObjectStore {
         self.volumes.reports_within(ms).await
     }
 
-    /// Asks the members for their reports and their health. See
+    /// Asks the members for their reports on their blocks, and for their health. See
     /// [`Volumes::survey_members`](quorate_volumes::Volumes::survey_members).
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         self.volumes.survey_members(limit_ms).await

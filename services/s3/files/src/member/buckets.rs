@@ -197,7 +197,7 @@ impl Bucket {
     }
 
     /// Returns a guard operation: a command that contains it fails if the object has changed since it was
-    /// read. Below level 6, a change of the object's tags is not detected.
+    /// read. Below cluster level 6, a change of the object's tags is not detected.
     pub fn check_unchanged(&self, key: &str, object: &Object) -> Operation {
         let (key, sequence) = (key.into(), object.summary.sequence);
         match self.store.host().level() {
@@ -207,13 +207,13 @@ impl Bucket {
     }
 
     /// Returns a guard operation: a command that contains it fails unless versioning is enabled. Returns
-    /// `None` below level 6, where that operation does not exist.
+    /// `None` below cluster level 6, where that operation does not exist.
     pub fn check_versioning(&self) -> Option<Operation> {
         (self.store.host().level() >= 6).then_some(Operation::CheckVersioning)
     }
 
-    /// Replaces the tags of an object's version, if `condition` holds for the object's key. Below level 6 the
-    /// condition is not checked.
+    /// Replaces the tags of an object's version, if `condition` holds for the object's key. Below cluster
+    /// level 6 the condition is not checked.
     pub async fn set_tags(
         &mut self,
         (key, version): (String, Option<VersionId>),

@@ -72,7 +72,7 @@ impl ObjectStore {
         Ok(existing.map(|(name, info)| (name, info.ok())).collect())
     }
 
-    /// Returns all buckets except those for the store's own use.
+    /// Returns all buckets except the internal ones, whose names begin with a dot.
     async fn named_buckets(&self) -> Result<Vec<(String, Bucket)>, Error> {
         self.host().confirm_directory().await?;
         Ok(self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
@@ -86,7 +86,7 @@ impl ObjectStore {
         answers.into_iter().collect()
     }
 
-    /// Returns the creation times by bucket id: from this member's replicas, and for the other buckets from
+    /// Returns the buckets' creation times by id: from this member's replicas, and for the other buckets from
     /// whichever member answers first.
     async fn dates(&self, buckets: &[(String, Bucket)]) -> BTreeMap<u32, u64> {
         let ids: Vec<u32> = buckets.iter().map(|(_, bucket)| bucket.id).collect();

@@ -10,7 +10,8 @@ use super::buckets::Bucket;
 use crate::error::Error;
 use crate::object::Content;
 
-/// Stores an object or a part. If a writer is dropped, a later sweep removes the blocks that it has stored.
+/// Stores an object or a part of a multipart upload. If a writer is dropped, a later sweep removes the blocks
+/// that it has stored.
 pub struct Writer {
     blob: quorate_volumes::Writer<Bucket>,
     inline_bytes: usize,
@@ -30,8 +31,8 @@ impl Bucket {
         Writer { blob: self.store.volumes.clone().writer(self, expected), inline_bytes }
     }
 
-    /// Starts a download. `content` must belong to an object that was read through this handle. The range is
-    /// clamped to the object.
+    /// Starts a download. `content` must belong to an object that was read through this bucket handle. The
+    /// range is clamped to the object.
     pub fn download(&self, content: &Content, range: Range<u64>) -> Download {
         let end = range.end.min(content.size());
         let range = range.start.min(end)..end;

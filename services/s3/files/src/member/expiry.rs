@@ -21,15 +21,16 @@ use crate::query::{Entry, List};
 /// The cluster level that the expiry commands need.
 const LEVEL: u32 = 6;
 
-/// Returns the query for the page that begins at this position. Each page is read at the current revision:
-/// changes between pages are harmless, because the expiry commands check their candidates again.
+/// Returns the query for the page of a listing that begins after this key and version. Each page is read at
+/// the current revision: changes between pages are harmless, because the expiry commands check their
+/// candidates again.
 fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
     List { after, after_version, limit: MAX_PAGE, ..List::default() }
 }
 
-/// The next newer version of the key that is being examined. A listing has each key's versions from newest to
-/// oldest, so a version's successor is already known. The successor's `modified_ms` is the time at which the
-/// examined version became noncurrent. Noncurrent versions that are about to expire do not count as
+/// The next newer version of the object that is being examined. A listing has each key's versions from newest
+/// to oldest, so a version's successor is already known. The successor's `modified_ms` is the time at which
+/// the examined version became noncurrent. Noncurrent versions that are about to expire do not count as
 /// successors.
 struct Successor {
     key: String,
@@ -117,7 +118,8 @@ impl Bucket {
         Ok(())
     }
 
-    /// Returns true if a version is due for expiry. Its tags are read only if the result depends on them.
+    /// Returns true if an object version is due for expiry. Its tags are read only if the result depends on
+    /// them.
     async fn is_due(
         &mut self,
         rules: &[Rule],

@@ -19,7 +19,8 @@ const INTERVAL_MS: u64 = 1_000;
 
 impl ObjectStore {
     pub(super) async fn run_indexing(self) {
-        // The buckets that have reported a complete index.
+        // The buckets that have reported that their index of null versions and their count of bytes are
+        // complete.
         let mut indexed = BTreeSet::new();
         loop {
             self.host().sleep(INTERVAL_MS).await;

@@ -14,7 +14,7 @@ const HOUR_MS: u64 = 3_600_000;
 /// The settings of the buckets, and those of the [volumes](quorate_volumes::Options).
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// An object of at most this size is kept in its record.
+    /// An object of at most this size is kept inline, in its record in the bucket's state, without blocks.
     pub inline_bytes: usize,
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.

@@ -242,7 +242,7 @@ where
     tags
 }
 
-/// Returns the recorded encodings of all levels.
+/// Returns the recorded encodings of all cluster levels.
 fn recorded(name: &str) -> impl Iterator<Item = Bytes> {
     let files = [format!("{name}-level-5"), format!("{name}-level-6"), format!("upkeep-{name}-level-6")];
     let text =

@@ -40,7 +40,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the versions, newest first.
+    /// Returns the ids of the object versions, newest first.
     fn versions(&self) -> Vec<VersionId> {
         match self.query(Query::Versions(List { limit: MAX_PAGE, ..List::default() })) {
             Ok(Answer::Versions(page)) => page.entries.iter().map(|(_, it)| it.summary.version()).collect(),

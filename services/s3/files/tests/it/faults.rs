@@ -59,7 +59,7 @@ fn reads_do_not_wait_for_the_timeout_of_a_member_that_hangs() {
         cluster.pass(3_000);
         (0..8).for_each(|key| _ = cluster.put(1, &key.to_string(), b"data").expect("a put"));
         assert_eq!([4, 5].map(|id| cluster.block_count(id)), [0, 0], "so they must ask others");
-        // The reads begin before any member suspects the hanging one.
+        // The reads begin before any member suspects the hanging member.
         let readers = 4..=5;
         let mut downloads: Vec<_> = readers
             .flat_map(|at| (0..8).map(move |key| (at, key)))

@@ -13,7 +13,7 @@ use crate::common::{Bucket, blob, put};
 #[derive(Clone, Debug, PartialEq)]
 struct Version {
     id: VersionId,
-    /// The blob's nonce; `None` for a delete marker.
+    /// The nonce in the id of this object version's blob; `None` for a delete marker.
     nonce: Option<u64>,
 }
 

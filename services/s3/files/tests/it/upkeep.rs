@@ -12,7 +12,7 @@ fn sweep(cluster: &Cluster) {
     cluster.run(cluster.files(1).sweep_all()).expect("a sweep");
 }
 
-/// Begins the next epoch, as a bucket's leader does, and waits for the next periodic round of repair.
+/// Begins the bucket's next epoch, as its leader does, and waits for the next periodic round of repair.
 fn next_epoch(cluster: &Cluster) {
     let mut bucket = cluster.run(cluster.files(1).bucket("b")).expect("a bucket");
     cluster.run(bucket.execute(quorate_files::Command::Sweep)).expect("a sweep");

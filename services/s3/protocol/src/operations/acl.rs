@@ -22,8 +22,8 @@ fn grants() -> Vec<Grant> {
     }]
 }
 
-/// Refuses an ACL that names anyone but the owner. An ACL in the headers has been checked already, by
-/// `request::validate`.
+/// Refuses an ACL that names anyone but the account that owns the bucket. An ACL in the headers has been
+/// checked already, by `request::validate`.
 fn check_private(list: Option<AccessControlPolicy>) -> S3Result {
     let AccessControlPolicy { owner, grants } = list.unwrap_or_default();
     let is_owner =

@@ -194,8 +194,8 @@ impl Call<'_> {
             rights.check_not_denied(Action::PutObjectTagging, Resource::Object(&target.key))?;
             rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&target.key))?;
         }
-        // A copy in place must fail if the object was overwritten after it was read, or it would
-        // restore the old bytes.
+        // A copy of an object onto itself must fail if the object was overwritten after it was read, or it
+        // would restore the old bytes.
         let mut tags_check = None;
         if is_same_key && is_in_place(&mut source, &at).await? {
             condition.check(Some(&source.object.summary)).or_s3()?;

@@ -110,8 +110,8 @@ impl Call<'_> {
         Ok(with_header(response, "x-amz-checksum-type", checksum_type.map(|it| it.as_str().into())))
     }
 
-    /// Prepares to store a part, and makes `verifier` compute a checksum with the upload's algorithm. If
-    /// there is no such upload, fails before any byte of the body is read.
+    /// Prepares to store a part of a multipart upload, and makes `verifier` compute a checksum with the
+    /// upload's algorithm. If there is no such upload, fails before any byte of the body is read.
     pub(super) async fn begin_part(
         &self,
         bucket: &str,

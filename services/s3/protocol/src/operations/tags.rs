@@ -62,7 +62,7 @@ impl Call<'_> {
         Ok(DeleteObjectTaggingOutput { version_id })
     }
 
-    /// Sets the tags of a version, and returns the version's id.
+    /// Sets the tags of an object version, and returns the version's id.
     async fn set_tags(
         &self,
         action: Action,

@@ -258,7 +258,7 @@ impl Plan {
     }
 }
 
-/// Executes the steps, and returns the result of each.
+/// Executes a transaction's steps (its individual changes), and returns the result of each.
 async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
     let mut failed: Option<(Vec<Operation>, Error)> = None;
     for _ in 0..MAX_ATTEMPTS {

@@ -25,7 +25,7 @@ pub const MAX_PUT_BYTES: u64 = 5 << 30;
 /// millisecond for that many.
 const TURN_BYTES: usize = 256 << 10;
 
-/// Hashes bytes and stores them.
+/// Hashes the bytes of an upload or a copy, and stores them.
 pub struct Sink {
     writer: Writer,
     verifier: Verifier,
@@ -85,7 +85,8 @@ pub fn from_body(error: StdError) -> S3Error {
     }
 }
 
-/// Fails early if the condition does not hold now. The command that commits the write checks it again.
+/// Fails early if a write's precondition, such as `If-Match`, does not hold now. The command that commits the
+/// write checks it again.
 pub async fn check_early(bucket: &mut Bucket, key: &str, condition: &Condition) -> S3Result {
     if *condition == Condition::Always {
         return Ok(());
@@ -118,7 +119,8 @@ impl Call<'_> {
         rights.open(Action::PutObject, Resource::Object(key)).await
     }
 
-    /// Returns the announced size of an object or a part.
+    /// Returns the size that the request's headers announce for an object, or for a part of a multipart
+    /// upload.
     pub(super) fn announced_size(&self) -> S3Result<u64> {
         let has = |name, text| header(&self.headers, name).is_some_and(|value| value.contains(text));
         let is_chunked =

@@ -69,7 +69,7 @@ struct Document {
     /// would keep one of the connection's read buffers alive.
     bytes: Vec<u8>,
     verifier: Verifier,
-    /// The running hash, with the signed value that it must match.
+    /// The running hash of the body, with the signed value that it must match.
     sha256: Option<(Sha256, Vec<u8>)>,
 }
 

@@ -13,7 +13,7 @@ use crate::checksum::Algorithm;
 use crate::error::custom;
 use crate::text::{header, parse_http_date};
 
-/// The owner of all buckets and objects.
+/// The account that S3 clients see as the owner of all buckets and objects.
 pub const OWNER: &str = "quorate";
 
 /// The region that is reported to clients.

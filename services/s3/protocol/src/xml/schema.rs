@@ -10,7 +10,7 @@ use super::Document;
 
 pub struct Element {
     pub name: &'static str,
-    /// The maximum number of occurrences within one parent.
+    /// The maximum number of occurrences of this XML element within one parent.
     pub most: usize,
     pub content: Content,
 }

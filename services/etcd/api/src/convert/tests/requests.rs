@@ -109,7 +109,8 @@ fn puts_and_removals_keep_every_field() {
     assert_eq!(DeleteRange::from(delete), wanted);
 }
 
-/// Tries every target with every operand. The operand is used only if it belongs to the target's field.
+/// Tries every field that a comparison can examine with every operand. The operand is used only if it is
+/// meant for that field.
 #[test]
 fn a_mismatched_operand_is_zero() {
     let operands = [

@@ -99,8 +99,8 @@ fn members() {
     assert_eq!(listed, [pb_of(1, false), pb_of(2, true)]);
 }
 
-/// The event for a deletion has only the key and the revision. The previous record is in a separate field.
-/// This matches row 71 of etcd's answers, as recorded in `platform/kv/tests/it`.
+/// The event for a deletion has only the key and the revision. The previous key-value pair is in a separate
+/// field. This matches row 71 of etcd's answers, as recorded in `platform/kv/tests/it`.
 #[test]
 fn events() {
     let revision = Revision { main: 31, sub: 1 };

@@ -107,7 +107,7 @@ proptest! {
         convert_whatever_decodes(&bytes);
     }
 
-    /// A record survives encoding and decoding.
+    /// A key-value pair survives encoding and decoding.
     #[test]
     fn records_survive_the_wire(
         key in prop::collection::vec(any::<u8>(), 0..20),

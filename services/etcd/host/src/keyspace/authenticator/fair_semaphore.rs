@@ -31,13 +31,13 @@ pub struct Turn {
 }
 
 impl FairSemaphore {
-    /// Creates a semaphore that grants `count` turns at a time.
+    /// Creates a semaphore that grants `count` permits at a time.
     pub fn new(count: usize) -> Self {
         let queue = Queue { free: count, waiting: HashMap::new(), order: VecDeque::new() };
         FairSemaphore { queue: Arc::new(Mutex::new(queue)) }
     }
 
-    /// Waits for a turn. Returns `None` if too many callers with the same user name are already waiting.
+    /// Waits for a permit. Returns `None` if too many callers with the same user name are already waiting.
     pub async fn wait(&self, user: &str) -> Option<Turn> {
         let turn = {
             let mut queue = self.queue.lock();
@@ -72,7 +72,7 @@ impl Queue {
         Some(receiver)
     }
 
-    /// Returns the next waiting caller. If there is none, the turn becomes free.
+    /// Returns the next waiting caller. If there is none, the semaphore's permit becomes free.
     fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
         while let Some(user) = self.order.pop_front() {
             let line = self.waiting.get_mut(&user);
@@ -98,7 +98,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let Some(queue) = self.queue.take() else { return };
         loop {
-            // Do not hold the lock while passing the turn on: if the receiver has gone, dropping the turn
+            // Do not hold the lock while passing the permit on: if the receiver has gone, dropping the permit
             // takes the lock again.
             let next = queue.lock().next();
             let Some(next) = next else { return };

@@ -42,7 +42,7 @@ enum Kind {
     Simple {
         ttl_ms: u64,
     },
-    /// Signed tokens, for the users of this group.
+    /// Signed tokens, for the users of the keyspace with this id.
     Signed(Arc<Jwt>, GroupId),
 }
 
@@ -55,7 +55,7 @@ struct TokenTable {
 
 struct Token {
     user: Bytes,
-    /// The auth revision at which the token was issued.
+    /// The auth revision (the version of the users and roles) at which the token was issued.
     revision: u64,
     expires_ms: AtomicU64,
 }
