@@ -84,7 +84,7 @@ fn path_lengths(effort: Effort, report: &mut Report) {
     );
 }
 
-/// Measures the cost of two common mistakes.
+/// Measures the cost of two common mistakes in implementing Chord's lookups.
 fn mistakes(effort: Effort, report: &mut Report) {
     let lookups = effort.of(2_000) as usize;
     for nodes in [256, 1_024] {

@@ -19,7 +19,7 @@ pub(crate) struct Election {
     pub tick: Time,
     /// The shortest election timeout.
     pub election_ticks: u32,
-    /// The delay of the last heartbeat.
+    /// The delay of the leader's last heartbeat before it crashes.
     pub heartbeat: Delay,
     pub request: Delay,
     pub reply: Delay,

@@ -1,4 +1,4 @@
-//! What the experiments need from a core, whatever its protocol.
+//! What the experiments need from a consensus core, whatever its protocol.
 
 use quorate_protocol::{
     Ballot, Config, Consensus, Entry, EntryKind, Index, LogId, NodeId, Random, Recovered,

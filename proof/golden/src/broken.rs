@@ -3,7 +3,7 @@
 use crate::chaos::chaos;
 use crate::{CoreAdapter, Detail, Planted, Script};
 
-/// The number of seeds within which a bug must be caught.
+/// The number of seeds within which a planted bug must be caught.
 const SEEDS: u64 = 1_000;
 
 /// Asserts that some random run fails, and that the first failing run violates one of `properties`.

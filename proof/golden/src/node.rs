@@ -38,7 +38,7 @@ pub struct Node<C: Consensus> {
     pub images: BTreeMap<NodeId, Image>,
     /// Peers to which a snapshot could not be sent. The core has not yet been told of these failures.
     pub unsent: Vec<NodeId>,
-    /// Reads requested in this incarnation.
+    /// Reads requested since the replica last started.
     pub reads: BTreeMap<ReadId, ReadState>,
     /// The number of proposals that the core has dropped.
     pub dropped: usize,

@@ -21,11 +21,11 @@ use crate::disk::same_value;
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// The value that was written under each ballot.
+    /// The value that was written to this log slot under each ballot.
     written: BTreeMap<Ballot, Entry>,
-    /// The nodes that have had the value on disk at each ballot.
+    /// The nodes that have had this log slot's value on disk at each ballot.
     durable: BTreeMap<Ballot, BTreeSet<NodeId>>,
-    /// The ballot at which a value was chosen, and that value.
+    /// The ballot at which a value was chosen for this log slot, and that value.
     chosen: Option<(Ballot, Entry)>,
 }
 

@@ -36,7 +36,7 @@ use crate::{Cluster, TIMEOUT, records};
 /// The result of a run.
 #[derive(Debug)]
 pub struct Report {
-    /// The number of records loaded. Each was found in the store exactly once.
+    /// The number of test records loaded. Each was found in the store exactly once.
     pub records: usize,
     pub answered: usize,
     /// Attempts with an unknown outcome.
@@ -67,7 +67,7 @@ pub struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Waits until the writers have taken `share` percent of the records.
+    /// Waits until the writers have taken `share` percent of the test records that they have to write.
     pub fn reaches(&self, share: usize) {
         let goal = self.records - self.records * share / 100;
         let begun = Instant::now();

@@ -21,10 +21,10 @@ use quorate_protocol::Random;
 
 use crate::records;
 
-/// Prefix of the contended keys.
+/// Prefix of the few keys that all writers share.
 pub const CONTENDED: &str = "contended:";
 
-/// Number of contended keys.
+/// Number of keys that all writers share, so that their operations overlap.
 const CONTENDED_KEYS: u64 = 8;
 
 /// Timeout of a request.
@@ -49,7 +49,7 @@ impl Load {
         Arc::new(Load { todo: Mutex::new(records.into()), ..Load::default() })
     }
 
-    /// Returns the number of records that no writer has taken yet.
+    /// Returns the number of test records that no writer has taken yet.
     pub fn left(&self) -> usize {
         self.todo.lock().expect("writers do not panic").len()
     }
@@ -130,7 +130,7 @@ impl Writer {
         self.attempt(call, self.client.kv_client().txn(txn), answer).await.is_some()
     }
 
-    /// Reads or writes a contended key.
+    /// Reads or writes one of the few keys that all writers share.
     async fn contend(&mut self) {
         let key = format!("{CONTENDED}{}", self.random.below(CONTENDED_KEYS)).into_bytes();
         self.made += 1;

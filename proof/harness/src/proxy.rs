@@ -39,10 +39,10 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// Maximum number of chunks in flight on a link.
 const CHUNKS: usize = 256;
 
-/// Timeout for the first frame.
+/// Timeout for the first frame of a connection, which names the sender.
 const GREETING: Duration = Duration::from_secs(5);
 
-/// Maximum size of the first frame.
+/// Maximum size of the first frame of a connection, which names the sender.
 const MAX_HELLO_BYTES: usize = 1024;
 
 /// The rule of a directed link.
@@ -162,7 +162,7 @@ async fn greeting(socket: &mut TcpStream) -> io::Result<(u64, Vec<u8>)> {
     }
 }
 
-/// Returns the sender of a hello. Nothing else in it is decoded or checked.
+/// Returns the sender's member id from a `Hello` frame. Nothing else in it is decoded or checked.
 fn speaker(payload: Bytes) -> Result<u64, Malformed> {
     let mut hello = Reader::new(payload);
     let (_version, _protocol, _cluster) = (hello.u32()?, hello.bytes()?, hello.u64()?);

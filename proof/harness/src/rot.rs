@@ -47,7 +47,7 @@ use crate::{Cluster, Setup};
 /// The longest time a member may take to recover.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of flips between two writing phases.
+/// The number of bit flips after which the cluster writes more keys and compacts.
 const PHASE: usize = 25;
 
 /// The number of concurrent writes.
@@ -63,7 +63,8 @@ const ANSWER: Duration = Duration::from_secs(5);
 pub struct Options {
     pub binary: PathBuf,
     pub flips: usize,
-    /// The number of keys written before the first phase. Each later phase adds a seventh of that number.
+    /// The number of keys written before the first phase of `PHASE` bit flips. Each later phase adds a
+    /// seventh of that number.
     pub keys: u64,
     /// The seed for choosing the bits to flip. Runs with the same seed flip the same bits, unless their files
     /// differ.
@@ -188,7 +189,7 @@ impl Field {
         }
     }
 
-    /// Selects a bit in one of three equally likely ways: in a random byte of the whole directory, in a
+    /// Selects a bit in one of three equally likely ways: in a random byte of the whole data directory, in a
     /// random byte of a random file, or in a random sector of a random file, provided that the sector is not
     /// all zeros.
     fn choose(&mut self) -> Flip {

@@ -187,14 +187,14 @@ impl Upgrade<'_> {
         };
     }
 
-    /// Returns the current level and the highest supported level of each member that answers.
+    /// Returns the current cluster level and the highest supported level of each member that answers.
     fn levels(&self) -> Vec<(u32, u32)> {
         let status = |at| self.runtime.block_on(raw::status(&self.cluster.endpoint(at)));
         let level = |status: pb::StatusResponse| (status.level, status.max_level);
         (0..self.cluster.len()).filter_map(status).map(level).collect()
     }
 
-    /// Lets the cluster reach the highest level, after which the old release is refused.
+    /// Lets the cluster reach the highest level of the new release, after which the old release is refused.
     fn raise(&mut self, old: &Path, old_level: u32, new: &Path) {
         let held = self.levels();
         let is_held = |&(level, max): &(u32, u32)| level <= old_level && old_level < max;

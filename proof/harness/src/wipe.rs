@@ -17,10 +17,10 @@ pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const REPLACE: &str = "--replace-lost-disk";
 
-/// Wipes one member per round. Returns the time that each member took to recover.
+/// Wipes one member in each of `rounds` repetitions. Returns the time that each member took to recover.
 ///
 /// # Errors
-/// Fails if an expectation is not met. The error names the expectation and the round.
+/// Fails if an expectation is not met. The error names the expectation and the repetition.
 pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Duration>, String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut took = Vec::new();

@@ -34,7 +34,8 @@ impl Doubt {
     }
 }
 
-/// Prints a table for each kind of site. Returns the number of violations.
+/// Prints a table for each kind of site: single process or replicated group. Returns the number of
+/// violations.
 fn measure(seeds: u64) -> u64 {
     let mut violations = 0;
     let rows = [

@@ -67,7 +67,7 @@ pub(crate) struct Limits {
     /// Whether writes become durable in a separate step instead of at once.
     pub syncs: bool,
     pub voters: &'static [u64],
-    /// The target memberships of changes.
+    /// The sets of voters to which a leader may be asked to change the membership.
     pub targets: &'static [&'static [u64]],
     /// The initial contents of the disks, if they are not empty. They must be a state that
     /// the protocol can reach.
@@ -176,7 +176,7 @@ struct Reaction {
     sent: Box<[u32]>,
     /// The outputs that the history must record, in order.
     outputs: Box<[Noted]>,
-    /// Whether the reaction exceeds the limits.
+    /// Whether the reaction exceeds the world's `Limits`.
     exceeds_limits: bool,
     /// Whether the node campaigns.
     campaigns: bool,

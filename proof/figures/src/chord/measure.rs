@@ -49,7 +49,7 @@ impl Rules for Walking {
     }
 }
 
-/// A common mistake: the predecessor of a key counts as its owner.
+/// A common mistake: the predecessor of a key counts as the node that is responsible for the key.
 #[derive(Clone, Debug)]
 pub struct Predecessor;
 
@@ -156,7 +156,7 @@ impl<R: Rules> Net<R> {
     }
 }
 
-/// Returns the member that is responsible for this key.
+/// Returns the ring's node that is responsible for this key.
 fn owner(members: &BTreeMap<Id, NodeId>, key: Id) -> Option<NodeId> {
     members.range(key..).next().or_else(|| members.iter().next()).map(|(_, node)| *node)
 }
@@ -229,7 +229,7 @@ fn of_loads(mut loads: Vec<u32>) -> Loads {
     Loads { p99, most: f64::from(loads[loads.len() - 1]) / mean }
 }
 
-/// Looks up every key from a random node, and counts the keys of each owner.
+/// Looks up every key from a random node, and counts the keys for which each node is responsible.
 pub fn loads(nodes: usize, keys: usize, seed: u64) -> Loads {
     let successors = list_length(nodes);
     let mut net: Net<quorate_chord::Corrected> =

@@ -21,7 +21,7 @@ impl Cluster {
     }
 
     /// Creates the access key [`KEY_ID`], with all permissions. The command is retried, because a new cluster
-    /// needs a moment to reach the level that access keys require.
+    /// needs a moment to reach the cluster level that access keys require.
     pub fn create_s3_key(&self, at: usize) {
         let words = ["files", "key", "create", "tests", "--admin", "*", "--id", KEY_ID, "--secret", SECRET];
         self.retry(&[at], &words, TIMEOUT);

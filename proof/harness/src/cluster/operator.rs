@@ -68,7 +68,7 @@ impl Cluster {
         self.member_mut(at).ends_with(0, &["the member has been permanently removed from the cluster"]);
     }
 
-    /// Restores a snapshot into the directory of a member that has not run yet.
+    /// Restores a snapshot into the data directory of a member that has not run yet.
     pub fn restore(&self, at: usize, snapshot: &Path) -> Output {
         let founding =
             ["--name=", "--data-dir=", "--initial-cluster=", "--initial-advertise-peer-urls=", "--protocol="];

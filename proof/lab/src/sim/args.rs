@@ -221,7 +221,7 @@ impl SimArgs {
         }
     }
 
-    /// Returns the requested kind of sites, if any.
+    /// Returns the requested kind of sites (single processes or replicated groups), if any.
     fn sites(&self) -> Result<Option<Sites>, Mistake> {
         let named = |name: &String| Sites::named(name).ok_or_else(|| Mistake::Groups(name.clone()));
         self.groups.as_ref().map(named).transpose()

@@ -84,7 +84,7 @@ fn bar(done: u64, of: u64) -> String {
     (0..BAR).map(|at| if at < full { '#' } else { '.' }).chain([' ']).collect()
 }
 
-/// The progress of the search for a smaller run.
+/// The progress of the search for a smaller run with the same failure.
 pub(super) struct Shrinking(Teller);
 
 impl Shrinking {

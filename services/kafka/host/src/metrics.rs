@@ -78,8 +78,8 @@ pub fn of_usage(usage: &Usage) -> [Family; 3] {
     ]
 }
 
-/// A client chooses the name of its group freely. Any character that could end a label or a line is
-/// percent-encoded.
+/// A client chooses the name of its consumer group freely. Any character that could end a metric's label or a
+/// line is percent-encoded.
 fn label(name: &str) -> String {
     let encode = |character: char| match character {
         '"' | '\\' | '%' | '\0'..='\x1f' => format!("%{:02X}", u32::from(character)),

@@ -20,7 +20,8 @@ use std::ops::RangeInclusive;
 
 use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 
-/// The greatest allowance. A shard does not write this much between two checkpoints.
+/// The greatest [allowance](quorate_streams::ShardHost::allowance). A shard does not write this much between
+/// two checkpoints.
 const MAX_ALLOWANCE: u64 = 1 << 30;
 
 /// The allowance on a disk that is full of blocks, unless the disk is small. It admits batches of 1 MiB.
@@ -114,7 +115,8 @@ impl Measurement {
         (self.workspace_bytes() / BASE_FRACTION).clamp(MIN_ALLOWANCE, BASE_ALLOWANCE)
     }
 
-    /// Returns how many bytes the blocks must leave free, in addition to the disk's reserve.
+    /// Returns how many bytes this member's block storage must leave free for the log and the state files, in
+    /// addition to the disk's reserve.
     pub fn withheld_bytes(&self, allowance: u64) -> u64 {
         let is_shared = [self.log_disk.device, self.state_disk.device].contains(&self.blocks_device);
         let margin = (self.state_disk.usable_bytes / MARGIN_FRACTION)
@@ -130,8 +132,8 @@ impl Measurement {
     }
 
     /// Returns the limit on the retained log of each non-shard group, in bytes. `groups` is the number of
-    /// such groups. Together they must stay well within the pinned segments, or each rewrite of their entries
-    /// would trigger another rewrite.
+    /// such groups. Together they must stay well within the log segments that they may keep from reuse, or
+    /// each rewrite of their entries would trigger another rewrite.
     pub fn retained_by_others(&self, allowance: u64, groups: usize) -> u64 {
         match self.pinned_segments(allowance) {
             pinned if pinned == MAX_PINNED_SEGMENTS as u64 => u64::MAX,
@@ -141,8 +143,8 @@ impl Measurement {
 
     /// Returns how much the log and the state files can still grow on a file system.
     pub fn growth_on(&self, device: u64, allowance: u64) -> u64 {
-        // The log consists of the pinned segments, the segments into which their entries are rewritten, and
-        // the next segment.
+        // The log consists of the segments that groups keep from reuse, the segments into which their entries
+        // are rewritten, and the next segment.
         let rewritten = self.kept_log_bytes(allowance).div_ceil(self.segment_bytes).max(1);
         let log_bytes = (self.pinned_segments(allowance) + rewritten + 1) * self.segment_bytes;
         let of_state = |state: &StateFile| {

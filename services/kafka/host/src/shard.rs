@@ -195,7 +195,7 @@ impl KindHost for ShardReplica {
                 Output::Appended(partitions) => self.fetches.wake(&partitions),
                 Output::Group { token, answer } => answers.push((token, answer)),
                 Output::Txn(Outgoing::Message(to, message)) => self.send_txn(to, &message),
-                // A shard coordinates no transaction with keys, so it has no clients.
+                // A shard coordinates no transaction with keys, so no client waits here for an outcome.
                 Output::Txn(Outgoing::Outcome(..)) => {}
             }
         }

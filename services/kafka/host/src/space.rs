@@ -60,7 +60,7 @@ impl Allowances {
     }
 }
 
-/// The latest announcement to one member.
+/// The latest announcement of this member's allowance to one other member.
 struct Announcement {
     allowance: u64,
     round: usize,
@@ -109,7 +109,7 @@ pub async fn run(cluster: Arc<Cluster>, streams: Streams, allowances: Arc<Allowa
 }
 
 impl Planner {
-    /// Sets the limits of this member, and returns its allowance.
+    /// Sets this member's limits on disk use, and returns its allowance.
     fn apply(&mut self, measurement: &Measurement) -> u64 {
         let allowance = measurement.allowance();
         let base = measurement.base_allowance();
@@ -135,8 +135,8 @@ impl Planner {
         self.allowances.set(self.cluster.member(), allowance);
         for (entry, shard) in own_shards(&self.cluster) {
             let Some(shard) = shard else { continue };
-            // Appends wait once the unsaved log reaches the least allowance of all replicas. So checkpoints
-            // must be due before that, even if that allowance is another member's.
+            // Appends wait once the log since the last checkpoint reaches the least allowance of all
+            // replicas. So checkpoints must be due before that, even if that allowance is another member's.
             let least = self.streams.allowance(&entry).filter(|bytes| *bytes > 0).unwrap_or(own);
             shard.replica().unsaved_log.set_due_bytes(checkpoint_bytes(least));
             // An unchanged limit is set again periodically, for replicas that have started in the meantime.

@@ -221,7 +221,8 @@ fn lag(offsets: &[(PartitionId, i64)], bounds: &BTreeMap<PartitionId, Bounds>) -
     })
 }
 
-/// The sort is stable, so among equal items the same ones are reported each time.
+/// Keeps the `REPORTED` greatest items. The sort is stable, so among equal items the same ones are reported
+/// each time.
 fn keep_greatest<T>(items: &mut Vec<T>, size: impl Fn(&T) -> u64) {
     items.sort_by_key(|item| Reverse(size(item)));
     items.truncate(REPORTED);

@@ -127,7 +127,7 @@ impl Code {
         if error == Error::OutcomeUnknown { Code::NOT_LEADER_OR_FOLLOWER } else { Code::of(error) }
     }
 
-    /// Returns the code for a call to a coordinator.
+    /// Returns the code for a call to the coordinator of a consumer group or a transaction.
     pub(crate) fn of_group(error: Error) -> Code {
         match Code::of(error) {
             Code::NOT_LEADER_OR_FOLLOWER => Code::COORDINATOR_NOT_AVAILABLE,

@@ -32,8 +32,8 @@ const MAX_QUEUED: usize = 64;
 /// The maximum total size of a connection's queued requests. A single request may exceed it.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
 
-/// The maximum total size of the `Produce` requests that are served together. All groups share the log, so
-/// any other write may have to wait behind this many bytes.
+/// The maximum total size of the `Produce` requests that are served together. All consensus groups of a
+/// member share one log, so any other write may have to wait behind this many bytes.
 const MAX_JOINED_BYTES: usize = 2 << 20;
 
 /// How long the request in progress may take once the member is stopping.
@@ -42,7 +42,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// What is known of a client from its connection.
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
-    /// The position of the listener that has accepted the connection.
+    /// The index, in `--listen-kafka-urls`, of the listener that has accepted the connection.
     pub listener: usize,
     pub ip: Option<IpAddr>,
     /// The user that the client's certificate names.

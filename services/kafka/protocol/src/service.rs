@@ -19,7 +19,7 @@ pub struct Options {
     pub cluster_id: u64,
 }
 
-/// The requests of one call since the member started.
+/// The request counts of one Kafka call, such as `Fetch`, since the member started.
 #[derive(Debug, Default)]
 pub struct CallCounts {
     pub requests: AtomicU64,
@@ -77,7 +77,7 @@ impl Service {
     /// Records this member's addresses in the catalog, if the catalog exists and does not have them yet.
     ///
     /// # Errors
-    /// Fails if no majority of the voters answers.
+    /// Fails if no majority of the cluster's voting members answers.
     pub async fn announce(&self) -> Result<(), quorate_streams::Error> {
         let Service { streams, options, .. } = self;
         let member = streams.volumes().host().member();

@@ -108,7 +108,7 @@ pub(crate) struct Entry {
     pub is_restoring: bool,
 }
 
-/// The record of the catalog that a change has touched.
+/// The topic or broker in the catalog that a change has touched.
 pub(crate) enum Touched {
     Topic(TopicId),
     Broker(u64),
@@ -129,7 +129,7 @@ impl Catalog {
         self.undeleted(*self.ids.get(name)?).filter(|entry| entry.is_restoring).map(|entry| &entry.topic)
     }
 
-    /// Returns the origin of a topic that has been restored, or is being restored.
+    /// Returns what identifies the backup from which a topic has been restored, or is being restored.
     pub fn origin(&self, name: &str) -> Option<&Bytes> {
         self.undeleted(*self.ids.get(name)?)?.origin.as_ref()
     }

@@ -22,9 +22,9 @@ const PROPOSAL_TAG: u8 = 1;
 /// An entry of the log that holds a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// The member that waits for the outcome, or 0 for a command of the group coordinator.
+    /// The member that waits for the outcome, or 0 for a command of the coordinator of consumer groups.
     pub origin: u64,
-    /// The request's id, chosen by the member `origin` or by the group coordinator.
+    /// The request's id, chosen by the member `origin` or by the coordinator of consumer groups.
     pub request: u64,
     /// The cluster's time when the command was proposed, in milliseconds since the Unix epoch. It is 0
     /// unless the command [needs it](Command::needs_time).
@@ -39,7 +39,8 @@ pub struct Append {
     pub batch: Bytes,
     /// See [`Topic::first_new_producer`](crate::Topic::first_new_producer).
     pub first_new_producer: i64,
-    /// A batch has a ticket if and only if it belongs to a transaction.
+    /// The coordinator's permission to write. A batch has a ticket if and only if it belongs to a
+    /// transaction.
     pub ticket: Option<Ticket>,
 }
 
@@ -85,7 +86,8 @@ pub enum Command {
     /// end of the partition. The outcome is [`Outcome::Trimmed`].
     Trim(Vec<(PartitionId, i64)>),
     /// Begins the next epoch of the shard's blobs, and forgets the producers, transactional ids and consumer
-    /// groups that have been idle for too long. The clocks of a majority of the voters have reached `now_ms`.
+    /// groups that have been idle for too long. The clocks of a majority of the cluster's voting members have
+    /// reached `now_ms`.
     Sweep { now_ms: u64 },
     /// Removes the partitions of deleted topics and the offsets committed for them. Each item is a range of
     /// ids that ends with such a topic: see [`Catalog::deleted`](crate::Catalog::deleted). All these ids are

@@ -38,7 +38,7 @@ pub struct Rule {
     pub topic: TopicId,
     /// Records that were appended after this time are not compacted.
     pub appended_until_ms: u64,
-    /// The share of dirty bytes at which a partition is due.
+    /// The share of bytes not yet compacted at which a partition is due for compaction.
     pub dirty_percent: u8,
     /// Tombstones that were first compacted at this time or later are kept.
     pub tombstones_since_ms: u64,
@@ -92,9 +92,9 @@ pub trait Compression {
 pub struct Cleaner {
     /// The compaction in progress. Its `end_offset` is lowered if `newest` reaches its memory limit.
     pub(crate) due: Due,
-    /// A tombstone or a marker has been kept only because it is too young.
+    /// A tombstone or a transaction marker has been kept only because it is too young.
     pub(crate) has_tombstones: bool,
-    /// The newest dirty record of each key.
+    /// The newest record of each key, among those that no earlier compaction has seen.
     newest: BTreeMap<Box<[u8]>, Newest>,
     /// The memory that `newest` may still take.
     room_bytes: usize,
@@ -114,17 +114,17 @@ struct Newest {
 pub struct Job {
     pub(crate) cleaner: Cleaner,
     pub(crate) is_first_pass: bool,
-    /// The batches of the segment. The second pass replaces them by their compacted form.
+    /// The batches of the segment. The compaction's second pass replaces them by their compacted form.
     pub(crate) batches: Vec<(Header, Bytes)>,
     /// The aborted transactions that overlap the segment.
     pub(crate) aborted: Vec<Aborted>,
-    /// The second pass has dropped a record.
+    /// The compaction's second pass has dropped a record.
     pub(crate) has_dropped: bool,
 }
 
 impl Job {
-    /// Runs the pass. It stops early once the kept batches exceed `MAX_BATCH_BYTES`, the most that a segment
-    /// may hold. The caller must check for that case.
+    /// Runs the compaction's pass over this segment. It stops early once the kept batches exceed
+    /// `MAX_BATCH_BYTES`, the most that a segment may hold. The caller must check for that case.
     ///
     /// # Errors
     /// Fails if a batch cannot be decompressed or decoded.

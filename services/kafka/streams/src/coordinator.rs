@@ -35,19 +35,19 @@ const MAX_IN_FLIGHT: usize = 10_000;
 enum InFlight {
     /// The request with this token gets this answer once the command is applied.
     Request(u64, GroupAnswer),
-    /// The command stores the record of this group, as of this generation.
+    /// The command stores the `GroupRecord` of this consumer group, as of this generation.
     Record(String, i32),
 }
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    /// The groups that have members, or whose last record is not applied yet.
+    /// The consumer groups that have members, or whose last `GroupRecord` is not applied yet.
     groups: BTreeMap<String, Group>,
     in_flight: BTreeMap<u64, InFlight>,
-    /// The commands that the orderer has dropped since the last tick.
+    /// The request numbers of the commands that the orderer has dropped since the last tick.
     dropped: Vec<u64>,
     next_request: u64,
-    /// An upper bound of the memory that the members of all groups take. Each tick makes it exact.
+    /// An upper bound of the memory that the members of all consumer groups take. Each tick makes it exact.
     bytes: usize,
 }
 
@@ -63,8 +63,8 @@ impl Coordinator {
             groups,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
-            // All commands of earlier leaders are applied by now, but a report that one was dropped may still
-            // arrive. Fresh request numbers keep such a report from matching a new command.
+            // All commands of earlier leaders are applied by now, but the orderer's notice that one was
+            // dropped may still arrive. Fresh request numbers keep such a notice from matching a new command.
             next_request: state.store().meta().applied_index << 20,
         }
     }
@@ -113,7 +113,7 @@ impl Coordinator {
         send(answers, context);
     }
 
-    /// Checks that a call's group exists or may be created, and that the call exceeds no limit.
+    /// Checks that a call's consumer group exists or may be created, and that the call exceeds no limit.
     fn admit(&self, group: Option<&Group>, may_create: bool, call: &GroupCall) -> Result<(), Error> {
         let (missing, more_bytes) = match call {
             GroupCall::Join(join) if join.member.identity.id.is_empty() => (None, join.member.bytes()),
@@ -137,7 +137,7 @@ impl Coordinator {
         if group.is_none() {
             missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
         }
-        // A coordinator without groups gets no ticks, so `bytes` may still include removed groups.
+        // A coordinator without consumer groups gets no ticks, so `bytes` may still include removed groups.
         let all_bytes = if self.groups.is_empty() { 0 } else { self.bytes };
         if more_bytes > 0
             && (group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
@@ -149,8 +149,8 @@ impl Coordinator {
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
     }
 
-    /// Advances a group's rebalance, and proposes the group's record if it has changed. Then puts the group
-    /// back into `groups`, unless it is idle.
+    /// Advances a consumer group's rebalance, and proposes its `GroupRecord` if it has changed. Then puts the
+    /// group back into `groups`, unless it is idle.
     fn settle(
         &mut self,
         name: String,

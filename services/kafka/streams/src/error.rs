@@ -22,7 +22,8 @@ pub enum Error {
     OutOfOrderSequence,
     /// The partition has seen a newer epoch of this producer.
     ProducerFenced,
-    /// The partition has changed, or the blob is too old, so an offload or a replacement was not applied.
+    /// The partition has changed, or the blob is too old, so an offload or a compaction's replacement of
+    /// segments was not applied.
     StaleOffload,
     /// A compaction would make a segment larger than a batch may be.
     SegmentTooLarge,
@@ -30,26 +31,28 @@ pub enum Error {
     UnknownProducer,
     /// The transactional id has a newer producer, or the transaction has ended.
     TransactionFenced,
-    /// The producer has no ongoing transaction, or has not added the target of this write to it.
+    /// The producer has no ongoing transaction, or has not added this write's partition or consumer group to
+    /// it.
     NotInTransaction,
     /// The markers of the producer's previous transaction are still being sent.
     TransactionIsEnding,
     TooManyTransactions,
     TooManyPendingOffsets,
-    /// See [`Step`](crate::transaction::Step). Used only between members.
+    /// The coordinator needs a new producer id: see [`Step`](crate::transaction::Step). Used only between
+    /// members.
     NoProducerId,
     NoSuchGroup,
     GroupNotEmpty,
-    /// An offset cannot be deleted, because a member of the group subscribes to its topic.
+    /// An offset cannot be deleted, because a member of the consumer group subscribes to its topic.
     GroupSubscribed,
     GroupTooLarge,
     TooManyGroups,
     UnknownMember,
     IllegalGeneration,
     RebalanceInProgress,
-    /// The member has no protocol in common with the other members of its group.
+    /// The consumer has no assignment protocol in common with the other members of its group.
     InconsistentProtocol,
-    /// Another member has taken over this `group.instance.id`.
+    /// Another consumer has taken over this `group.instance.id`.
     FencedInstance,
     /// The member that was asked has no replica of the shard, or does not lead it. Used only between members.
     NotHere,
@@ -61,9 +64,10 @@ pub enum Error {
     /// The answer was lost: the change may have been made, or may still be.
     OutcomeUnknown,
     NotAllUpgraded,
-    /// The shards cannot be created, because the directory is full or a member lacks descriptors or threads.
+    /// The shards cannot be created, because the cluster's directory of groups is full or a member lacks file
+    /// descriptors or threads.
     NoRoomForShards,
-    /// An answer is of the wrong variant for its request, or a stored record cannot be decoded.
+    /// An answer is of the wrong variant for its request, or a stored value cannot be decoded.
     Internal,
 }
 

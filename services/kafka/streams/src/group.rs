@@ -32,7 +32,7 @@ pub struct GroupOffsets {
 /// Names a member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The id that the coordinator has given the member, or the empty string.
+    /// The member id that the coordinator has given the consumer, or the empty string.
     pub id: String,
     /// The `group.instance.id` of a static member, which stays the same when the consumer restarts.
     pub instance: Option<String>,
@@ -45,20 +45,20 @@ pub struct Member {
     pub client_host: String,
     pub session_timeout_ms: u32,
     pub rebalance_timeout_ms: u32,
-    /// The assignment protocols that the member supports, by preference, each with its opaque metadata.
+    /// The assignment protocols that the consumer supports, by preference, each with its opaque metadata.
     pub protocols: Vec<(String, Bytes)>,
     pub assignment: Bytes,
 }
 
-/// A consumer group as of its last complete rebalance. A new coordinator continues from this record.
+/// A consumer group as of its last complete rebalance. A new coordinator continues from this stored state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupRecord {
     pub generation: i32,
     /// `consumer`, `connect` or the like; empty for a group that only commits offsets.
     pub protocol_type: String,
-    /// The protocol that the members have agreed on; empty while the group has no members.
+    /// The assignment protocol that the consumers have agreed on; empty while the group has no members.
     pub protocol: String,
-    /// The id of the member that computes the assignment.
+    /// The id of the consumer that assigns the partitions to the group's members.
     pub leader: String,
     pub members: Vec<Member>,
 }
@@ -66,9 +66,9 @@ pub struct GroupRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
     Empty,
-    /// The coordinator waits for the members to join the next generation.
+    /// The coordinator waits for the consumers to join their group's next generation.
     PreparingRebalance,
-    /// The coordinator waits until the leader's assignment has arrived and is committed.
+    /// The coordinator waits until the leading consumer's assignment has arrived and is committed.
     CompletingRebalance,
     Stable,
 }
@@ -77,9 +77,10 @@ pub enum GroupState {
 pub struct Join {
     pub member: Member,
     pub protocol_type: String,
-    /// A random id, which the member gets if it has none yet.
+    /// A random member id, which the consumer gets if it has none yet.
     pub new_id: String,
-    /// A dynamic member without an id is only told its id, and must join again (KIP-394).
+    /// A consumer with neither an instance id nor a member id is only told its new member id, and must join
+    /// again (KIP-394).
     pub needs_known_id: bool,
 }
 
@@ -87,10 +88,11 @@ pub struct Join {
 pub struct Sync {
     pub identity: Identity,
     pub generation: i32,
-    /// The protocol type and the protocol that the member believes the group uses, if the request names them.
+    /// The protocol type and the protocol that the consumer believes its group uses, if the request names
+    /// them.
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
-    /// The assignment of each member, by id. Only the leader's list counts.
+    /// The assignment of each consumer, by member id. Only the list from the group's leading consumer counts.
     pub assignments: Vec<(String, Bytes)>,
 }
 
@@ -103,24 +105,27 @@ pub enum GroupCall {
         generation: i32,
     },
     Leave(Vec<Identity>),
-    /// A negative `generation` means that the caller is not a member, which only an empty group allows.
+    /// A negative `generation` means that the caller is not a member of the consumer group, which only an
+    /// empty group allows.
     Commit {
         identity: Identity,
         generation: i32,
         offsets: Vec<(PartitionId, Offset)>,
     },
-    /// Adds offsets to a transaction. Membership is checked only if a member or a generation is given.
+    /// Adds offsets to a transaction. Membership in the consumer group is checked only if a member or a
+    /// generation is given.
     CommitInTransaction {
         identity: Identity,
         generation: i32,
         offsets: Vec<(PartitionId, Offset)>,
         ticket: Ticket,
     },
-    /// Deletes offsets. Each partition comes with the name of its topic, which no member may subscribe to.
+    /// Deletes offsets. Each partition comes with the name of its topic, which no member of the consumer
+    /// group may subscribe to.
     DeleteOffsets(Vec<(String, PartitionId)>),
     Describe,
     Delete,
-    /// Lists all groups of the shard. The request's group name is ignored.
+    /// Lists all consumer groups of the shard. The request's group name is ignored.
     List,
 }
 
@@ -130,13 +135,13 @@ pub struct GroupRequest {
     pub call: GroupCall,
 }
 
-/// The result of a rebalance for one member.
+/// The result of a rebalance for one member of the consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     pub id: String,
-    /// The group. Its members are listed only for the leader.
+    /// The consumer group. Its members are listed only for the consumer that leads it.
     pub group: GroupRecord,
-    /// A static member has returned to a stable group, so no new assignment is wanted.
+    /// A consumer with a known instance id has returned to a stable group, so no new assignment is wanted.
     pub keeps_assignment: bool,
 }
 
@@ -151,9 +156,9 @@ pub struct Listed {
 pub enum GroupAnswer {
     Done,
     /// A join or a sync has not finished within a second. The caller repeats it with this member id. This
-    /// keeps calls between nodes short, although a rebalance can take minutes.
+    /// keeps calls between the cluster's nodes short, although a rebalance can take minutes.
     Pending(String),
-    /// The member must join again with this id.
+    /// The consumer must join again with this member id.
     IdRequired(String),
     Joined(Joined),
     Synced {
@@ -171,12 +176,12 @@ pub enum GroupAnswer {
 }
 
 impl Member {
-    /// Returns the member's metadata for a protocol, if it supports that protocol.
+    /// Returns the consumer's metadata for an assignment protocol, if it supports that protocol.
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, metadata)| metadata)
     }
 
-    /// Returns an estimate of the memory that the member takes.
+    /// Returns an estimate of the memory that this member of a consumer group takes.
     pub(crate) fn bytes(&self) -> usize {
         let texts = [&self.identity.id, &self.client_id, &self.client_host];
         let texts: usize = texts.into_iter().chain(&self.identity.instance).map(String::len).sum();

@@ -29,8 +29,8 @@ pub trait ShardHost: Send + Sync {
     /// Proposes a command, without retries, and waits until it is applied here.
     fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>>;
 
-    /// Gives a request to the replica's [kind](crate::ShardKind) with a token that is never used again, and
-    /// waits for the output with that token.
+    /// Gives a consumer group's request to the replica's [kind](crate::ShardKind) with a token that is never
+    /// used again, and waits for the output with that token.
     fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>>;
 
     /// Returns the member that the local replica believes to be the leader, if any.

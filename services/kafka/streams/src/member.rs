@@ -73,7 +73,7 @@ pub struct Options {
     pub cache_bytes: usize,
     /// The memory for the keys of the partition that this member compacts.
     pub compaction_bytes: usize,
-    /// The interval at which a shard applies retention and begins a new epoch.
+    /// The interval at which a shard applies retention and begins a new epoch of its blobs.
     pub sweep_ms: u64,
 }
 

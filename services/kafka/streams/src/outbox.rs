@@ -36,7 +36,7 @@ use crate::topic::PartitionId;
 /// tell them apart, because it converts only the results of keyspaces to protobuf.
 const RESULT_TAG: u8 = 1;
 
-/// The part of a transaction in one shard.
+/// The part of a transaction with keys that one shard executes: the batches to append.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Part {
     /// The cluster's time when the transaction began, in milliseconds since the Unix epoch.

@@ -16,7 +16,7 @@ const BAD_RECORD: Malformed = Malformed("record");
 /// The maximum number of headers of one record that are returned. Further headers are only checked.
 const MAX_HEADERS: usize = 10_000;
 
-/// The keys of the records in markers: a version, and the type of the marker.
+/// The keys of the records in transaction markers: a version, and the type of the marker.
 const ABORT_KEY: [u8; 4] = [0, 0, 0, 0];
 const COMMIT_KEY: [u8; 4] = [0, 0, 0, 1];
 

@@ -41,7 +41,7 @@ pub use state::ShardState;
 
 #[derive(Debug)]
 pub struct ShardKind<S> {
-    /// `None` unless this replica is the established leader.
+    /// The coordinator of consumer groups. `None` unless this replica is the established leader.
     coordinator: Option<Coordinator>,
     transactions: Transactions,
     storage: PhantomData<fn() -> S>,
@@ -51,7 +51,7 @@ pub struct ShardKind<S> {
 #[derive(Debug)]
 pub enum Entry {
     Proposal(Proposal),
-    /// A record of atomic commit.
+    /// A log record of atomic commit, for a transaction with keys.
     Record(Record),
 }
 
@@ -69,7 +69,7 @@ pub enum Output {
     Applied { origin: u64, request: u64, outcome: Outcome },
     /// These partitions may have grown, so the fetches that wait for them should read again.
     Appended(Vec<PartitionId>),
-    /// The answer to the group request with this token. Each request gets exactly one.
+    /// The answer to the `GroupRequest` with this token. Each request gets exactly one.
     Group { token: u64, answer: Result<GroupAnswer, Error> },
     /// A message of atomic commit, which the host may lose.
     Txn(Outgoing),

@@ -10,7 +10,8 @@ use crate::settings::Settings;
 /// The number of shards. Partitions and consumer groups never move between shards.
 pub const SHARDS: u8 = 12;
 
-/// The name of the catalog's group. The dot makes it a system group, which has a replica on every voter.
+/// The name of the catalog's group. The dot makes it a system group, which has a replica on every voting
+/// member of the cluster.
 pub const CATALOG: &str = ".catalog";
 
 const MAX_NAME_BYTES: usize = 249;

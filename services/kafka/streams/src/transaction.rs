@@ -33,7 +33,7 @@ pub enum Phase {
     #[default]
     Empty,
     Ongoing,
-    /// The transaction is decided, but some participant may lack its marker.
+    /// The transaction is decided, but some participant may lack the marker that ends it.
     Ending {
         is_commit: bool,
     },
@@ -42,7 +42,7 @@ pub enum Phase {
     },
 }
 
-/// What a coordinator keeps of a transactional id: its producer, and its latest transaction.
+/// What the coordinating shard keeps of a transactional id: its producer, and its latest transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
     /// The only producer that may begin, continue or end a transaction.
@@ -51,7 +51,8 @@ pub struct Transaction {
     /// allowed if it may have missed the answer that carried them, or if its transaction has timed out.
     pub previous: Option<Producer>,
     pub timeout_ms: u32,
-    /// Grows with each transaction. It also grows with the cluster's time, so a recovery never repeats it.
+    /// The transaction's number, which grows with each transaction. It also grows with the cluster's time, so
+    /// a recovery never repeats it.
     pub number: u64,
     pub phase: Phase,
     /// The producer that has begun the transaction.
@@ -60,7 +61,7 @@ pub struct Transaction {
     pub shards: BTreeSet<u8>,
     pub began_ms: u64,
     pub changed_ms: u64,
-    /// How often a recovery had rebuilt the coordinator when the transaction began.
+    /// How often a recovery had rebuilt the coordinating shard when the transaction began.
     pub rebuilds: u64,
 }
 

@@ -16,7 +16,7 @@ use crate::rights::Right;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Where a value comes from.
+/// Where a setting's value comes from.
 const SET_FOR_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
 

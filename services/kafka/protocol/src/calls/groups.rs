@@ -22,14 +22,14 @@ use crate::wire::Reader;
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
 
-/// The maximum number of assignment protocols that a member may offer.
+/// The maximum number of assignment protocols that a consumer may offer.
 const MAX_PROTOCOLS: usize = 16;
 
-/// The maximum length of the part of a member's id that comes from the client.
+/// The maximum length of the part of a consumer's member id that comes from the client.
 const MAX_ID_PREFIX_BYTES: usize = 256;
 
-/// Kafka's operations on a group, as bits: read, delete, describe, describe configs and alter configs. One
-/// right covers them all.
+/// Kafka's operations on a consumer group, as bits: read, delete, describe, describe configs and alter
+/// configs. One right covers them all.
 const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 impl Call<'_> {
@@ -43,7 +43,7 @@ impl Call<'_> {
 
     pub(super) async fn coordinate(&self, group: &str, call: GroupCall) -> Result<GroupAnswer, Code> {
         self.check_group(group)?;
-        // As in Kafka, the group with the empty name can have offsets, but no members.
+        // As in Kafka, the consumer group with the empty name can have offsets, but no members.
         if group.is_empty()
             && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe | GroupCall::Delete)
         {
@@ -231,7 +231,7 @@ impl Call<'_> {
     ) -> describe_groups::Response {
         use describe_groups::{Response, ResponseGroup, ResponseMember};
         let mut response = Response::default();
-        // A description can take megabytes, so each group is described only once.
+        // A description can take megabytes, so each consumer group is described only once.
         keep_first(&mut request.groups, String::clone);
         for name in request.groups {
             let mut answer = ResponseGroup::default();

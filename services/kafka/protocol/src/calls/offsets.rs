@@ -19,7 +19,7 @@ use crate::rights::Right;
 /// The maximum size of the metadata in one commit.
 const MAX_COMMIT_BYTES: usize = 1 << 20;
 
-/// Once the offsets in a response have this size, no further group is read for it.
+/// Once the offsets in a response have this size, no further consumer group is read for it.
 const MAX_FETCHED_BYTES: usize = 8 << 20;
 
 /// Translates the error code for an unreadable catalog into the code that clients expect from a coordinator.
@@ -27,7 +27,7 @@ pub(super) fn for_coordinator(code: Code) -> Code {
     if code == Code::NOT_LEADER_OR_FOLLOWER { Code::COORDINATOR_LOAD_IN_PROGRESS } else { code }
 }
 
-/// Checks one offset of a commit.
+/// Checks one offset that a consumer wants to commit.
 pub(super) fn admit(
     partition: Result<(u8, PartitionId), Code>,
     offset: i64,
@@ -92,7 +92,7 @@ impl Call<'_> {
         let mut bytes = 0;
         for asked in request.groups.iter().filter(|asked| seen.insert(&asked.group)) {
             if bytes > MAX_FETCHED_BYTES {
-                // The client asks again for the groups that get this error.
+                // The client asks again for the consumer groups that get this error.
                 let error = Code::COORDINATOR_LOAD_IN_PROGRESS;
                 response.groups.push(ResponseGroup { group: asked.group.clone(), error, topics: Vec::new() });
                 continue;
@@ -108,7 +108,7 @@ impl Call<'_> {
         if self.version() >= 8 {
             return response;
         }
-        // Earlier versions ask for one group, in other structs.
+        // Earlier versions ask for one consumer group, in other structs.
         let convert = |RequestTopic { name, indexes }| RequestGroupTopic { name, topic_id: 0, indexes };
         let asked: Option<Vec<_>> = request.topics.map(|topics| topics.into_iter().map(convert).collect());
         let mut group =
@@ -141,7 +141,8 @@ impl Call<'_> {
         ResponseGroup { group: group.into(), error: code_of(&topics), topics: topics.unwrap_or_default() }
     }
 
-    /// Returns a group's offsets in the `asked` partitions. `None` asks for all that the caller may see.
+    /// Returns a consumer group's offsets in the `asked` partitions. `None` asks for all that the caller may
+    /// see.
     async fn read_offsets(
         &self,
         known: &Topics<'_>,

@@ -18,9 +18,10 @@ const MECHANISM: &str = "PLAIN";
 pub(crate) enum Sasl {
     #[default]
     Idle,
-    /// The handshake is done, and the token comes in a `SaslAuthenticate` request.
+    /// The handshake is done, and the SASL token (name and password) comes in a `SaslAuthenticate` request.
     AwaitsRequest,
-    /// The handshake was of version 0, so the next frame is the token, without a header.
+    /// The handshake was of version 0, so the next frame is the SASL token (name and password), without a
+    /// header.
     AwaitsBareToken,
 }
 
@@ -65,8 +66,9 @@ impl Connection<'_> {
         }
     }
 
-    /// Checks a token, and logs the connection in as the token's user. While authentication is off, any name
-    /// and password are accepted, but identify no user. Returns `None` if the password cannot be checked now.
+    /// Checks a SASL/PLAIN token, and logs the connection in as the token's user. While authentication is
+    /// off, any name and password are accepted, but identify no user. Returns `None` if the password cannot
+    /// be checked now.
     async fn log_in(&self, token: &[u8]) -> Option<Result<(), Refusal>> {
         let failed = |why| Some(Err(Refusal::new(Code::SASL_AUTHENTICATION_FAILED, why)));
         let parts: Vec<&str> = str::from_utf8(token).unwrap_or_default().splitn(4, '\0').collect();

@@ -17,8 +17,8 @@ use crate::rights::Right;
 /// From this version of `TxnOffsetCommit` on, a producer knows the code that tells it to abort.
 const ABORTABLE_VERSION: i16 = 4;
 
-/// From this version on, `TxnOffsetCommit` adds its group to the transaction by itself, and `EndTxn` gives
-/// the producer a new epoch (KIP-890).
+/// From this version on, `TxnOffsetCommit` adds its consumer group to the transaction by itself, and `EndTxn`
+/// gives the producer a new epoch (KIP-890).
 const KIP_890_VERSION: i16 = 5;
 
 fn enlistment_of_group(id: &str, producer: Producer, group: &str) -> Enlistment {

@@ -7,26 +7,26 @@ use alloc::vec::Vec;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRecord, GroupState, Identity, Member};
 
-/// How long a join or a sync waits before it is answered with [`GroupAnswer::Pending`].
+/// How long a consumer's join or sync request waits before it is answered with [`GroupAnswer::Pending`].
 const MAX_WAIT_MS: u64 = 1_000;
 
-/// Answers to requests, each with the token of its request.
+/// Answers to consumers' requests, each with the token of its request.
 pub(super) type Answers = Vec<(u64, Result<GroupAnswer, Error>)>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
     #[default]
     Empty,
-    /// The members are joining. The phase ends when all have, but not before `not_before_ms`.
+    /// The consumers are joining the group. The phase ends when all have, but not before `not_before_ms`.
     Joining {
         not_before_ms: u64,
         deadline_ms: u64,
     },
-    /// The leader is computing the assignment.
+    /// The consumer that leads the group is assigning the partitions.
     Assigning {
         deadline_ms: u64,
     },
-    /// The assignment has been proposed, but is not applied yet.
+    /// The assignment of partitions has been proposed, but is not applied yet.
     Storing,
     Stable,
 }
@@ -34,28 +34,29 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) struct Session {
     pub member: Member,
-    /// When the coordinator last heard from the member, or last answered it.
+    /// When the coordinator last heard from the consumer, or last answered it.
     pub seen_ms: u64,
-    /// The member has joined the rebalance in progress.
+    /// The consumer has joined the rebalance in progress.
     pub has_joined: bool,
-    /// The member comes from the stored record, and this coordinator has not heard from it yet.
+    /// The consumer comes from the stored `GroupRecord`, and this coordinator has not heard from it yet.
     is_inherited: bool,
-    /// The token of the member's pending join or sync request. The phase tells which of the two it is.
+    /// The token of the consumer's pending join or sync request. The group's phase tells which of the two it
+    /// is.
     pub waiting: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub phase: Phase,
-    /// The group's record, without its members.
+    /// What is stored of the consumer group, without its members: those are in `sessions`.
     pub agreed: GroupRecord,
-    /// The members, by id.
+    /// The members of the consumer group, by member id.
     pub sessions: BTreeMap<String, Session>,
     /// The member ids that were issued but not yet used in a join, each with its expiry time.
     pub promised: BTreeMap<String, u64>,
-    /// The group's record has changes that have not been proposed yet.
+    /// The `GroupRecord` has changes that have not been proposed yet.
     pub is_unsaved: bool,
-    /// The number of records that have been proposed but not applied.
+    /// The number of `GroupRecord`s of this consumer group that have been proposed but not applied.
     saving: usize,
 }
 
@@ -64,13 +65,13 @@ impl Session {
         Session { member, seen_ms: now_ms, has_joined: false, is_inherited: false, waiting: None }
     }
 
-    /// Answers the member's pending request, if any.
+    /// Answers the consumer's pending request, if any.
     pub fn answer(&mut self, answer: Result<GroupAnswer, Error>, answers: &mut Answers) {
         answers.extend(self.waiting.take().map(|token| (token, answer)));
     }
 
-    /// Makes `token` the member's pending request. If an earlier request is still pending, it came over a
-    /// connection that the member has given up.
+    /// Makes `token` the consumer's pending request. If an earlier request is still pending, it came over a
+    /// connection that the consumer has given up.
     pub fn wait(&mut self, token: u64, now_ms: u64, answers: &mut Answers) {
         self.answer(Err(Error::RebalanceInProgress), answers);
         self.waiting = Some(token);
@@ -115,17 +116,20 @@ impl Group {
             + self.promised.keys().map(|id| 256 + id.len()).sum::<usize>()
     }
 
-    /// Returns the memory that a member takes without its assignment, or 0 if there is no such member.
+    /// Returns the memory that a member of the consumer group takes without its assignment, or 0 if there is
+    /// no such member.
     pub fn bytes_of(&self, id: &str) -> usize {
         self.sessions.get(id).map_or(0, |session| session.member.bytes() - session.member.assignment.len())
     }
 
-    /// Returns true if the group has no state besides its stored record, so it need not be kept in memory.
+    /// Returns true if the consumer group has no state besides its stored `GroupRecord`, so it need not be
+    /// kept in memory.
     pub fn is_idle(&self) -> bool {
         self.phase == Phase::Empty && self.promised.is_empty() && self.saving == 0
     }
 
-    /// Returns the record if it must be proposed. The caller must then call `on_stored` once.
+    /// Returns the consumer group's `GroupRecord` if it must be proposed. The caller must then call
+    /// `on_stored` once.
     pub fn take_unsaved(&mut self) -> Option<GroupRecord> {
         core::mem::take(&mut self.is_unsaved).then(|| {
             self.saving += 1;
@@ -133,11 +137,12 @@ impl Group {
         })
     }
 
-    /// Takes note that the record of a generation was applied, or was dropped by the orderer.
+    /// Takes note that the `GroupRecord` of this generation of the consumer group was applied, or was dropped
+    /// by the orderer.
     pub fn on_stored(&mut self, generation: i32, is_applied: bool, answers: &mut Answers) {
         self.saving -= 1;
         if !is_applied {
-            // During a rebalance there is no record to store. One is stored when the rebalance ends.
+            // During a rebalance there is no `GroupRecord` to store. One is stored when the rebalance ends.
             self.is_unsaved = matches!(self.phase, Phase::Empty | Phase::Storing | Phase::Stable);
         } else if self.phase == Phase::Storing && self.agreed.generation == generation {
             self.phase = Phase::Stable;
@@ -168,8 +173,8 @@ impl Group {
         let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
         if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
             // A member id that was given out during a rebalance is lost when the coordinator changes. So a
-            // member from the stored record may be the caller's predecessor, and must not fence the caller: a
-            // fenced consumer stops, whereas an unknown one joins again.
+            // member from the stored `GroupRecord` may be the caller's predecessor, and must not fence the
+            // caller: a fenced consumer stops, whereas an unknown one joins again.
             let holder = self.id_of(instance).and_then(|id| self.sessions.get(&id));
             let is_fenced = holder.is_some_and(|holder| !holder.is_inherited);
             return Err(if is_fenced { Error::FencedInstance } else { Error::UnknownMember });
@@ -179,7 +184,8 @@ impl Group {
         Ok(session)
     }
 
-    /// Checks that a request comes from a member of the current generation, and renews its session.
+    /// Checks that a request comes from a member of the consumer group's current generation, and renews its
+    /// session.
     pub fn renew(&mut self, identity: &Identity, generation: i32, now_ms: u64) -> Result<(), Error> {
         let is_current = generation == self.agreed.generation;
         let session = self.session(identity)?;
@@ -196,11 +202,12 @@ impl Group {
             return Ok(());
         }
         self.renew(identity, generation, now_ms)?;
-        // While the members are joining, they may still commit for the partitions that they give up.
+        // While the consumers are joining, they may still commit offsets for the partitions that they give
+        // up.
         if self.state() == GroupState::CompletingRebalance { Err(Error::RebalanceInProgress) } else { Ok(()) }
     }
 
-    /// Removes a member. An operator can name a static member by its instance id alone.
+    /// Removes a member of the consumer group. An operator can name a static member by its instance id alone.
     pub fn leave(&mut self, identity: &Identity, now_ms: u64, answers: &mut Answers) -> Result<(), Error> {
         if self.promised.remove(&identity.id).is_some() {
             return Ok(());
@@ -220,7 +227,7 @@ impl Group {
         }
     }
 
-    /// Ends the sessions that have timed out, and the requests that have waited long enough.
+    /// Ends the consumers' sessions that have timed out, and the requests that have waited long enough.
     pub fn expire(&mut self, now_ms: u64, answers: &mut Answers) {
         self.promised.retain(|_, expires_ms| now_ms < *expires_ms);
         let mut expired = Vec::new();
@@ -236,12 +243,12 @@ impl Group {
         expired.iter().for_each(|id| self.remove(id, now_ms, answers));
     }
 
-    /// Returns the names of the topics that the members subscribe to, or `None` if their metadata is not in
-    /// the format of the `consumer` protocol.
+    /// Returns the names of the topics that the group's consumers subscribe to, or `None` if their metadata
+    /// is not in the format of the `consumer` protocol.
     pub fn subscriptions(&self) -> Option<BTreeSet<&[u8]>> {
         let mut topics = BTreeSet::new();
         for (_, metadata) in self.members().flat_map(|member| &member.protocols) {
-            // Every version begins with its number in two bytes, and then has the list of topics.
+            // The metadata always begins with its version in two bytes, and then has the list of topics.
             let list = metadata.get(2..).filter(|_| self.agreed.protocol_type == "consumer")?;
             let (count, mut rest) = list.split_first_chunk()?;
             for _ in 0..u32::from_be_bytes(*count) {

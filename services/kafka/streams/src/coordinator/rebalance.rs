@@ -15,7 +15,8 @@ use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRecord, Join, Joined, Member, Sync};
 use crate::limits::MAX_MEMBERS;
 
-/// How long the first rebalance of an empty group waits for more members that are starting at the same time.
+/// How long the first rebalance of an empty consumer group waits for more members that are starting at the
+/// same time.
 const INITIAL_DELAY_MS: u64 = 500;
 
 impl Group {
@@ -63,7 +64,7 @@ impl Group {
         Ok(())
     }
 
-    /// Returns true if `member` has a protocol in common with all members other than `except`.
+    /// Returns true if `member` has an assignment protocol in common with all consumers other than `except`.
     fn supports(&self, protocol_type: &str, member: &Member, except: &str) -> bool {
         let others = || self.members().filter(|other| other.identity.id != except);
         !protocol_type.is_empty()
@@ -71,9 +72,10 @@ impl Group {
             && member.protocols.iter().any(|(name, _)| others().all(|other| other.metadata(name).is_some()))
     }
 
-    /// Updates a member that joins again. Returns true if that calls for a rebalance.
+    /// Updates a consumer that joins again. Returns true if that calls for a rebalance.
     fn update(&mut self, member: Member, now_ms: u64) -> Result<bool, Error> {
-        // The leader of a stable group rejoins to request a rebalance, after it has seen the topics change.
+        // The consumer that leads a stable group rejoins to request a rebalance, after it has seen the topics
+        // change.
         let is_leaders_wish = self.phase == Phase::Stable && member.identity.id == self.agreed.leader;
         let session = self.session(&member.identity)?;
         let has_changed = session.member.protocols != member.protocols;
@@ -128,12 +130,14 @@ impl Group {
         Ok(())
     }
 
-    /// Returns the time by which the members must have joined, or the leader must have sent the assignment.
+    /// Returns the time by which the consumers must have joined, or the leader among them must have sent the
+    /// assignment.
     fn deadline(&self, now_ms: u64) -> u64 {
         now_ms + u64::from(self.members().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Starts a rebalance, in which all members must rejoin. Does nothing if they are already joining.
+    /// Starts a rebalance, in which all consumers of the group must rejoin. Does nothing if they are already
+    /// joining.
     pub fn begin_rebalance(&mut self, now_ms: u64, answers: &mut Answers) {
         if matches!(self.phase, Phase::Joining { .. }) {
             return;
@@ -156,7 +160,7 @@ impl Group {
         if now_ms < deadline_ms && !(is_complete && now_ms >= not_before_ms) {
             return;
         }
-        // A static member keeps its place until its session ends.
+        // A static member (one with an instance id) stays in the group until its session ends.
         self.sessions.retain(|_, session| session.has_joined || session.member.identity.instance.is_some());
         let joined = || self.sessions.iter().filter(|(_, session)| session.has_joined).map(|(id, _)| id);
         let leader = joined().find(|id| **id == self.agreed.leader).or_else(|| joined().next()).cloned();
@@ -182,7 +186,7 @@ impl Group {
         answers.extend(waiting.iter().map(|(token, id)| (*token, Ok(self.joined(id, false)))));
     }
 
-    /// Returns the protocol that most members prefer among those that all support.
+    /// Returns the assignment protocol that most consumers prefer among those that all support.
     fn choose_protocol(&self) -> String {
         let Some(first) = self.members().next() else { return String::new() };
         let is_common = |name: &&String| self.members().all(|member| member.metadata(name).is_some());

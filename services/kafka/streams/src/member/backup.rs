@@ -93,7 +93,8 @@ impl Streams {
     /// have been checked.
     ///
     /// # Errors
-    /// Fails if a topic of another origin has the name, or if no majority of the voters answers.
+    /// Fails if a topic of another origin has the name, or if no majority of the cluster's voting members
+    /// answers.
     pub async fn begin_restore(&self, topic: NewTopic, origin: Bytes) -> Result<Option<Arc<Topic>>, Error> {
         self.create_shards().await?;
         let name = topic.name.clone();
@@ -147,7 +148,7 @@ impl Streams {
         join_all(by_shard, import).await.into_iter().collect()
     }
 
-    /// Aborts the transactions that were open when a topic was saved, and reveals the topic to clients.
+    /// Aborts the transactions that were open when a topic was backed up, and reveals the topic to clients.
     ///
     /// # Errors
     /// Fails if the topic has been deleted, or if a shard or the catalog does not answer.

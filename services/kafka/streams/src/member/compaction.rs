@@ -29,7 +29,7 @@ const CHECKS_PER_INTERVAL: u64 = 4;
 /// records.
 const PAUSED_INTERVALS: u64 = 60;
 
-/// The size of the segments that one query lists.
+/// The total size of the segments that one query lists.
 const LISTING_BYTES: u32 = 64 << 20;
 
 /// The maximum number of segments that one command replaces.
@@ -86,8 +86,8 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
 
 impl Shard {
     async fn due_compactions(&self) -> Result<Vec<Due>, Error> {
-        // As in `sweep`, use a time that a majority of the clocks has reached, and read the settings only
-        // afterwards.
+        // As in `sweep`, use a time that a majority of the voting members' clocks has reached, and read the
+        // topics' settings only afterwards.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| rule(it, now_ms)).collect();
         match self.streams.host.query_local(self.id, &Query::DueCompactions(rules))? {

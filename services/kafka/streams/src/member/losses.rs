@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::query::{Data, Read, Segment};
 use crate::topic::PartitionId;
 
-/// The size of the segments that one call examines.
+/// The total size of the segments that one call of `lost_records` examines.
 const PAGE_BYTES: u32 = 1 << 30;
 
 impl Streams {

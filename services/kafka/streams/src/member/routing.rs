@@ -25,7 +25,7 @@ const LEADER_TIMEOUT_MS: u64 = 300;
 #[derive(Clone)]
 pub(super) struct Shard {
     pub streams: Streams,
-    /// The name in the directory.
+    /// The group's name in the cluster's directory.
     pub name: String,
     pub id: u32,
 }
@@ -49,7 +49,7 @@ impl Streams {
             result => result,
         };
         if missing().next().is_some() {
-            // The shards come before the volumes, so that a cluster below level 6 is left as it is.
+            // Create the shards first: a cluster below level 6 refuses them, and so gets no volumes.
             unless_created(self.volumes.create_groups(GroupKind::Shard, missing().collect()).await)?;
         }
         if !self.has_shards() {

@@ -5,8 +5,8 @@ use crate::error::Error;
 use crate::topic::SHARDS;
 
 impl Streams {
-    /// Applies retention and begins a new epoch in every shard. Freeing the space of deleted records takes
-    /// two calls, followed by a round of repair.
+    /// Applies retention and begins a new epoch of blobs in every shard. Freeing the space of deleted records
+    /// takes two calls, followed by a round of repair.
     ///
     /// # Errors
     /// Fails if a shard does not answer. The others are swept all the same.

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::query::{Answer, Query};
 use crate::topic::{CATALOG, SHARDS, TopicId};
 
-/// The maximum number of changes in one command.
+/// The maximum number of catalog changes in one command.
 const MAX_CHANGES: usize = 1_000;
 
 /// How long [`Streams::recent_catalog`] waits for a linearizable read.
@@ -31,7 +31,7 @@ impl Streams {
     /// Reads the catalog linearizably. It is empty in a cluster that has no shards.
     ///
     /// # Errors
-    /// Returns [`Error::Unavailable`] if no majority of the voters answers.
+    /// Returns [`Error::Unavailable`] if no majority of the cluster's voting members answers.
     pub async fn catalog(&self) -> Result<Arc<Catalog>, Error> {
         if !self.has_shards() {
             self.volumes.host().confirm_directory().await?;
@@ -105,7 +105,7 @@ impl Streams {
         results
     }
 
-    /// Closes the topics that `catalog` marks as deleted in all shards, and then frees their names.
+    /// Removes the topics that `catalog` marks as deleted from all shards, and then frees their names.
     pub(super) async fn finish_deletions(&self, catalog: &Catalog) -> Result<(), Error> {
         let topics: Vec<(TopicId, TopicId)> = catalog.deleted().collect();
         if topics.is_empty() {
@@ -123,7 +123,7 @@ impl Streams {
     /// Records this member's addresses in the catalog, unless they are there.
     ///
     /// # Errors
-    /// Fails if there are no shards, or if no majority of the voters answers.
+    /// Fails if there are no shards, or if no majority of the cluster's voting members answers.
     pub async fn announce(&self, addresses: &[Address]) -> Result<(), Error> {
         let member = self.volumes.host().member();
         let catalog = self.catalog().await?;
@@ -137,7 +137,7 @@ impl Streams {
     /// Allocates the id of an idempotent producer.
     ///
     /// # Errors
-    /// Fails if no majority of the voters answers.
+    /// Fails if no majority of the cluster's voting members answers.
     pub async fn new_producer(&self) -> Result<i64, Error> {
         self.create_shards().await?;
         match self.named(CATALOG)?.execute(Command::NewProducer).await? {

@@ -14,8 +14,9 @@ use crate::query::{Answer, Query};
 use crate::topic::{PartitionId, shard_of_group};
 use crate::transaction::{ActiveProducer, Enlistment, Marker, Phase, Producer, Step, Ticket, Transaction};
 
-/// How often a leader looks for transactions that have timed out. The leader also waits this long before it
-/// sends the markers of a decided transaction, because the member that asked for the decision usually does.
+/// How often a shard's leader looks for transactions that have timed out. The leader also waits this long
+/// before it sends the markers of a decided transaction, because the member that asked for the decision
+/// usually does.
 const CHECK_MS: u64 = 1_000;
 
 /// The number of transactions that a shard's leader ends at a time.
@@ -155,7 +156,8 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Executes a step. If the step needs a new producer id, allocates an id and repeats the step.
+    /// Executes a step of the transaction's coordinator. If the step needs a new producer id, allocates an id
+    /// and repeats the step.
     async fn step_with_id(&self, step: impl Fn(Option<i64>) -> Step) -> Result<Transaction, Error> {
         match self.step(step(None)).await {
             Err(Error::NoProducerId) => self.step(step(Some(self.shard.streams.new_producer().await?))).await,

@@ -11,13 +11,13 @@ use crate::error::Error;
 use crate::query::{Answer, Query, Retention};
 use crate::topic::{CATALOG, Topic};
 
-/// How many times per interval a member checks which shards it leads, and whether their sweep is due.
+/// How many times per sweep interval a member checks which shards it leads, and whether their sweep is due.
 const CHECKS_PER_INTERVAL: u64 = 10;
 
 impl Streams {
     pub(super) async fn run_sweeps(self) {
-        // When each shard's current interval began. A new leader waits a whole interval, so that an epoch is
-        // never shorter than that.
+        // When each shard's current sweep interval began. A new leader waits a whole interval, so that an
+        // epoch of the shard's blobs is never shorter than that.
         let mut since: BTreeMap<u32, u64> = BTreeMap::new();
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
@@ -60,9 +60,9 @@ impl Shard {
     }
 
     pub(super) async fn sweep(&self) -> Result<(), Error> {
-        // Use a time that a majority of the clocks has reached, so that one fast clock deletes nothing. Read
-        // the time before the settings. Then every deleted record had already expired when these settings
-        // were read, even if they have changed since.
+        // Use a time that a majority of the voting members' clocks has reached, so that one fast clock
+        // deletes nothing. Read the time before the topics' settings. Then every deleted record had already
+        // expired when these settings were read, even if they have changed since.
         let now_ms = self.streams.volumes.reached_ms().await?;
         let rules = self.streams.catalog().await?.topics().filter_map(|it| retention(it, now_ms)).collect();
         let expired = ask!(self, Query::Expired(rules), Answer::Expired(offsets) => offsets)?;
@@ -70,7 +70,8 @@ impl Shard {
             self.execute(Command::Trim(expired)).await?;
         }
         self.execute(Command::Sweep { now_ms }).await?;
-        // Ignore the error: if a coordinator's shard does not answer, that shard's own sweep reports it.
+        // Ignore the error: if the shard that coordinates a transaction does not answer, that shard's own
+        // sweep reports it.
         _ = self.end_orphans().await;
         Ok(())
     }

@@ -9,7 +9,7 @@ use crate::transaction::Aborted;
 
 #[derive(Clone, Debug, Default)]
 pub struct AbortedIndex {
-    /// Ordered by the offsets of the markers.
+    /// The aborted transactions, ordered by the offsets of their abort markers.
     all: VecDeque<Aborted>,
     /// An upper bound of the number of offsets that one transaction spans. It limits how far a search must
     /// look past its range.

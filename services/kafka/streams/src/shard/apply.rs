@@ -27,7 +27,8 @@ impl<S: Storage> ShardState<S> {
         self.execute(index, time_ms, true, command)
     }
 
-    /// Executes a command. `is_recent` is false if it has waited in a prepared transaction since `time_ms`.
+    /// Executes a command. `is_recent` is false if it has waited in a prepared transaction with keys since
+    /// `time_ms`.
     pub(super) fn execute(&mut self, index: u64, time_ms: u64, is_recent: bool, command: Command) -> Outcome {
         let mut all_writes = Writes::default();
         let writes = &mut all_writes;
@@ -185,7 +186,8 @@ impl<S: Storage> ShardState<S> {
         Ok(offset)
     }
 
-    /// Removes the batches that end at or before `offset` from a tail. The caller must then write the head.
+    /// Removes the batches that end at or before `offset` from a tail. The caller must then write the
+    /// partition's `Head`.
     fn remove_batches(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
         let removed = self.partitions.entry(id).or_default().pop_batches(offset);
         self.tail_weight -= removed.iter().map(TailBatch::weight).sum::<u64>();
@@ -193,7 +195,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Removes the segments, batches and aborted transactions that end at or before `offset`. The caller must
-    /// then write the head.
+    /// then write the partition's `Head`.
     fn remove_records(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
         self.remove_batches(id, offset, writes);
         self.remove_aborted(id, offset, writes);
@@ -216,7 +218,8 @@ impl<S: Storage> ShardState<S> {
         self.expire_ended(now_ms, writes);
     }
 
-    /// Adds a range to the closed ids, and merges it with the ranges that overlap or touch it.
+    /// Adds a range to `closed`, the ids of deleted topics, and merges it with the ranges that overlap or
+    /// touch it.
     fn close_ids(&mut self, mut first: u64, mut last: u64) {
         while let Some((&start, &end)) = self.closed.range(..=last.saturating_add(1)).next_back()
             && end.saturating_add(1) >= first

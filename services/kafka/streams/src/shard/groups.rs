@@ -1,4 +1,4 @@
-//! The stored part of consumer groups: their records and their committed offsets.
+//! The stored part of consumer groups: their members, assignments and committed offsets.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,8 +16,9 @@ use crate::topic::PartitionId;
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
     record: GroupRecord,
-    /// When a sweep first found the group without members; 0 if none has since the group's last change. Only
-    /// sweeps decide when a group expires, because a majority of the clocks confirms their time.
+    /// When a sweep first found the consumer group without members; 0 if none has since the group's last
+    /// change. Only sweeps decide when a group expires, because a majority of the cluster's clocks confirms
+    /// their time.
     idle_since_ms: u64,
 }
 
@@ -85,11 +86,12 @@ impl<S: Storage> ShardState<S> {
         writes.remove(keys::group(name));
     }
 
-    /// Deletes the groups without members that have been idle for too long, or that have no offsets.
+    /// Deletes the consumer groups without members that have been idle for too long, or that have no offsets.
     ///
-    /// `now_ms` is a time that a majority of the clocks has reached. It is far too early if that majority
-    /// includes a slow clock. An early time is safe for deciding that a group has expired, but not for
-    /// starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was proposed.
+    /// `now_ms` is a time that a majority of the cluster's clocks has reached. It is far too early if that
+    /// majority includes a slow clock. An early time is safe for deciding that a group has expired, but not
+    /// for starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was
+    /// proposed.
     pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         for name in self.group_names() {
             let key = keys::group(&name);

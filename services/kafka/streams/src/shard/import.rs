@@ -25,11 +25,12 @@ use crate::record::{build_gap, build_marker, is_abort_marker};
 use crate::topic::TopicId;
 use crate::transaction::{Aborted, Producer};
 
-/// A page of offsets ends after this many keys of any topic, or once its offsets take this many bytes.
+/// A page of committed offsets ends after this many stored offsets of any topic have been scanned, or once
+/// its offsets take this many bytes.
 const PAGE_KEYS: usize = 50_000;
 const PAGE_BYTES: usize = 128 << 10;
 
-/// The size of an offset in a page, without its group's name and its metadata.
+/// The size of a committed offset in a page, without its consumer group's name and its metadata.
 const OFFSET_BYTES: usize = 40;
 
 /// Returns the batches that have records in the range of an import. Fails unless all batches are whole and in
@@ -68,7 +69,8 @@ impl<S: Storage> ShardState<S> {
         // Advance the end offset first, so that `push_batch` does not record the batches' producers.
         let head = &mut self.partitions.entry(id).or_default().head;
         head.end_offset = end_offset;
-        // No consumer has read the hidden topic, so no offsets need to be skipped after a recovery.
+        // The topic is hidden during its restore and no consumer has read it, so no offsets need to be
+        // skipped after a recovery.
         head.rebuilds = self.counters.rebuilds;
         for (header, batch) in batches {
             if let Some(first_offset) = self.first_offset_of(id, header.producer)

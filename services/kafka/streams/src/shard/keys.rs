@@ -92,12 +92,13 @@ pub fn numbered(prefix: u8, number: u64) -> Vec<u8> {
     [&[prefix], &number.to_be_bytes()[..]].concat()
 }
 
-/// Returns the number at the end of the key of a page, a batch, a topic or a broker.
+/// Returns the number at the end of the key of a page of segments, a batch, a topic or a broker.
 pub fn number_in(key: &[u8]) -> Option<u64> {
     key.last_chunk().copied().map(u64::from_be_bytes)
 }
 
-/// Returns the partition in the key of a head, a page, a batch, an aborted transaction or an offset.
+/// Returns the partition in the key of a `Head`, a page of segments, a batch, an aborted transaction or an
+/// offset.
 pub fn partition_in(key: &[u8]) -> Option<PartitionId> {
     let at = if key.first() == Some(&OFFSET) { key.len().checked_sub(PARTITION_BYTES)? } else { 1 };
     let (topic, rest) = key.get(at..)?.split_first_chunk()?;

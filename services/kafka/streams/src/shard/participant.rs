@@ -24,16 +24,16 @@ use crate::transaction::{Aborted, Marker, Producer, Ticket};
 /// coordinator's knowledge, and the next sweep aborts that transaction.
 const ENDED_EXPIRY_MS: u64 = 60 * 60 * 1000;
 
-/// The size of a pending offset, without its group's name and its metadata.
+/// The size of an offset that an open transaction holds, without its consumer group's name and its metadata.
 const OFFSET_BYTES: usize = 40;
 
-/// A transaction that has written to this shard, and whose marker has not arrived.
+/// A transaction that has written to this shard, and whose commit or abort marker has not arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Open {
     pub ticket: Ticket,
     /// The offsets that take effect with the commit, by consumer group and partition.
     offsets: BTreeMap<(String, PartitionId), Offset>,
-    /// The size of these offsets.
+    /// The size of `offsets`.
     bytes: u64,
 }
 
@@ -169,7 +169,7 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    /// Aborts the transactions that were open when a topic was saved. No coordinator here knows them.
+    /// Aborts the transactions that were open when a topic was backed up. No coordinator here knows them.
     pub(super) fn abort_imported(&mut self, topic: TopicId, time_ms: u64, writes: &mut Writes) {
         let mut imported = Vec::new();
         for (id, partition) in self.partitions.range(topic.all_partitions()) {

@@ -16,7 +16,8 @@ use crate::compaction::Tombstones;
 use crate::query::{Bounds, Retention, Segment};
 use crate::topic::PartitionId;
 
-/// The maximum number of segments in a page, which is one key of the store.
+/// The maximum number of segments in one page of a partition's segment list. Each page is stored under one
+/// key.
 const PAGE_SEGMENTS: usize = 64;
 
 /// The memory that a batch of the tail takes besides its bytes, mostly for its key in the store's index.
@@ -29,7 +30,7 @@ pub struct Head {
     pub start_offset: i64,
     pub end_offset: i64,
     pub producers: Producers,
-    /// The transactions that have batches here but no marker, by producer id.
+    /// The transactions that have batches here but no commit or abort marker, by producer id.
     pub open: BTreeMap<i64, Unmarked>,
     /// The records before this offset have been compacted.
     pub cleaned_offset: i64,
@@ -38,7 +39,7 @@ pub struct Head {
     pub rebuilds: u64,
 }
 
-/// A transaction that has no marker in a partition yet.
+/// A transaction that has no commit or abort marker in a partition yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unmarked {
     pub first_offset: i64,
@@ -74,7 +75,7 @@ pub struct TailBatch {
 pub struct Partition {
     pub head: Head,
     pub aborted: AbortedIndex,
-    /// Each segment with the number of its page.
+    /// Each segment with the number of the page of the segment list in which it is stored.
     segments: VecDeque<(u64, Segment)>,
     tail: VecDeque<TailBatch>,
     /// The size of all segments and batches.
@@ -175,7 +176,7 @@ impl Partition {
         removed
     }
 
-    /// Returns the number of the page that takes the next segment.
+    /// Returns the number of the segment list's page that takes the next segment.
     pub fn next_page(&self) -> u64 {
         let last = self.segments.back().map_or(0, |(page, _)| *page);
         last + u64::from(self.page(last).len() >= PAGE_SEGMENTS)
@@ -186,7 +187,8 @@ impl Partition {
         self.segments.push_back((page, segment));
     }
 
-    /// Removes the segments that end at or before `offset`. Returns their pages, and the segments.
+    /// Removes the segments that end at or before `offset`. Returns their page numbers in the segment list,
+    /// and the segments.
     pub fn pop_segments(&mut self, offset: i64) -> (BTreeSet<u64>, Vec<Segment>) {
         let removed: (_, Vec<Segment>) = self.segments.drain(..self.segments_until(offset)).unzip();
         self.bytes -= removed.1.iter().map(|segment| segment.blob.size).sum::<u64>();
@@ -194,7 +196,8 @@ impl Partition {
     }
 
     /// Replaces the consecutive segments whose blobs are `old` by `new`, which must end at the same offset.
-    /// Returns the pages that have changed, or `None` if there are no such segments.
+    /// Returns the numbers of the segment list's pages that have changed, or `None` if there are no such
+    /// segments.
     pub fn replace_segments(&mut self, old: &[BlobId], new: Segment) -> Option<BTreeSet<u64>> {
         let end = self.segments_until(new.end_offset);
         let start = end.checked_sub(old.len())?;

@@ -20,13 +20,15 @@ use crate::topic::{PartitionId, TopicId};
 /// After a recovery, offsets continue at a multiple of this number. No replica lags by that many records.
 const OFFSET_STEP: i64 = 1_000_000_000_000;
 
-/// The value of `first_new_topic` after a rebuild, until a command with a recent time determines the real id.
+/// The value of `first_new_topic` after a recovery has rebuilt the shard, until a command with a recent time
+/// determines the real id.
 const UNKNOWN_TOPIC: TopicId = TopicId(u64::MAX);
 
 impl<S: Storage> ShardState<S> {
-    /// Records a rebuild, when the first timestamped command after it is applied. Also derives
-    /// `first_new_topic` from the time: topics from that id on were created after the rebuild, and have lost
-    /// nothing. If `is_recent` is false, the time may precede the rebuild, so the id stays unknown.
+    /// Records that a recovery has rebuilt the shard, when the first timestamped command after the rebuild is
+    /// applied. Also derives `first_new_topic` from the time: topics from that id on were created after the
+    /// rebuild, and have lost nothing. If `is_recent` is false, the time may precede the rebuild, so the id
+    /// stays unknown.
     pub(super) fn note_rebuilds(&mut self, index: u64, time_ms: u64, is_recent: bool) {
         let rebuilds = Rebuild::count_before(index);
         if time_ms > 0
@@ -55,7 +57,7 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    /// Inserts the gap in the offsets before a partition's first batch after a rebuild. Otherwise does
+    /// Inserts the gap in the offsets before a partition's first batch after a recovery. Otherwise does
     /// nothing.
     pub(super) fn skip_lost_offsets(&mut self, id: PartitionId, time_ms: u64, writes: &mut Writes) {
         let rebuilds = self.counters.rebuilds;

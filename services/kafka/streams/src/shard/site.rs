@@ -27,9 +27,9 @@ pub struct ShardSite<S> {
 #[derive(Debug)]
 pub(super) struct Data<S> {
     state: ShardState<S>,
-    /// The index of the entry that is being applied.
+    /// The index of the log entry that is being applied.
     index: u64,
-    /// The partitions to which the entry at `index` has appended.
+    /// The partitions to which the log entry at `index` has appended.
     grown: Vec<PartitionId>,
 }
 
@@ -39,7 +39,8 @@ impl<S: Storage> ShardSite<S> {
         self.site.undecided_sites().map(group_of).collect()
     }
 
-    /// Runs `apply` for the record in the entry with this index. Returns the partitions that have grown.
+    /// Runs `apply` for the record of atomic commit in the log entry with this index. Returns the partitions
+    /// that have grown.
     pub(super) fn apply_record(&mut self, index: u64, apply: impl FnOnce(&mut Site<S>)) -> Vec<PartitionId> {
         self.site.resource_mut().index = index;
         apply(&mut self.site);
@@ -48,7 +49,7 @@ impl<S: Storage> ShardSite<S> {
 }
 
 impl<S: Storage> Resource for Data<S> {
-    /// A shard's part has no comparisons.
+    /// A shard's part of a transaction with keys has no comparisons.
     fn evaluate(&self, _: &Bytes) -> Evaluation {
         Evaluation { holds: true, answer: Bytes::new() }
     }
@@ -119,7 +120,7 @@ impl<S: Storage> Deref for ShardSite<S> {
     }
 }
 
-/// Commands may change any partition, because a transaction locks none.
+/// Commands may change any partition, because a transaction with keys locks no partition.
 impl<S: Storage> DerefMut for ShardSite<S> {
     fn deref_mut(&mut self) -> &mut ShardState<S> {
         &mut self.site.resource_mut().state

@@ -1,7 +1,7 @@
 //! The replicated state of a shard or of the catalog, and how it is rebuilt from the store.
 //!
 //! Every command writes its changes to the store. The other fields of [`ShardState`] are derived from the
-//! store's [keys](super::keys), so that appending and fetching need not decode any record.
+//! store's [keys](super::keys), so that appending and fetching need not decode any stored value.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -52,7 +52,7 @@ pub(super) struct Counters {
     pub first_new_topic: TopicId,
 }
 
-/// See the [module](self).
+/// The replicated state of a shard or of the catalog: see the [module](self).
 #[derive(Debug)]
 pub struct ShardState<S> {
     pub(super) store: State<S>,
@@ -114,7 +114,7 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    /// Adds a key of the store to the derived fields, or only checks that its value can be decoded.
+    /// Loads a key of the store into the in-memory fields, or only checks that its value can be decoded.
     fn load(&mut self, key: &[u8]) -> Result<(), Malformed> {
         const KEY: Malformed = Malformed("shard: key");
         let value = self.value(key).ok_or(KEY)?;

@@ -26,7 +26,7 @@ impl Shard {
         outcome
     }
 
-    /// Does what the machine does after the kind has applied an entry.
+    /// Does what the real `Machine` does after `ShardKind` has applied a log entry.
     pub fn finish_entry(&mut self) {
         self.applied += 1;
         self.state.store_mut().apply_noop(self.applied, (1, 1));

@@ -18,7 +18,7 @@ fn instance(id: &str, instance: &str) -> Identity {
     Identity { id: id.into(), instance: Some(instance.into()) }
 }
 
-/// Returns a member's first join request, which asks to be given this identity.
+/// Returns a consumer's first join request, which asks to be given this identity.
 fn first_join(member: &Identity) -> GroupCall {
     GroupCall::Join(join(&Identity { id: String::new(), ..member.clone() }, &member.id))
 }
@@ -37,12 +37,12 @@ fn synced(assignment: &'static str) -> Reply {
     Ok(GroupAnswer::Synced { protocol_type: "consumer".into(), protocol: "range".into(), assignment })
 }
 
-/// Gives each member its own id as its assignment.
+/// Gives each consumer its own id as its assignment.
 fn assignments(members: &[&Identity]) -> Vec<(String, Bytes)> {
     members.iter().map(|member| (member.id.clone(), member.id.clone().into())).collect()
 }
 
-/// Returns a group in which the members have joined generation 1. The first member leads.
+/// Returns a consumer group in which the members have joined generation 1. The first member leads.
 fn assigning(members: &[&Identity]) -> Leader {
     let mut leader = Leader::new();
     let tokens: Vec<u64> = members.iter().map(|member| leader.send(first_join(member))).collect();
@@ -117,7 +117,7 @@ fn members_that_are_silent_or_do_not_take_part_are_removed() {
     assert_eq!(leader.call(heartbeat(&a, 1)), DONE);
     leader.pass(TICK_MS);
     assert_eq!(leader.call(heartbeat(&b, 1)), Err(Error::UnknownMember));
-    // The other member sends heartbeats, but does not join.
+    // The other consumer sends heartbeats, but does not join.
     for _ in 0..REBALANCE_MS / 1_000 {
         assert_eq!(leader.call(heartbeat(&a, 1)), Err(Error::RebalanceInProgress));
         leader.pass(1_000);
@@ -125,7 +125,7 @@ fn members_that_are_silent_or_do_not_take_part_are_removed() {
     assert_eq!(leader.call(heartbeat(&a, 1)), Err(Error::UnknownMember));
     assert!(!leader.is_active());
 
-    // This leader sends heartbeats, but no assignment.
+    // This leading consumer sends heartbeats, but no assignment.
     let mut leader = assigning(&[&a]);
     for _ in 0..=REBALANCE_MS / 1_000 {
         assert_eq!(leader.call(heartbeat(&a, 1)), DONE);

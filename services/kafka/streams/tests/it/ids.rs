@@ -1,4 +1,5 @@
-//! The ids of topics and producers: never given out twice, and remembered in bounded space once closed.
+//! The ids of topics and producers: never given out twice, and remembered in bounded space once a topic is
+//! deleted.
 
 use std::sync::Arc;
 

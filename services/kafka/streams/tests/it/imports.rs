@@ -10,7 +10,7 @@ fn batch() -> Batch {
     Batch { records: 2, producer: 7, epoch: 0, sequence: 0, ..Batch::plain(0) }
 }
 
-/// Imports a range whose batches have two records each, and begin at these offsets.
+/// Imports a range of offsets whose batches have two records each, and begin at these offsets.
 fn import(shard: &mut Shard, range: (i64, i64), is_start: bool, bases: &[i64]) -> Option<Error> {
     let batches = Vec::from_iter(bases.iter().map(|base| batch().placed(*base))).concat().into();
     let (first_offset, end_offset) = range;
@@ -20,7 +20,7 @@ fn import(shard: &mut Shard, range: (i64, i64), is_start: bool, bases: &[i64]) -
     errors[0]
 }
 
-/// Returns the start, the end and the number of batches.
+/// Returns the partition's start offset, end offset and number of batches.
 fn extent(shard: &Shard) -> (i64, i64, u64) {
     let bounds = shard.state.bounds(partition(1, 0)).unwrap();
     (bounds.start_offset, bounds.end_offset, bounds.bytes / Batch::plain(0).sent().len() as u64)

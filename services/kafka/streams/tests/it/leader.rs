@@ -161,7 +161,7 @@ impl Leader {
         self.run(true, |kind, state, context| kind.on_role(state, context));
     }
 
-    /// Advances time. Like the real machine, this ticks the kind only while the kind is active.
+    /// Advances time. Like the real machine, this ticks the `ShardKind` only while that is active.
     pub fn pass(&mut self, ms: u64) {
         for _ in 0..ms / TICK_MS {
             self.now_ms += TICK_MS;
@@ -176,7 +176,8 @@ impl Leader {
     }
 }
 
-/// Returns the join of a member that supports the protocol `range`. It gets `new_id` if it has no id.
+/// Returns the join request of a consumer that supports the protocol `range`. It gets `new_id` if it has no
+/// id.
 pub fn join(identity: &Identity, new_id: &str) -> Join {
     let member = Member {
         identity: identity.clone(),

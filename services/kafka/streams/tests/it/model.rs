@@ -9,7 +9,7 @@ use quorate_streams::{Appended, Bounds, Error, Offload, PartitionId, Retention, 
 
 use crate::common::Batch;
 
-/// A batch of the tail or a segment.
+/// A piece of a partition: either one batch of its tail, or one segment.
 #[derive(Clone, Debug)]
 pub struct Piece {
     pub base_offset: i64,

@@ -48,7 +48,7 @@ impl Run {
         self.random.below(limit as u64) as i64
     }
 
-    /// Draws a partition. Half of all draws give the same partition, whose topic is never closed.
+    /// Draws a partition. Half of all draws give the same partition, whose topic is never deleted.
     fn partition(&mut self) -> PartitionId {
         match self.random.percent(50) {
             true => partition(0, 0),
@@ -257,7 +257,8 @@ impl Run {
         }
     }
 
-    /// Returns the pieces that a query about one partition finds, and checks the bounds that come with them.
+    /// Returns the batches or segments that a query about one partition finds, and checks the bounds that
+    /// come with them.
     fn found(&mut self, id: PartitionId, query: Query) -> Result<Vec<Content>, Error> {
         let Answer::Data(mut found) = self.shard.state.query(&query) else { unreachable!() };
         let Found { bounds, data, .. } = found.remove(0)?;
@@ -373,7 +374,7 @@ fn a_shard_agrees_with_its_model_and_with_its_restored_state() {
             Vec::from_iter(&run.errors),
             ["NoSuchTopic", "OutOfOrderSequence", "ProducerFenced", "StaleOffload"]
         );
-        // Closed topics leave nothing behind but their ids.
+        // Deleted topics leave nothing behind but their ids.
         run.shard.apply(0, Command::CloseTopics((0..7).map(|id| (TopicId(0), TopicId(id))).collect()));
         for prefix in [b"i", b"o", b"p", b"r"] {
             let store = run.shard.state.store();

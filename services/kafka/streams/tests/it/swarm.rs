@@ -12,7 +12,7 @@ use crate::leader::*;
 const PARTITIONS: u8 = 8;
 const FAULTY_MS: u64 = 90_000;
 
-/// The time in which a group must settle after the last fault.
+/// The time in which a consumer group must become stable after the last fault.
 const CALM_MS: u64 = 4 * (SESSION_MS + REBALANCE_MS);
 
 #[derive(Default)]
@@ -91,7 +91,8 @@ impl Consumer {
     }
 }
 
-/// A new leader renews all sessions, so sessions end only in runs with a small `election_percent`.
+/// A new shard leader renews all consumers' sessions, so sessions end only in runs with a small
+/// `election_percent`.
 fn inject_fault(consumer: &mut Consumer, leader: &mut Leader, election_percent: u64, random: &mut Random) {
     match random.below(300) {
         0..2 => {
@@ -110,7 +111,7 @@ fn inject_fault(consumer: &mut Consumer, leader: &mut Leader, election_percent: 
     }
 }
 
-/// Returns the last generation.
+/// Returns the consumer group's last generation.
 fn run(seed: u64, plant: Option<Plant>) -> i32 {
     let random = &mut Random::new(seed);
     let mut leader = Leader::new();

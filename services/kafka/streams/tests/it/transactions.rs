@@ -346,7 +346,7 @@ fn a_restored_topic_has_the_transactions_that_were_committed_when_it_was_saved()
         }
         open.end(true).await.unwrap();
         streams.finish_restore(&copy).await.unwrap();
-        // A repeated step leaves the transactions of this cluster alone.
+        // Repeating `finish_restore` leaves the transactions of this cluster alone.
         writer.send(target, 0, Some(20)).await.unwrap();
         _ = streams.finish_restore(&copy).await;
         writer.end(true).await.unwrap();
