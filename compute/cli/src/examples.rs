@@ -73,7 +73,7 @@ impl Example {
         for path in paths {
             *path = input::path(path, on_cluster)?;
         }
-        // Serde writes an enum as an object with one member: the variant's name and its content.
+        // Serde writes an enum as a JSON object with one field: the variant's name and its content.
         match serde_json::to_value(self)? {
             Value::Object(variant) => variant.into_iter().next(),
             _ => None,

@@ -33,8 +33,8 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     let state = State::Queued;
     let record = Record { name, parameters, output, keys, partitions, build: build()?, attempts: 0, state };
     // A signature covers the revision at which the key is created, which is not known yet. So if there is a
-    // secret, the key is first created with a cancelled record, which no scheduler runs. The signed record
-    // then replaces it.
+    // secret, the key is first created with a cancelled job record, which no scheduler runs. The signed
+    // record then replaces it.
     let reserved = Record { state: State::Cancelled, ..record.clone() };
     let value = serde_json::to_vec(if secret.is_set() { &reserved } else { &record })?;
     for number in 1.. {
@@ -52,7 +52,8 @@ pub async fn submit(store: &Client, secret: &Secret, request: Request) -> Result
     Err(Error::new("no number is free"))
 }
 
-/// Writes a record, unless its key has changed since `entry` was read. Returns true if it was written.
+/// Writes a job's record, unless its key in the store has changed since `entry` was read. Returns true if it
+/// was written.
 async fn replace(
     store: &Client,
     secret: &Secret,

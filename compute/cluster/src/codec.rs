@@ -44,16 +44,16 @@ const READY_JOBS: usize = 8;
 
 pub struct Codec {
     jobs: Arc<Jobs>,
-    /// Access to the store, for jobs that read keys.
+    /// Access to Quorate's key-value store, for jobs that read keys.
     store: Access,
-    /// Whether jobs may run commands here.
+    /// Whether jobs may run shell commands in this process.
     allows_commands: bool,
     ready: Mutex<VecDeque<(Arc<str>, Context)>>,
     others: BallistaPhysicalExtensionCodec,
 }
 
-/// The JSON header of an encoded stage. It is followed by any data that the driver has computed for the stage
-/// (`Setting::side`).
+/// The JSON header of an encoded stage. It is followed by any data that the job's scheduler has computed for
+/// the stage (`Setting::side`).
 #[derive(Deserialize, Serialize)]
 struct Header {
     job: String,

@@ -29,7 +29,7 @@ use crate::store::{Access, Entry, Keys};
 /// The state that all jobs of a scheduler share.
 pub struct Driver {
     pub store: Client,
-    /// Access to the store, for jobs that read keys.
+    /// Access to Quorate's key-value store, for jobs that read keys.
     pub access: Access,
     pub jobs: Arc<Jobs>,
     pub scheduler: Scheduler,
@@ -45,7 +45,7 @@ pub struct Driver {
     pub build: String,
 }
 
-/// A job's record, with the store's entry that holds it.
+/// A job's description and state, with the entry of the key-value store that holds it.
 struct Held {
     id: String,
     record: Record,

@@ -21,7 +21,8 @@ const RANGE_KEYS: i64 = 10_000;
 /// The number of keys in one response.
 const PAGE_KEYS: i64 = 500;
 
-/// Limits for one transaction. They stay below the store's own limits of 128 operations and 1.5 MiB.
+/// Limits for one transaction that writes a job's output as keys. They stay below the key-value store's own
+/// limits of 128 operations and 1.5 MiB.
 const TRANSACTION_KEYS: usize = 100;
 const TRANSACTION_BYTES: usize = 1 << 20;
 

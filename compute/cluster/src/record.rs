@@ -99,8 +99,8 @@ pub struct Files {
 }
 
 impl Record {
-    /// Returns this record as signed JSON, to be written over `entry`. The signature is valid for the key's
-    /// next version.
+    /// Returns this job record as signed JSON, to be written over `entry`. The signature is valid for the
+    /// next version of the job's key in the store.
     pub fn after(&self, id: &str, entry: &Entry, secret: &Secret) -> Result<Vec<u8>, Error> {
         secret.sign(&place(id, entry.created, entry.version + 1), self)
     }

@@ -61,7 +61,7 @@ pub struct Run {
     pub history: Arc<Mutex<History>>,
 }
 
-/// The accumulated progress and lineage of a job's finished plans.
+/// The accumulated progress and lineage (description of the stages) of a job's finished query plans.
 #[derive(Default)]
 pub struct History {
     progress: Progress,
@@ -220,7 +220,8 @@ impl Run {
                 history.lineage.push_str(&history::lineage(&graph));
                 return;
             }
-            // Ballista notifies its subscribers of the job's end just before it stores the graph, so retry.
+            // Ballista notifies its subscribers of the job's end just before it stores the job's graph of
+            // stages, so retry.
             sleep(Duration::from_millis(10)).await;
         }
     }

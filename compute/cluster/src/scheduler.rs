@@ -127,8 +127,8 @@ async fn lead(
         known.retain(|id, task: &mut tokio::task::AbortHandle| {
             match now.get(id).map(|(record, _)| &record.state) {
                 Some(state) if !state.has_ended() => return true,
-                // Do not abort the job's task. That task has marked the job as done, and still has files to
-                // remove.
+                // Do not abort the Tokio task that drives the job. It has marked the job as done, and still
+                // has files to remove.
                 Some(State::Done { .. }) => {}
                 _ => task.abort(),
             }

@@ -107,7 +107,8 @@ impl Secret {
         value.starts_with(SIGNATURE)
     }
 
-    /// Returns true if `value` was signed for `place` with the secret, or if no secret is set.
+    /// Returns true if `value` was signed for `place` (its location in the store) with the secret, or if no
+    /// secret is set.
     pub fn has_signed(&self, place: &str, value: &[u8]) -> bool {
         let Some(keys) = &self.0 else { return true };
         let parts = || {

@@ -111,7 +111,7 @@ impl From<&KeyValue> for Entry {
     }
 }
 
-/// The entries under a prefix, by key. The prefix is stripped from the keys.
+/// The key-value store's entries under a prefix, by key. The prefix is stripped from the keys.
 pub type Keys = BTreeMap<String, Entry>;
 
 /// Copies the keys that have this prefix, and keeps the copy up to date for as long as the receiver exists. A

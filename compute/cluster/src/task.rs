@@ -54,12 +54,12 @@ impl ExecutionEngine for Engine {
     }
 }
 
-/// Returns the folder in which the tasks of one of Ballista's jobs leave their reports.
+/// Returns the folder in which the tasks of one of Ballista's jobs leave their record counts.
 pub fn reports_folder(shared: PathBuf, job: &JobId) -> PathBuf {
     shared.join(format!("reports-{job}"))
 }
 
-/// Returns the job's shared folder, or `None` if the plan contains no `StageExec`.
+/// Returns the job's temporary folder that all machines share, or `None` if the plan contains no `StageExec`.
 fn shared_folder(plan: &Plan) -> Option<PathBuf> {
     if let Some(exec) = plan.downcast_ref::<StageExec>() {
         return Some(serde_json::from_str::<Job>(&exec.stage().job).ok()?.folder);

@@ -93,7 +93,7 @@ async fn keep(input: Plan, context: &Arc<TaskContext>) -> Result<Vec<Arc<Partiti
     kept.into_iter().collect()
 }
 
-/// Stores the partitions of one dataset.
+/// Stores the partitions of one persisted dataset, in memory or in spill files.
 struct Keeper {
     memory: Arc<MemoryReservation>,
     context: Arc<TaskContext>,

@@ -116,8 +116,8 @@ impl AnalyzerRule for Arithmetic {
     }
 }
 
-/// Replaces an operator by its checked form. DataFusion's type coercion has already run, so both operands
-/// have the same type.
+/// Replaces an operator by its overflow-checked form. DataFusion's type coercion has already run, so both
+/// operands have the same type.
 fn checked(expression: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let is_integer = |operand: &Expr| operand.get_type(schema).is_ok_and(|data_type| data_type.is_integer());
     match expression {

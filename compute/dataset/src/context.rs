@@ -45,13 +45,14 @@ impl Context {
         Context(Arc::new(Engine::new(settings, Job::default(), None)))
     }
 
-    /// Creates the context of a job's driver, whose actions run on a cluster.
+    /// Creates the context of a job's driver, the process that coordinates the job. The context's actions run
+    /// on a compute cluster.
     pub fn on(cluster: Arc<dyn Cluster>, job: &str, settings: &Settings) -> Self {
         Context(Arc::new(Engine::new(settings, Job::new(job, false), Some(cluster))))
     }
 
     /// Creates a context for an executor of a cluster. The executor runs the job's function again in this
-    /// context, to rebuild the stages that the driver has built.
+    /// context, to rebuild the stages that the driver (the process that coordinates the job) has built.
     pub fn replay(job: &str, settings: &Settings) -> Self {
         Context(Arc::new(Engine::new(settings, Job::new(job, true), None)))
     }

@@ -29,8 +29,8 @@ pub struct Dataset<T> {
     /// The steps of the current stage: those applied to `inputs` so far.
     pub(crate) steps: Vec<Step>,
     pub(crate) produce: Produce<T>,
-    /// True if the records are exactly the output of the only input node. The method `node` can then return
-    /// that input, instead of adding a stage that decodes and encodes the records.
+    /// True if the records are exactly the output of the only input node in the dataset graph. The method
+    /// `node` can then return that input, instead of adding a stage that decodes and encodes the records.
     is_stored: bool,
 }
 
@@ -47,18 +47,19 @@ impl<T> Clone for Dataset<T> {
 }
 
 impl<T: 'static> Dataset<T> {
-    /// Creates a dataset at the beginning of a stage.
+    /// Creates a dataset at the beginning of a stage (the user code between two shuffles).
     pub(crate) fn new(engine: &Arc<Engine>, inputs: Vec<Arc<Node>>, step: Step, produce: Produce<T>) -> Self {
         Dataset { engine: engine.clone(), inputs, steps: vec![step], produce, is_stored: false }
     }
 
-    /// Adds a step to the same stage.
+    /// Adds a step, such as `map`, to the dataset's current stage, without a shuffle in between.
     pub(crate) fn then<U>(&self, step: Step, produce: Produce<U>) -> Dataset<U> {
         let steps = self.steps.iter().copied().chain([step]).collect();
         Dataset { engine: self.engine.clone(), inputs: self.inputs.clone(), steps, produce, is_stored: false }
     }
 
-    /// Ends the current stage, and returns its node. `write` produces the stage's output records.
+    /// Ends the current stage, and returns its node in the dataset graph. `write` produces the stage's output
+    /// records.
     pub(crate) fn stage<U: Row>(
         &self,
         step: Option<Step>,
@@ -194,7 +195,8 @@ impl<K: 'static, V: 'static> Dataset<(K, V)> {
 }
 
 impl<T: Row> Dataset<T> {
-    /// Returns a dataset that decodes its records from a node's output, starting at the column `from`.
+    /// Returns a dataset that decodes its records from the output of a node of the dataset graph, starting at
+    /// the column `from`.
     pub(crate) fn read(engine: &Arc<Engine>, node: Arc<Node>, from: usize, step: Step) -> Self {
         let produce = move |_: &Task, inputs: &mut [Input], sink: &mut dyn FnMut(T) -> Flow| {
             while let Some(batch) = inputs[0].next()? {
@@ -213,7 +215,7 @@ impl<T: Row> Dataset<T> {
         Dataset { is_stored: false, ..Dataset::read(engine, node, 0, step) }
     }
 
-    /// Returns the node that produces the records as columns.
+    /// Returns the node of the dataset graph that produces the records as columns.
     pub(crate) fn node(&self) -> Arc<Node> {
         if self.is_stored {
             return self.inputs[0].clone();

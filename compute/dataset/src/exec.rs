@@ -61,8 +61,9 @@ pub struct Setting {
     /// If a task runs only some of the stage's partitions, it renumbers them from 0. This list then maps each
     /// of the task's numbers to the partition's number in the whole plan.
     pub partitions: Vec<usize>,
-    /// Side data: a value that the driver computed for the stage, such as the key ranges of a sort. It is
-    /// stored here rather than captured in a closure, so that it can be sent to executors.
+    /// Side data: a value that the process coordinating the job has computed for the stage, such as the key
+    /// ranges of a sort. It is stored here rather than captured in a closure, so that it can be sent to
+    /// executors.
     pub side: Option<RecordBatch>,
     /// Whether the stage reads only data from outside the plan, such as files. Errors of its inputs are then
     /// reported as errors of its first step.
@@ -80,7 +81,7 @@ pub struct StageExec {
 }
 
 impl StageExec {
-    /// Creates the node. All inputs must have the same number of partitions.
+    /// Creates the query plan's node that runs `stage`. All inputs must have the same number of partitions.
     pub fn new(stage: Arc<Stage>, inputs: Vec<Arc<dyn ExecutionPlan>>, setting: Setting) -> Self {
         let partitions =
             inputs.first().map_or(1, |input| input.properties().output_partitioning().partition_count());

@@ -1,4 +1,4 @@
-//! Records that arrive sorted by key, read one group at a time.
+//! Records that arrive sorted by key, read one key with its values at a time.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -22,7 +22,7 @@ pub struct Groups<'a, K: Row, V: Row> {
     from: usize,
     batch: Option<(RecordBatch, K::Reader, V::Reader)>,
     row: usize,
-    /// The key of the group that is being read.
+    /// The key whose values are being read.
     key: Option<K>,
 }
 
@@ -44,7 +44,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(true)
     }
 
-    /// Moves to the next group, skipping the unread rest of this one.
+    /// Moves to the next key, skipping the unread values of the current one.
     pub fn next_key(&mut self) -> Flow<Option<K>> {
         while self.fill()? {
             let Some((_, keys, _)) = &self.batch else { break };
@@ -70,7 +70,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Ok(Some(values.get(self.row - 1)))
     }
 
-    /// Returns all values of the group, which must fit into memory.
+    /// Returns all values of the current key. They must fit into memory.
     pub fn values(&mut self) -> Flow<Vec<V>> {
         let mut values = vec![];
         while let Some(value) = self.next_value()? {

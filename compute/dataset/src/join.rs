@@ -51,7 +51,7 @@ impl<K: Key, W: Row> Matches<K, W> {
         self.values.push((value, before));
     }
 
-    /// Returns true if the table needs more memory than it can get, or has run out of indexes.
+    /// Returns true if the join's hash table needs more memory than it can get, or has run out of indexes.
     fn is_full(&mut self) -> bool {
         let values = self.values.capacity() * size_of::<(W, u32)>();
         let bytes = self.heap_bytes + self.latest.allocation_size() + values;

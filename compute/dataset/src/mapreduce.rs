@@ -101,7 +101,7 @@ fn map<J: MapReduce>(input: &Dataset<J::Input>, step: Step, job: Arc<J>) -> Arc<
         };
         let mut table = Table::<J::Key, J::Value>::new(task, step.name);
         // Combine until `job.combine` first declines to combine a value. From then on, pairs are sent
-        // directly, because the table would be only overhead.
+        // directly, because the hash table for combining would be only overhead.
         let mut combines = true;
         produce(task, inputs, &mut |record| {
             let mut add = |(key, value): (J::Key, J::Value)| {

@@ -78,19 +78,19 @@ pub struct Range {
     pub input: Arc<Node>,
     pub sample: Arc<Stage>,
     pub route: Arc<Stage>,
-    /// Computes the keys at which partitions begin. Its arguments are the samples, the number of partitions,
-    /// and `descending`.
+    /// Computes the keys at which partitions begin. Its arguments are the sampled keys, the number of
+    /// partitions, and `descending`.
     pub bounds: fn(&[RecordBatch], usize, bool) -> Result<RecordBatch>,
     pub keys: usize,
     pub descending: bool,
 }
 
-/// Translates nodes into a DataFusion plan.
+/// Translates nodes of the dataset graph into a DataFusion plan.
 #[derive(Clone)]
 pub struct Planner {
     pub context: Arc<TaskContext>,
-    /// If true, planning runs the jobs that the plan depends on: those that sample keys or fill a cache. If
-    /// false, the plan can be shown, but not run.
+    /// If true, planning runs the computations that the plan depends on: those that sample keys or fill a
+    /// cache. If false, the plan can be shown, but not run.
     pub runs_jobs: bool,
 }
 

@@ -60,7 +60,7 @@ pub fn commit(partial: &Path, parts: &[Part], extension: &str, folder: &Path) ->
     filesystem::publish(partial, &parts.iter().map(names).collect::<Vec<_>>(), folder)
 }
 
-/// Like [`commit`], but for an output that is a single file: renames the only part to `file`.
+/// Like [`commit`], but for an output that is a single file: renames the only file in `parts` to `file`.
 pub fn commit_file(partial: &Path, parts: &[Part], file: &Path) -> io::Result<()> {
     let [part] = parts else {
         return Err(io::Error::other(format!("there are {} parts for one file", parts.len())));

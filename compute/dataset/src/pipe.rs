@@ -29,12 +29,12 @@ impl Group {
 
     fn kill(&self) {
         if let Some(pid) = *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            // The group may have exited already.
+            // The process group may have exited already.
             let _ = kill_process_group(pid, Signal::KILL);
         }
     }
 
-    /// Waits for the command to exit, and kills any processes that it has left running in its group.
+    /// Waits for the command to exit, and kills any processes that it has left running in its process group.
     fn end(&self, child: &mut Child) -> io::Result<ExitStatus> {
         // Wait without reaping the command. Its process id cannot be reused before `child.wait()`, so the
         // kill below cannot hit an unrelated process group.
@@ -72,7 +72,8 @@ pub type Variables = Vec<(&'static str, String)>;
 /// writes that command's lines.
 pub type Feed<'a> = dyn FnMut(&mut Lines) -> Flow + Send + 'a;
 
-/// The input of the commands. If there are several commands, each starts when the previous one has ended.
+/// The standard input of a task's shell commands. If there are several commands, each starts when the
+/// previous one has ended.
 pub struct Lines {
     requests: SyncSender<Variables>,
     inputs: Receiver<ChildStdin>,

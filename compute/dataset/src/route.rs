@@ -13,7 +13,7 @@ use datafusion::physical_plan::repartition::BatchPartitioner;
 use crate::plan::columns;
 use crate::row::Row;
 
-/// Returns, for each partition, a number that hashes to it.
+/// Returns, for each partition, a number that DataFusion's hash partitioning sends to that partition.
 pub fn routes(partitions: usize) -> Result<Vec<u64>> {
     // This many candidate numbers are tried per partition. The chance that none of the candidates
     // hashes to a given partition is less than 1 in 10^20.

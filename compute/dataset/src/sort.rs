@@ -1,6 +1,6 @@
 //! Sorting a whole dataset.
 //!
-//! A first job samples the keys, and divides them into ranges with about the same number of records. Each
+//! A first pass samples the keys, and divides them into ranges with about the same number of records. Each
 //! range gets a partition. Then each record goes to the partition of its key's range, and every partition is
 //! sorted.
 

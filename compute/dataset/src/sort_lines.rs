@@ -14,7 +14,7 @@ use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 use crate::table::Table;
 
-/// The table that counts duplicate lines is flushed when it holds this many distinct lines.
+/// The hash table that counts duplicate lines is flushed when it holds this many distinct lines.
 const COUNTED_LINES: usize = 1 << 18;
 
 /// The text before a line's first tab, and the text after it if the line has a tab.

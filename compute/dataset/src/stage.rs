@@ -43,8 +43,8 @@ impl fmt::Debug for Stage {
     }
 }
 
-/// The threads of one job. A job ends only when all its threads have ended, so that none of its code runs or
-/// writes afterwards.
+/// The threads of one computation, such as a `collect`. The computation ends only when all its threads have
+/// ended, so that none of its code runs or writes afterwards.
 pub struct Threads(Arc<Semaphore>);
 
 impl Threads {
@@ -71,8 +71,8 @@ pub struct Task {
     pub out: Sender<Result<RecordBatch>>,
     pub counters: Mutex<BTreeMap<String, u64>>,
     pub side: Option<RecordBatch>,
-    /// A permit of the job's [`Threads`]. The task holds it while it runs, so that
-    /// the job waits for the task.
+    /// A permit of the computation's [`Threads`]. The task holds it while it runs, so that the computation
+    /// waits for the task.
     pub thread: Option<OwnedSemaphorePermit>,
 }
 

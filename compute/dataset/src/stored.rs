@@ -24,7 +24,7 @@ use crate::row::Row;
 use crate::stage::{Input, Stage, Task};
 use crate::step::{Flow, Step};
 
-/// The stages that write and read the files.
+/// The stages that write and read the files of a dataset that is persisted on a cluster.
 pub struct Stored {
     write: Arc<Stage>,
     read: Arc<Stage>,

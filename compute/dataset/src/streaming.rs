@@ -64,8 +64,8 @@ impl Dataset<(Text, Text)> {
     }
 }
 
-/// Handles a line of a command's standard error: adds a counter report to its counter, drops a status report,
-/// and forwards any other line to this process's standard error.
+/// Handles a line of a command's standard error: adds the amount in a `reporter:counter:` line to its
+/// counter, drops a `reporter:status:` line, and forwards any other line to this process's standard error.
 fn report(task: &Task, line: &[u8]) {
     let text = std::str::from_utf8(line).unwrap_or_default().trim_end();
     if text.starts_with("reporter:status:") {

@@ -181,7 +181,7 @@ impl Whole {
         Whole { data_type: args.return_type().clone(), name: args.name.to_owned() }
     }
 
-    /// Casts the values to the wide type.
+    /// Casts the values to `WIDE`, the 128-bit type in which they are added.
     fn widen(&self, values: &[ArrayRef]) -> Result<[ArrayRef; 1]> {
         let wide: Decimal128Array = match &self.data_type {
             DataType::Int64 => values[0].as_primitive::<Int64Type>().unary(i128::from),

@@ -63,7 +63,7 @@ impl<K: Key, V: Row> Table<K, V> {
         }
     }
 
-    /// Returns true if the table needs more memory than it can get.
+    /// Returns true if the hash table needs more memory than it can get.
     #[inline]
     pub fn is_full(&mut self) -> bool {
         let bytes = self.heap_bytes + self.entries.allocation_size();
@@ -80,12 +80,12 @@ impl<K: Key, V: Row> Table<K, V> {
         granted
     }
 
-    /// Empties the table. The memory stays reserved until the iterator is dropped.
+    /// Empties the hash table. The memory stays reserved until the iterator is dropped.
     pub fn into_rows(self) -> Rows<K, V> {
         Rows { entries: self.entries.into_iter(), _memory: self.memory }
     }
 
-    /// Empties the table and gives its memory back.
+    /// Empties the hash table and gives its memory back.
     pub fn drain(&mut self) -> IntoIter<K, V> {
         self.heap_bytes = 0;
         self.granted_bytes = 0;

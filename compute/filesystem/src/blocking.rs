@@ -9,7 +9,8 @@ use tokio::task::block_in_place;
 const CONCURRENT_FILES: usize = 16;
 
 /// Runs a blocking call. If this thread is a worker of a Tokio runtime, its other tasks move to another
-/// worker. So a slow S3 server cannot delay the task that renews this process's lease in the store.
+/// worker. So a slow S3 server cannot delay the task that renews this process's lease in Quorate's key-value
+/// store.
 pub fn blocking<T>(wait: impl FnOnce() -> T) -> T {
     let has_workers =
         Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::inferred_type::InferredType;
 use crate::{number, time};
 
-/// The kind of a value, by its first character.
+/// The kind of a JSON value, by its first character.
 pub enum Token<'a> {
     Null,
     Boolean,
@@ -100,7 +100,7 @@ pub fn items(json: &str) -> Result<Vec<&str>, serde_json::Error> {
 
 pub type Members<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
-/// Returns the members of an object, in the order in which they are written.
+/// Returns the names and values of a JSON object, in the order in which they are written.
 pub fn members(json: &str) -> Result<Members<'_>, serde_json::Error> {
     serde_json::from_str::<Object>(json).map(|object| object.0).or_else(|error| {
         let masked = masked(json).ok_or(error)?;

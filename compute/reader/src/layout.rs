@@ -40,7 +40,7 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// How records are written.
+/// The format of one input file, with the details needed to read it.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum Form {
     Csv {

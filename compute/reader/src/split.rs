@@ -15,7 +15,7 @@ use crate::json::Arrangement;
 use crate::layout::{FileLayout, Form, Layout};
 use crate::records::{Dialect, Fields};
 
-/// The minimum size of a part: smaller parts are not worth a reader.
+/// The minimum size of the part of a file that one reader gets: smaller parts are not worth a reader.
 pub const PART_BYTES: u64 = 256 << 10;
 
 /// The number of bytes that are read after an offset to find the beginning of a record.

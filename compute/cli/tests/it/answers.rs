@@ -61,7 +61,8 @@ fn a_sum_that_fits_keeps_its_type() {
     let found = printed(&["sql", groups, "--format", "csv"]);
     let (_, sums) = found.split_once('\n').unwrap();
     assert_eq!(sums, "1,9223372036854775800,-9\n2,-9223372036854775800,-9223372036854775808\n3,,\n");
-    // With this many groups, DataFusion skips partial aggregation and shuffles the rows as they are.
+    // With this many `GROUP BY` groups, DataFusion skips partial aggregation and shuffles the rows as they
+    // are.
     let many = "SELECT count(*), count(s), sum(s) FROM (SELECT v, sum(v) FILTER (WHERE v % 2 = 0) AS s FROM generate_series(1, 300000) AS t(v) GROUP BY v)";
     assert!(printed(&["sql", many, "--format", "csv"]).ends_with("\n300000,150000,22500150000\n"));
     for distinct in ["", "DISTINCT "] {

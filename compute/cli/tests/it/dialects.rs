@@ -128,7 +128,7 @@ fn json(rows: &[Row], order: &[usize], (begin, between, end): (&str, &str, &str)
         let member = |at: &usize| match &values[*at] {
             Some(Ok(value)) => Some(format!("\"{}\":{value}", COLUMNS[*at])),
             Some(Err(text)) => Some(format!("\"{}\":{}", COLUMNS[*at], serde_json::to_string(text).unwrap())),
-            // Omit some nulls: a missing JSON member must be read as null, too.
+            // Omit some nulls: a missing JSON field must be read as null, too.
             None if at.is_multiple_of(2) => None,
             None => Some(format!("\"{}\": null", COLUMNS[*at])),
         };

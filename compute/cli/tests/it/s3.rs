@@ -224,7 +224,7 @@ fn the_next_scheduler_completes_an_output() {
         });
         let expected: BTreeMap<String, String> =
             expected.into_iter().map(|(name, text)| (name.into(), text.into())).collect();
-        // The second round simulates a scheduler that died after publishing the output, but before
+        // The loop's second iteration simulates a scheduler that died after publishing the output, but before
         // updating the job's record. It uses a new job id, because this scheduler remembers the first job.
         for key in ["/compute/jobs/x-1", "/compute/jobs/x-2"] {
             cluster.store(&["put", key, &record.to_string()]);

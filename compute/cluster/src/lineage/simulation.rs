@@ -129,7 +129,8 @@ struct World {
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum End {
     Right,
-    /// The result is lost. The driver notices when it fetches the result, and runs the plan again.
+    /// The result is lost. The driver, which coordinates the job, notices when it fetches the result, and
+    /// runs the plan again.
     ResultLost,
     Wrong(String),
     Failed(String),

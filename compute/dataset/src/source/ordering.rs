@@ -110,7 +110,7 @@ fn of_inputs(node: &LogicalPlan, column: &Column) -> Vec<ColumnLayout> {
     node.inputs().iter().find_map(of_input).unwrap_or_default()
 }
 
-/// Like `sources`, for a column of a node's output.
+/// Like `sources`, for a column of a plan node's output.
 fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
     match node {
         LogicalPlan::TableScan(scan) => {

@@ -84,8 +84,8 @@ impl Failed {
     /// Plans the statement with empty columns treated as numeric. By default a column without any value has
     /// the type text, which may cause a type error in the statement.
     async fn plan_with_empty_columns(&self, tables: &[FileTable]) -> Result<Option<LogicalPlan>> {
-        /// The maximum number of attempts. Each attempt treats a different subset of the empty columns as
-        /// numeric. The first attempt treats all of them as numeric.
+        /// The maximum number of attempts to plan the statement. Each attempt treats a different subset of
+        /// the empty columns as numeric. The first attempt treats all of them as numeric.
         const CHOICES: usize = 64;
         let empty = |table: &FileTable| -> Vec<String> {
             let columns = table.layout().columns.clone().into_iter().filter(is_empty);

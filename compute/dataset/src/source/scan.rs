@@ -48,7 +48,7 @@ impl ReadExec {
         Self::of_splits(layout, projection, partitions)
     }
 
-    /// Creates the node from the splits of each partition.
+    /// Creates the plan node from the splits (parts of files) of each partition.
     pub fn of_splits(
         layout: Arc<Layout>,
         projection: Vec<usize>,
@@ -62,7 +62,7 @@ impl ReadExec {
         Self::over(layout, projection, DataSourceExec::from_data_source(source))
     }
 
-    /// Creates the node over a plan that yields the splits.
+    /// Creates the plan node. Its input is a plan that yields the splits (parts of files) to read.
     pub fn over(layout: Arc<Layout>, projection: Vec<usize>, splits: Plan) -> Result<Self> {
         let schema = Arc::new(layout.schema().project(&projection)?);
         let properties = PlanProperties::new(

@@ -153,7 +153,7 @@ pub struct DatasetTable {
 }
 
 impl DatasetTable {
-    /// Creates a table of the records of a plan node, with these column names.
+    /// Creates a table of the records of a node of the dataset graph, with these column names.
     ///
     /// # Errors
     /// Fails if the number of names differs from the number of columns.

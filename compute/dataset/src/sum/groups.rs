@@ -24,7 +24,8 @@ type Large = HashMap<usize, i128, RandomState>;
 
 struct Sums<N> {
     small: Vec<N>,
-    /// The overflow from `small`, for each group that has any. A group's sum is `small` plus `large`.
+    /// The overflow from `small`, for each `GROUP BY` group that has any. A group's sum is `small` plus
+    /// `large`.
     large: Large,
 }
 
@@ -48,7 +49,8 @@ impl<N: ArrowNativeTypeOp + Into<i128> + TryFrom<i128>> Sums<N> {
         }
     }
 
-    /// Removes and returns the sums of the first groups. The remaining groups are renumbered from 0.
+    /// Removes and returns the sums of the first `GROUP BY` groups. The remaining groups are renumbered from
+    /// 0.
     fn take(&mut self, emit_to: EmitTo) -> Self {
         let small = emit_to.take_needed(&mut self.small);
         let all = std::mem::take(&mut self.large).into_iter();

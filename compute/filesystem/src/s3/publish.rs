@@ -24,8 +24,8 @@ use crate::s3::location::Location;
 use crate::s3::request::run;
 use crate::s3::upload::Upload;
 
-/// The object that reserves an output for one attempt. It contains the name of the folder in which that
-/// attempt has written its unpublished files.
+/// The object that reserves an output's name for one attempt at a job. It contains the name of the folder in
+/// which that attempt has written its unpublished files.
 pub const STARTED: &str = ".started";
 
 /// Hadoop's mark of a complete output.
@@ -138,8 +138,8 @@ fn by_copying(partial: &Location, names: &[Names], output: &Location) -> io::Res
     }
 }
 
-/// Reserves an output for `attempt`. Only one attempt can get the reservation. If that attempt calls this
-/// again, the call succeeds again.
+/// Reserves an output for one `attempt` at a job. Only one attempt can get the reservation. If that attempt
+/// calls this again, the call succeeds again.
 fn reserve(output: &Location, attempt: &str) -> io::Result<()> {
     let started = output.join(STARTED)?;
     if !output.exists()? {

@@ -10,8 +10,8 @@ use object_store::multipart::{MultipartStore, PartId};
 use crate::s3::location::Location;
 use crate::s3::request::Pending;
 
-/// The initial size of a part. An object has at most 10,000 parts, so the size grows by this much after every
-/// 1,000 parts. That allows objects of up to 429 GiB.
+/// The initial size of a part of a multipart upload. An object has at most 10,000 parts, so the size grows by
+/// this much after every 1,000 parts. That allows objects of up to 429 GiB.
 const PART_BYTES: usize = 8 << 20;
 
 pub struct Upload {

@@ -8,7 +8,8 @@ use quorate_harness::{Cluster, chaos, records};
 
 use crate::common::setup;
 
-/// The number of records to write: enough that the load lasts through every kill, yet few enough for a test.
+/// The number of key-value pairs to write: enough that the load lasts through every kill, yet few enough for
+/// a test.
 const RECORDS: usize = 4_000;
 
 quorate_harness::under_each_protocol!(records_survive_the_loss_of_the_leader_of_each_follower_and_of_all);

@@ -22,7 +22,7 @@ use crate::tls::office::Office;
 /// last.
 type Step = (&'static str, &'static str);
 
-/// Steps that test keys, leases and maintenance.
+/// Client commands that test keys, leases and maintenance.
 const DATA: &[Step] = &[
     ("put k1 v1", ""),
     ("put k1 v2 --prev-kv", ""),
@@ -71,7 +71,8 @@ const DATA: &[Step] = &[
     ("lock a false", ""),
 ];
 
-/// Steps that manage users and roles, enable authentication, use passwords, and disable authentication again.
+/// Client commands that manage users and roles, enable authentication, use passwords, and disable
+/// authentication again.
 const ACCESS: &[Step] = &[
     ("user add ann:secret", ""),
     ("user add ann:secret", ""),
@@ -120,7 +121,8 @@ struct Side {
 }
 
 impl Side {
-    /// Runs a step. Returns standard output, or the error message of a failure.
+    /// Runs one client command with its standard input. Returns standard output, or the error message of a
+    /// failure.
     fn step(&mut self, (line, input): Step, format: &str) -> Result<String, String> {
         let mut command = bare(&self.program);
         command.env("ETCDCTL_API", "3").args(["--endpoints", self.endpoint.trim_start_matches("http://")]);
@@ -159,7 +161,7 @@ impl Side {
         Ok(self.mask(&out))
     }
 
-    /// Masks the values that differ between two equal servers: ids, ports and times.
+    /// Masks the values that differ between two servers with the same data: ids, ports and times.
     fn mask(&self, text: &str) -> String {
         let port = self.endpoint.rsplit(':').next().expect("a port");
         let peer = (port.parse::<u16>().expect("a port") + 1).to_string();
@@ -196,7 +198,8 @@ impl Side {
     }
 }
 
-/// Runs the steps with two clients, each against a server of its own, and compares their outputs.
+/// Runs the commands in `steps` with two clients, each against a server of its own, and compares their
+/// outputs.
 fn compare(
     authority: Option<&Path>,
     clients: [&Path; 2],

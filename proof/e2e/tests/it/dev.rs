@@ -223,7 +223,7 @@ fn id(name: &str, endpoints: &str) -> String {
 fn remove(name: &str, endpoints: &str) {
     let id = id(name, endpoints);
     ok(&["node", "drain", &id, "--force", "--endpoints", endpoints]);
-    // `member remove` waits until the voters have been connected to each other for a while.
+    // `member remove` waits until the cluster's voting members have been connected to each other for a while.
     ok(&["member", "remove", &id, "--endpoints", endpoints]);
 }
 

@@ -1,4 +1,4 @@
-//! A store whose quota is used up, as clients and operators see it.
+//! A keyspace whose quota is used up, as clients and operators see it.
 
 use std::time::{Duration, Instant};
 
@@ -22,8 +22,8 @@ fn the_alarm_stays_while_writers_are_refused() {
         wait_until!(is_healthy() == healthy, TIMEOUT, "its health does not change");
     };
     wait_for(false);
-    // The store must stay full and unhealthy for longer than the interval at which the member
-    // checks for free space.
+    // The keyspace must stay full and unhealthy for longer than the interval at which the member checks for
+    // free space.
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_millis(1500) {
         assert!(!is_healthy() && put(5) != 200);

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The name of an environment variable that holds a number of seconds. If it is set,
 /// [`watches_survive_cancelled_calls_beside_them`] cancels 1,000 calls a second for that long. Otherwise that
-/// test runs 20 rounds without pausing.
+/// test runs 20 iterations without pausing.
 const CANCEL_SECONDS: &str = "QUORATE_CANCEL_SECONDS";
 
 /// What a client does on its connection. An error means that the server has closed the connection, or has not

@@ -109,7 +109,8 @@ async fn abandon(
     }
 }
 
-/// Waits until a queue has this many keys, or until the timeout. Returns the last [`count`].
+/// Waits until the queue of a lock or an election has this many keys, or until the timeout. Returns the last
+/// [`count`].
 async fn await_count(raw: &Raw, keys: usize, prefix: &'static str, end: &'static str) -> String {
     let begun = std::time::Instant::now();
     loop {

@@ -19,8 +19,8 @@ use tokio::task::JoinHandle;
 
 use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 
-/// The environment variable that sets how many keys are written before the first move. With 50000 keys the
-/// test takes a minute.
+/// The environment variable that sets how many keys are written before the data first moves to another
+/// cluster. With 50000 keys the test takes a minute.
 const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
 
 /// The longest time allowed between two acknowledged writes of one writer. It includes a margin for busy
@@ -29,7 +29,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 const WRITERS: usize = 4;
 
-/// The lease that a client keeps alive through all moves.
+/// The lease that a client keeps alive through all moves of the data between clusters.
 const KEPT: i64 = 7;
 
 /// A writer's result: a map from the revision of each acknowledged put to its key, and the longest time
@@ -303,8 +303,8 @@ async fn unusual_changes(endpoint: &str) {
     client.lease_grant(600, Some(LeaseGrantOptions::new().with_id(11))).await.expect("a lease");
 }
 
-/// While changes are copied, `quorate follow` is restarted and a member of the target is killed. Then the
-/// test switches to the target, and back to the source.
+/// While changes are copied, `quorate follow` is restarted and a member of the target cluster is killed. Then
+/// the test switches to the target, and back to the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_comes_along_and_back() {
     let mut old = start(1);
@@ -338,7 +338,8 @@ async fn every_change_comes_along_and_back() {
     connect(&from).await.put("it goes on", "", None).await.expect("put");
 }
 
-/// A client keeps renewing the lease at the source, so the lease must not expire at the target either.
+/// A client keeps renewing the lease at the source cluster of `quorate follow`, so the lease must not expire
+/// at the target either.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     let [old, new] = [0, 1].map(|_| start(1));
@@ -376,25 +377,27 @@ async fn what_cannot_come_along_is_said() {
     };
     let switch = |to: &str| refused(&["follow", "--from", &from, "--to", to, "--switch"], 1);
 
-    // A move of a cluster to itself is refused, and the source accepts writes afterwards.
+    // `quorate follow --switch` from a cluster to itself is refused, and the source accepts writes
+    // afterwards.
     let said = switch(&from);
     assert!(said.contains("the same cluster"), "{said}");
     connect(&from).await.put("k", "", None).await.expect("put");
 
-    // A target with a different history.
+    // `quorate follow` refuses a target keyspace whose history differs from the source's.
     let other = target(0);
     connect(&other).await.put("k/000001", "", None).await.expect("put");
     let said = switch(&other);
     assert!(said.contains("another history") && said.contains("k/0000"), "{said}");
 
-    // Another client writes to the target.
+    // Another client writes to the keyspace into which `quorate follow` copies.
     let shared = target(1);
     let follower = Follower::start(&from, &shared);
     connect(&shared).await.put("mine", "", None).await.expect("put");
     connect(&from).await.put("k", "", None).await.expect("put");
     follower.fails("somebody else writes to the target");
 
-    // The move is refused because a user was added at the source. Then that user is added at the target too.
+    // `quorate follow --switch` is refused because a user was added at the source. Then that user is added at
+    // the target too.
     let to = target(2);
     Follower::start(&from, &to).stop();
     connect(&from).await.user_add("late", "secret", None).await.expect("a user");
@@ -411,8 +414,8 @@ async fn what_cannot_come_along_is_said() {
     assert!(said.contains("must be filled again"), "{said}");
 }
 
-/// Tests a move whose source and target both require authentication. Also tests that an empty etcd is refused
-/// as the target, with advice on what to do.
+/// Tests `quorate follow` with a source and a target that both require authentication. Also tests that an
+/// empty etcd is refused as the target, with advice on what to do.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_come_along_and_an_empty_etcd_is_explained() {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
@@ -437,7 +440,8 @@ async fn users_come_along_and_an_empty_etcd_is_explained() {
     assert!(said.contains("etcdutl snapshot restore"), "{said}");
 }
 
-/// After Ctrl-C in the middle of a move, the source accepts writes again, so its clients can go on using it.
+/// After Ctrl-C in the middle of `quorate follow --switch`, the source cluster accepts writes again, so its
+/// clients can go on using it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_move_opens_the_source_again() {
     let (source, target) = (start(1), start(1));
@@ -457,7 +461,8 @@ async fn an_interrupted_move_opens_the_source_again() {
             ok(&["put", "key", "again", "--endpoints", &from]);
             return;
         }
-        // The move ended before the interrupt, so the source is closed to writes. Reopen it, and try again.
+        // `quorate follow --switch` ended before the interrupt, so the source is closed to writes. Reopen it,
+        // and try again.
         refused(&["put", "key", "again", "--endpoints", &from], 1);
         ok(&["alarm", "disarm", "--endpoints", &from]);
     }

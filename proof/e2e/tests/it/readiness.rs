@@ -129,7 +129,7 @@ impl Shown {
     }
 }
 
-/// Stops the observers, and fails if one of them has failed.
+/// Stops the tasks that observe the members' revisions, and fails if one of them has failed.
 async fn end(shown: &[Arc<Shown>], observers: Vec<JoinHandle<()>>) {
     shown.iter().for_each(|shown| shown.is_over.store(true, Ordering::SeqCst));
     for observer in observers {

@@ -71,7 +71,7 @@ async fn rolling_restarts_fail_no_request(protocol: &str) {
         })
         .collect();
     for round in 0..6 {
-        // Restart the leader in even rounds, and a follower in odd ones.
+        // Restart the leader in even iterations, and a follower in odd ones.
         let leader = cluster.leader().await;
         let at = if round % 2 == 0 { leader } else { (leader + 1) % 3 };
         cluster.stop(at);

@@ -16,8 +16,8 @@ use crate::common::{setup, start};
 
 const KEYS: usize = 10_000;
 
-/// Writes every kind of record: several versions of a key, deletions, leases, and values that span several
-/// pages of the snapshot file. Also compacts the history.
+/// Writes every kind of data that a snapshot holds: several versions of a key, deletions, leases, and values
+/// that span several pages of the snapshot file. Also compacts the history.
 async fn fill(client: &mut Client) {
     client.lease_grant(1000, Some(etcd_client::LeaseGrantOptions::new().with_id(77))).await.expect("a lease");
     let leased = PutOptions::new().with_lease(77);
@@ -44,7 +44,7 @@ async fn content(endpoint: &str) -> (Option<(u32, i64, i64)>, Vec<i64>) {
     let leased = client.get("leased", None).await.expect("get");
     let leases = client.leases().await.expect("leases");
     let leases = leases.leases().iter().map(|lease| lease.id()).chain([leased.kvs()[0].lease()]).collect();
-    // The hash covers all records and their revisions.
+    // The hash covers all stored versions of keys, and their revisions.
     (raw::hash_kv(endpoint, 0).await, leases)
 }
 

@@ -13,7 +13,7 @@ use super::generate::Op;
 pub enum Observation {
     Range(pb::RangeResponse),
     /// The answer to a range whose sort order allows ties. The values of the sort field are compared in
-    /// order. If the request has no limit, the records are compared too, as a set.
+    /// order. If the request has no limit, the key-value pairs are compared too, as a set.
     Ordered {
         header: i64,
         count: i64,

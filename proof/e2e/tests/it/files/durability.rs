@@ -130,8 +130,8 @@ fn the_last_member_goes_on_alone_with_its_objects(protocol: &str) {
     objects.insert("inline".into(), INLINE_BYTES);
     store.fill(BUCKET, &objects);
     store.await_copies(10);
-    // `verify` makes a linearizable read, which ensures that member 1 has every record of the bucket before
-    // that member continues alone.
+    // `verify` makes a linearizable read, which ensures that member 1 has the metadata of every object in the
+    // bucket before that member continues alone.
     store.verify(1, BUCKET, &objects);
     (0..3).for_each(|at| store.cluster.kill(at));
 

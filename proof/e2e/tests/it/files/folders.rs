@@ -37,8 +37,8 @@ fn assert_refused(store: &mut Store, at: usize, of: usize, words: &[&str]) {
     assert_eq!(packs::blocks(&folder(store, of)).len(), before);
 }
 
-/// Returns a store in which each member has all blocks in a folder outside its data directory. The `label`
-/// file of each folder already has the store's id.
+/// Returns a cluster in which each member has all blocks in a folder outside its data directory. The `label`
+/// file of each folder already has the id of the cluster's object store.
 fn filled(members: usize) -> (Store, Objects) {
     let mut store = Store { cluster: Cluster::prepare(Store::setup(members, "raft")) };
     (0..members).for_each(|at| launch(&mut store, at, at, &[]));
@@ -100,7 +100,7 @@ fn old_blocks_beside_a_new_or_restored_data_directory_stop_the_start() {
     assert!(restored.as_ref().is_ok_and(|output| output.status.success()), "{restored:?}");
     assert_refused(&mut store, 0, 0, &["another object store", ADOPT]);
 
-    // Remove the labels, to imitate the folders of release 0.3, which have none.
+    // Remove the label files, to imitate the block folders of release 0.3, which have none.
     fs::remove_file(folder(&store, 0).join("label")).expect("removed");
     fs::remove_file(home.join("old/files-label")).expect("removed");
     assert_refused(&mut store, 0, 0, &["not known to belong", ADOPT]);

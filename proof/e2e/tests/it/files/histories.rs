@@ -132,8 +132,8 @@ impl History {
         Ok(())
     }
 
-    /// Returns the current folder. When a new folder is due, the calling client first creates that folder's
-    /// keys.
+    /// Returns the folder of the bucket in which all clients work now. When a new folder is due, the calling
+    /// client first creates that folder's keys.
     fn folder(&self, roaming: &mut Roaming) -> Folder {
         let mut folders = self.folders.lock().expect("a count");
         if self.requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(FOLDER_REQUESTS) {

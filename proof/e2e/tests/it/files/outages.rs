@@ -179,7 +179,8 @@ fn a_forced_removal_is_not_refused() {
     let remove = ["member", "remove", &format!("m{lost}"), "--command-timeout=30s"];
     assert!(said(&cluster.run(&[left], &remove)).contains("no majority for keyspace t"));
     cluster.ok(left, &[&remove[..], &["--force"]].concat());
-    // The directory lists one replica now, but the group still needs the vote of the removed member.
+    // The cluster's directory lists one replica of `t` now, but its group still needs the vote of the removed
+    // member.
     let output = cluster.run(&[left], &["status"]);
     assert!(said(&output).contains("no majority of the replicas is left: keyspace t."), "{output:?}");
 }

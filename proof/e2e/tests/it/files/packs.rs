@@ -28,14 +28,15 @@ fn packs(folder: &Path) -> impl Iterator<Item = PathBuf> {
 pub fn blocks(folder: &Path) -> Vec<Block> {
     let mut blocks = Vec::new();
     for pack in packs(folder) {
-        // The pack may have been removed meanwhile.
+        // The pack file may have been removed meanwhile.
         let Ok(file) = File::open(&pack) else { continue };
         let mut slot = [0; SLOT_BYTES];
         let slots = pack.to_string_lossy().rsplit('-').next().map(|slots| u64::from_str_radix(slots, 16));
         let mut unused = 0;
         for number in 1..slots.expect("a name").expect("a number") {
-            // Slots are assigned in order, but concurrent writers may fill them out of order. So an unused
-            // slot does not mark the end; stop only after a long run of them.
+            // The index slots of a pack file, one for each block, are assigned in order, but concurrent
+            // writers may fill them out of order. So an unused slot does not mark the end; stop only after a
+            // long run of them.
             if unused > 256 || file.read_exact_at(&mut slot, number * SLOT_BYTES as u64).is_err() {
                 break;
             }

@@ -9,7 +9,7 @@ use super::store::{BLOCK_BYTES, BUCKET, Objects, Store, block_count, scaled, sma
 
 quorate_harness::under_each_protocol!(lost_disks_are_filled_again);
 
-/// Returns a store in which every member has every block, with its objects and the keys of their blocks.
+/// Returns a cluster in which every member has every block, with its objects and the keys of their blocks.
 fn filled(protocol: &str) -> (Store, Objects, Vec<packs::Key>) {
     let store = Store::start(protocol);
     let mut objects = small_blobs("", scaled(97, 997));

@@ -190,7 +190,7 @@ impl Store {
         serde_json::from_str(&shown).expect("JSON")
     }
 
-    /// Returns a member's row in the status.
+    /// Returns a member's row in the output of `quorate files status`.
     pub fn report(&self, at: usize) -> Value {
         let status = self.status(at);
         let rows = status["members"].as_array().expect("a list");

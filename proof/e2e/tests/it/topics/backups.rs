@@ -108,8 +108,8 @@ fn topics_are_restored_with_their_offsets() {
 }
 
 fn a_second_run_shares_the_records(source: &Cluster, folder: &str) {
-    // The large record may not be offloaded yet. If so, a later run has to copy the new segment. So repeat
-    // the backup until a run copies little.
+    // The large record may not be offloaded yet. If so, a later backup has to copy the new segment. So repeat
+    // the backup until it copies little.
     let copied = || json(source, &["backup", folder])["copied_bytes"].as_u64().expect("a number");
     assert!(copied() > LARGE_BYTES as u64);
     wait_until!(copied() < 500_000, TIMEOUT, "each run reads the segments again");

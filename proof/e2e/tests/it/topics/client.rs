@@ -232,7 +232,7 @@ impl Client {
         code(&self.retry(8, request, code))
     }
 
-    /// Returns the committed offset of a group, or -1 if it has none.
+    /// Returns the committed offset of a consumer group, or -1 if it has none.
     pub fn committed(&mut self, group: &str, topic: &str, partition: i32) -> i64 {
         let topics = Some(vec![offset_fetch::RequestTopic { name: topic.into(), indexes: vec![partition] }]);
         let request = offset_fetch::Request { group: group.into(), topics, ..Default::default() };

@@ -14,7 +14,7 @@ const GROUP: &str = "billing";
 const PARTITIONS: i32 = 2;
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// In each round, a partition gets 1.25 MiB, which is more than one segment.
+/// In each call of `round`, a partition gets 1.25 MiB, which is more than one segment.
 const BATCHES_PER_ROUND: usize = 40;
 const RECORDS_PER_BATCH: usize = 8;
 const RECORD_BYTES: usize = 4 << 10;
@@ -32,7 +32,8 @@ fn values(partition: usize, batch: usize) -> Vec<String> {
     (0..RECORDS_PER_BATCH).map(value).collect()
 }
 
-/// Lets each producer send the batches of one round, and runs `fault` once some of them are acknowledged.
+/// Lets each producer send its next `BATCHES_PER_ROUND` batches, and runs `fault` once some of them are
+/// acknowledged.
 fn round(cluster: &mut Cluster, producers: &mut [Producer], number: usize, fault: impl FnOnce(&mut Cluster)) {
     let acknowledged = &AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -95,7 +96,7 @@ fn acknowledged_records_come_once_and_in_order(cluster: &mut Cluster) {
     }
 }
 
-/// Joins the group as its only member, and returns the member's id and the generation.
+/// Joins the consumer group as its only consumer. Returns the consumer's id and the group's generation.
 fn join(client: &mut Client) -> (String, i32) {
     let mut request = join_group::Request {
         group: GROUP.into(),

@@ -16,7 +16,7 @@ use crate::released::program_of;
 
 const TOPIC: &str = "events";
 
-/// Returns the groups of one kind, as `quorate status` lists them.
+/// Returns the replicated groups of one kind, such as shards, as `quorate status` lists them.
 fn groups(cluster: &Cluster, kind: &str) -> Vec<Value> {
     let output = cluster.run(&[0], &["status", "--groups", "-w", "json"]);
     let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));

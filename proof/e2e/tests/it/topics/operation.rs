@@ -34,7 +34,8 @@ fn labelled(cluster: &Cluster, name: &str) -> BTreeMap<String, u64> {
 fn topics_and_consumer_groups_are_measured_and_administered() {
     let cluster = &start(3);
     let kafka = &mut client(cluster, &[0]);
-    // Topic `tN` gets N records in each of its two partitions. Group `gN` commits offset 1 in partition 0.
+    // Topic `tN` gets N records in each of its two partitions. Consumer group `gN` commits offset 1 in
+    // partition 0.
     for count in 1..=21 {
         let topic = format!("t{count}");
         kafka.create_topic(&topic, 2, &[]);

@@ -1,4 +1,4 @@
-//! Tests transactions that change keys and append records.
+//! Tests transactions that change keys and append records to topics.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -109,7 +109,7 @@ fn times_are_found_and_records_deleted_across_segments(cluster: &mut Cluster) {
     }
     assert_eq!(client.offset("times", 0, NEWEST), Ok(55));
 
-    // The new start is in the middle of a batch of the second segment.
+    // The partition's new start offset is in the middle of a batch of the second segment.
     assert_eq!(delete_before(&mut client, "times", 22), (Code::NONE, 22));
     assert_eq!(delete_before(&mut client, "times", 3), (Code::NONE, 22));
     assert_eq!(delete_before(&mut client, "times", 57).0, Code::OFFSET_OUT_OF_RANGE);

@@ -53,9 +53,10 @@ fn is_allowed(need: Need, grants: &[Grant]) -> bool {
     }
 }
 
-/// Checks every call in its oldest and its latest version. `grants` is `None` for a caller without a login.
+/// Checks every Kafka call in its oldest and its latest API version. `grants` is `None` for a caller without
+/// a login.
 fn check(connection: &mut Connection, samples: &[Sample], grants: Option<&[Grant]>) {
-    // `SaslAuthenticate` is skipped, because its sample would end the connection.
+    // `SaslAuthenticate` is skipped, because its sample request would end the connection.
     for sample in samples.iter().filter(|sample| sample.api != sasl_authenticate::Request::API) {
         let is_allowed = grants.map_or(sample.need == Need::Nothing, |it| is_allowed(sample.need, it));
         // `DescribeLogDirs` has an error code only from version 3 on.

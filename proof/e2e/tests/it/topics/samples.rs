@@ -43,9 +43,9 @@ pub struct Sample {
     pub need: Need,
     /// The error code that [`Sample::ask`] is expected to return for a caller with all rights.
     pub code: Code,
-    /// The request, encoded in its latest version, without the length prefix.
+    /// The request, encoded in its latest API version, without the length prefix.
     pub encoded: Vec<u8>,
-    /// Sends the request in a given version, and returns the `Debug` text of the response.
+    /// Sends the request in a given API version, and returns the `Debug` text of the response.
     send: Box<Exchange>,
 }
 
@@ -86,7 +86,8 @@ macro_rules! with {
     }};
 }
 
-/// Returns the samples for the topic [`TOPIC`], which has this id and at most two partitions.
+/// Returns a sample request of each Kafka call for the topic [`TOPIC`], which has this id and at most two
+/// partitions.
 pub fn all(topic_id: u128) -> Vec<Sample> {
     let mut all = of_records(topic_id);
     all.extend(of_topics().into_iter().chain(of_groups(topic_id)).chain(of_cluster()));
@@ -186,8 +187,8 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
     all
 }
 
-/// Returns the samples of the transaction calls. They use an unknown transactional id, so any call that
-/// reaches the transaction coordinator fails there.
+/// Returns sample requests for Kafka's transaction calls. They use an unknown transactional id, so any call
+/// that reaches the transaction coordinator fails there.
 fn of_transactions(topic_id: u128) -> Vec<Sample> {
     const ID: &str = "unknown";
     let added = m::add_partitions_to_txn::RequestTopic { name: TOPIC.into(), partitions: vec![0] };

@@ -57,7 +57,8 @@ impl Writer {
         kafka.retry(12, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].error
     }
 
-    /// Writes a value to both partitions of `t`, and adds an offset of the group `g` to the transaction.
+    /// Writes a value to both partitions of `t`, and adds an offset of the consumer group `g` to the
+    /// transaction.
     fn write(&self, kafka: &mut Client, value: &str, committed_offset: i64) {
         use txn_offset_commit::{Request, RequestPartition, RequestTopic};
         for partition in 0..2 {
@@ -100,8 +101,8 @@ fn stable_offset(kafka: &mut Client, topic: &str) -> i64 {
     kafka.retry(7, &request, |it| it.topics[0].partitions[0].error).topics[0].partitions[0].offset
 }
 
-/// Returns the error code and the committed offset of the group `g`. The request sets `require_stable`, so it
-/// gets an error while an open transaction has an offset pending.
+/// Returns the error code and the committed offset of the consumer group `g`. The request sets
+/// `require_stable`, so it gets an error while an open transaction has an offset pending.
 fn stable_commit(kafka: &mut Client) -> (Code, i64) {
     let topics = Some(vec![offset_fetch::RequestTopic { name: "t".into(), indexes: vec![0] }]);
     let request =

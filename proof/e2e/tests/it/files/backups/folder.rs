@@ -34,7 +34,8 @@ fn flip_a_bit(file: &Path) {
 #[test]
 fn a_second_run_copies_only_what_is_new_and_a_prune_keeps_what_is_needed() {
     let store = single();
-    // Write more than one page of records. Some objects are stored in blocks, the others inline.
+    // Write more objects than one page of a backup lists. Some objects are stored in blocks, the others
+    // inline.
     let size = |number| if number % 10 == 0 { 200_000 } else { 6000 };
     let mut objects: Objects = (0..1200).map(|number| (format!("{number:04}"), size(number))).collect();
     store.fill(BUCKET, &objects);
@@ -138,7 +139,7 @@ fn runs_that_fail_are_killed_or_overlap_harm_no_other() {
 
     cluster.kill(2);
     cluster.await_write(&[0]);
-    // Start a run that cannot finish: its standard error is a full pipe, so printing its progress blocks.
+    // Start a backup that cannot finish: its standard error is a full pipe, so printing its progress blocks.
     let (_unread, stderr) = full_pipe();
     let mut command = quorate();
     command.args(["backup", dir, "--endpoints", &cluster.endpoint(0)]);

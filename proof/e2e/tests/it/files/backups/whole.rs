@@ -166,8 +166,8 @@ fn describe(cluster: &Secure) -> Vec<String> {
     lines
 }
 
-/// Writes in rounds until `is_enough` is set. Each round puts the object `z` and then `a`, with a size that
-/// encodes the round's number.
+/// Writes in a loop until `is_enough` is set. Each iteration puts the object `z` and then `a`, with a size
+/// that encodes the iteration's number.
 fn write_rounds(mut s3: Client, acknowledged: &AtomicUsize, is_enough: &AtomicBool) {
     for round in (1..).take_while(|_| !is_enough.load(Ordering::SeqCst)) {
         for key in ["z", "a"] {

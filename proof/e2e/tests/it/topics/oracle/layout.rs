@@ -103,7 +103,7 @@ impl Message {
         Codec { version, is_flexible: self.flexible.contains(&version) }
     }
 
-    /// Encodes a request with its length prefix and header. Fields that the version lacks are left out.
+    /// Encodes a request with its length prefix and header. Fields that the API version lacks are left out.
     pub fn encode(&self, version: i16, correlation_id: i32, request: &Yaml) -> Vec<u8> {
         let codec = self.codec(version);
         let mut out = Vec::new();
@@ -129,7 +129,7 @@ impl Message {
         (correlation_id, response)
     }
 
-    /// Returns a value without the fields that this version lacks.
+    /// Returns a value without the fields that this API version lacks.
     pub fn project(&self, version: i16, value: &Yaml) -> Yaml {
         project(&self.fields, version, value)
     }

@@ -46,8 +46,9 @@ const OPAQUE: [&str; 11] = [
     "Documentation",
 ];
 
-/// Plays all scenes in turn. A scene is played several times, to cover all versions of its calls. These plays
-/// run at the same time, each with its own names for topics and groups.
+/// Plays all scenes (sequences of requests) in turn. A scene is played several times, to cover all API
+/// versions of its calls. These plays run at the same time, each with its own names for topics and consumer
+/// groups.
 pub fn all(scenes: &[Scene], layouts: &Layouts, port: u16, is_recording: bool) -> Answers {
     let mut answers = Answers::default();
     let mut count = 0;
@@ -74,7 +75,7 @@ struct Play<'a> {
     layouts: &'a Layouts,
     port: u16,
     is_recording: bool,
-    /// What `$` stands for in the names of topics and groups.
+    /// What `$` stands for in the names of topics and consumer groups.
     prefix: String,
     ids: BTreeMap<String, Yaml>,
 }

@@ -53,7 +53,7 @@ impl Scene {
         *api.versions.start().max(limit.start())..=*api.versions.end().min(limit.end())
     }
 
-    /// Returns how often the scene must be played so that each of its calls is sent in each version.
+    /// Returns how often the scene must be played so that each of its calls is sent in each API version.
     pub fn plays(&self) -> usize {
         self.steps.iter().map(|step| self.versions(&step.call).len()).max().unwrap_or(0)
     }
