@@ -22,8 +22,9 @@ use crate::error::BlockError;
 use crate::format::{Checksums, Key, Location, MAX_BLOCK_BYTES, PackName, Slot, piece_checksums};
 use crate::pack::Pack;
 
-/// A pack's header records the first slot that is not known to be durable. The header is updated each time
-/// this many bytes have been written, which bounds the data that must be checked on opening.
+/// A pack's header records the first slot of its table of blocks that is not known to be durable. The header
+/// is updated each time this many bytes have been written, which bounds the data that must be checked on
+/// opening.
 const CHECKPOINT_BYTES: u32 = 16 << 20;
 
 /// A block that is written, but perhaps not durable.
@@ -48,7 +49,7 @@ struct OpenPack<D: Disk> {
     pack: Arc<Pack<D>>,
     next_slot: u32,
     next_offset: u32,
-    /// The value that `next_offset` had when the header was last written.
+    /// The value that `next_offset` had when the pack file's header was last written.
     checkpoint: u32,
     pending: BTreeMap<Key, (Location, Appended)>,
 }
@@ -74,8 +75,8 @@ impl<D: Disk> OpenPack<D> {
         let (slot, offset, length) = (self.next_slot, self.next_offset, data.len() as u32);
         let location = Location { pack: self.pack.name.number, slot, offset, length };
         let written = self.pack.file.write_at(&[data], offset.into()).and_then(|()| {
-            // Advance the offset before writing the slot. A write that reports failure may still reach the
-            // disk, so no other block may use this space.
+            // Advance the offset before writing the block's slot in the pack file's table. A write that
+            // reports failure may still reach the disk, so no other block may use this space.
             self.next_offset = location.extent().end as u32;
             self.pack.write_slot(slot, Slot::Block { key, offset, length, checksums })
         });
@@ -205,7 +206,7 @@ impl<D: Disk> Blocks<D> {
         Ok(tail.open.insert(OpenPack { pack, next_slot: 1, next_offset, checkpoint: next_offset, pending }))
     }
 
-    /// Syncs the open pack. Appends go on meanwhile.
+    /// Syncs the open pack (the file that takes new blocks). Appends go on meanwhile.
     fn commit(&self, turn: &Turn<'_>) -> io::Result<()> {
         let open = lock(&self.tail).open.as_ref().map(|open| (open.pack.clone(), open.next_slot));
         let Some((pack, durable)) = open else { return Ok(()) };
@@ -217,8 +218,9 @@ impl<D: Disk> Blocks<D> {
         synced
     }
 
-    /// Completes a sync that covered all slots before slot number `durable`. Adds their blocks to the index,
-    /// and reports success to their writers. If there is a `failure`, abandons the pack instead.
+    /// Completes a sync that covered all slots of the open pack's table before slot number `durable`. Adds
+    /// their blocks to the index, and reports success to their writers. If there is a `failure`, abandons the
+    /// pack instead.
     fn complete(&self, _: &Turn<'_>, tail: &mut Tail<D>, durable: u32, failure: Option<&io::Error>) {
         if let Some(error) = failure {
             return self.abandon(tail, error);
@@ -264,7 +266,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Deletes the open pack if it is empty. Returns `None` if it has blocks, durable or pending.
+    /// Deletes the open pack (the file that takes new blocks) if it is empty. Returns `None` if it has
+    /// blocks, durable or pending.
     fn delete_if_empty(&self, tail: &mut Tail<D>) -> Option<io::Result<()>> {
         let is_empty = |open: &mut OpenPack<D>| {
             open.pending.is_empty() && self.index().remove_pack_if_empty(open.pack.name.number)
@@ -272,7 +275,8 @@ impl<D: Disk> Blocks<D> {
         tail.open.take_if(is_empty).map(|open| Pack::delete(&self.disk, open.pack.name))
     }
 
-    /// Frees blocks in the open pack. Returns `None`, and does nothing, if the pack has been closed.
+    /// Frees blocks in the open pack (the file that takes new blocks). Returns `None`, and does nothing, if
+    /// the pack has been closed.
     pub(crate) fn release_in_open_pack(
         &self,
         turn: &Turn<'_>,

@@ -50,22 +50,23 @@ pub struct Blocks<D: Disk> {
     /// receive the error for another thread's writes.
     pub(crate) reclaiming: Mutex<()>,
     index: Mutex<Index>,
-    /// The packs that could not be loaded, in ascending order; `None` until the disk has been listed.
+    /// The pack files that could not be loaded, in ascending order; `None` until the disk's files have been
+    /// listed.
     pub(crate) unloaded: Mutex<Option<Vec<PackName>>>,
     pub(crate) has_unlisted: AtomicBool,
     pub(crate) notices: Mutex<Vec<Notice>>,
 }
 
 impl<D: Disk> Blocks<D> {
-    /// Opens the store. Nothing is created before the first write. A damaged or unreadable pack is not an
-    /// error: see [`Blocks::take_notices`] and [`Blocks::load`].
+    /// Opens the block store. Nothing is created before the first write. A damaged or unreadable pack is not
+    /// an error: see [`Blocks::take_notices`] and [`Blocks::load`].
     pub fn open(disk: D, cluster: u64, options: Options) -> Result<Self, BlockError> {
         let blocks = Blocks::unloaded(disk, cluster, options);
         blocks.load()?;
         Ok(blocks)
     }
 
-    /// Creates the store without touching the disk. It has no blocks, and accepts none, before
+    /// Creates the block store without touching the disk. It has no blocks, and accepts none, before
     /// [`Blocks::load`].
     pub fn unloaded(disk: D, cluster: u64, options: Options) -> Self {
         let options = Options {
@@ -102,8 +103,8 @@ impl<D: Disk> Blocks<D> {
         self.index().is_sound(&key)
     }
 
-    /// Returns true if the disk may have blocks that the index lacks, because some packs or slots could not
-    /// be loaded. Never waits for the disk.
+    /// Returns true if the disk may have blocks that the index lacks, because some pack files, or slots in
+    /// their tables, could not be loaded. Never waits for the disk.
     pub fn has_unlisted(&self) -> bool {
         self.has_unlisted.load(Ordering::Acquire)
     }
@@ -158,8 +159,8 @@ impl<D: Disk> Blocks<D> {
         }
     }
 
-    /// Clears the doubt about a block. `data` is the whole block, and has passed its check. If the block may
-    /// exist only in the page cache, it is first rewritten and synced.
+    /// Clears the mark that a block is unreliable (*in doubt*). `data` is the whole block, and has passed its
+    /// check. If the block may exist only in the page cache, it is first rewritten and synced.
     fn end_doubt(&self, key: Key, name: PackName, location: Location, data: &Bytes) {
         let Some(doubt) = self.index().doubt(&key) else { return };
         if doubt == Doubt::Unsynced {

@@ -8,7 +8,7 @@ use crate::format::MAX_BLOCK_BYTES;
 /// The alignment of addresses, offsets and lengths in direct I/O.
 pub(crate) const ALIGN_BYTES: usize = 4 << 10;
 
-/// Transfers smaller than this go through the page cache.
+/// Disk reads and writes smaller than this go through the page cache.
 pub(crate) const LARGE_BYTES: usize = 256 << 10;
 
 const POOLED_BYTES: usize = MAX_BLOCK_BYTES + ALIGN_BYTES;

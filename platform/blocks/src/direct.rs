@@ -43,7 +43,7 @@ impl PackFile {
         PackFile { cached, path, space, direct: OnceLock::new() }
     }
 
-    /// Runs a transfer with direct I/O. Returns `None` if it must go through the page cache.
+    /// Runs a read or write with direct I/O. Returns `None` if it must go through the page cache.
     fn directly(
         &self,
         offset: u64,

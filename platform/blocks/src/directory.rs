@@ -31,16 +31,16 @@ const PROBE: &str = "probe";
 pub type DiskBlocks = Blocks<Directory>;
 
 impl DiskBlocks {
-    /// Opens the store in a folder. Locks the folder now if it exists, and otherwise at the first write.
-    /// Writes fail with [`BlockError::Full`] while [`has_room`] returns false.
+    /// Opens the block store in a folder. Locks the folder now if it exists, and otherwise at the first
+    /// write. Writes fail with [`BlockError::Full`] while [`has_room`] returns false.
     pub fn open_directory(path: &Path, cluster: u64) -> Result<Self, BlockError> {
         let blocks = Self::unloaded_directory(path, cluster);
         blocks.load()?;
         Ok(blocks)
     }
 
-    /// Like `open_directory`, but does not touch the disk: the store is [unloaded](Blocks::unloaded) until
-    /// `load` is called.
+    /// Like `open_directory`, but does not touch the disk: the block store is [unloaded](Blocks::unloaded)
+    /// until `load` is called.
     pub fn unloaded_directory(path: &Path, cluster: u64) -> Self {
         let (disk, has_label, space) = Default::default();
         let directory = Directory { path: path.into(), disk, has_label, space };
@@ -79,7 +79,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Returns the disk space that the packs use. Never waits for the disk.
+    /// Returns the disk space that the pack files use. Never waits for the disk.
     pub fn used_bytes(&self) -> u64 {
         self.space.used_bytes()
     }

@@ -25,7 +25,7 @@ pub(crate) type Checksums = [u32; MAX_BLOCK_BYTES / PIECE_BYTES];
 pub(crate) struct PackName {
     pub cluster: u64,
     pub number: u32,
-    /// The number of slots in the table, including the header slot.
+    /// The number of slots in the pack file's table of blocks, including the header slot.
     pub slots: u32,
 }
 
@@ -108,7 +108,8 @@ impl Slot {
         bytes
     }
 
-    /// Decodes a slot. Returns `None` if it is damaged or was never written.
+    /// Decodes a slot (an entry of a pack file's table). Returns `None` if it is damaged or was never
+    /// written.
     pub fn decode(bytes: &[u8; SLOT_BYTES], pack: &PackName, slot: u32) -> Option<Slot> {
         let word = |at: usize| u32::from_le_bytes(bytes.as_chunks().0[at]);
         if word(0) != pack.checksum(slot, &bytes[4..]) {

@@ -163,7 +163,7 @@ impl<D: Disk> Blocks<D> {
         is_better
     }
 
-    /// Returns true if the copy in the index is durable and passes its check now.
+    /// Returns true if the copy of this block that the index lists is durable and passes its check now.
     fn has_sound_copy(&self, key: &Key) -> bool {
         let index = self.index();
         let Some((name, location)) = index.get(key).filter(|_| index.is_sound(key)) else { return false };
@@ -171,8 +171,9 @@ impl<D: Disk> Blocks<D> {
         Pack::open_read_only(&self.disk, name).and_then(|pack| pack.read(key, location, 0, u32::MAX)).is_ok()
     }
 
-    /// Frees the space that is known to be unused. Then marks the pack as closed, if all its slots could be
-    /// decoded and `is_confirmed` is true. `is_confirmed` means that all its blocks are intact and durable.
+    /// Frees the space in a pack file that is known to be unused. Then marks the pack as closed, if all its
+    /// slots could be decoded and `is_confirmed` is true. `is_confirmed` means that all its blocks are intact
+    /// and durable.
     fn finish(
         &self,
         name: PackName,

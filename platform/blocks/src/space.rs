@@ -38,7 +38,7 @@ pub fn has_room(path: &Path) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
     pub usable_bytes: u64,
-    /// `None` if less than the reserve is free.
+    /// The free bytes minus the reserve (space that must stay free); `None` if less than the reserve is free.
     pub spare_bytes: Option<u64>,
 }
 

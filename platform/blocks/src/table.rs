@@ -9,11 +9,12 @@ use quorate_wal::{Disk, DiskFile};
 use crate::format::{Key, Location, SLOT_BYTES, Slot};
 use crate::pack::{Pack, slot_offset};
 
-/// The number of slots in a sector. A disk fails in units of whole sectors.
+/// The number of slots (entries of a pack file's table) in a disk sector. A disk fails in units of whole
+/// sectors.
 const SECTOR_SLOTS: usize = 512 / SLOT_BYTES;
 
-/// After this many unreadable sectors in a row, the rest of the table is skipped: each failed read can take
-/// seconds.
+/// After this many unreadable sectors in a row, the rest of the pack file's slot table is skipped: each
+/// failed read can take seconds.
 const MAX_FAILED_SECTORS: usize = 32;
 
 type SlotBytes = [u8; SLOT_BYTES];
@@ -21,14 +22,14 @@ type SlotBytes = [u8; SLOT_BYTES];
 #[derive(Default)]
 pub(crate) struct Table {
     pub file_bytes: u64,
-    /// The first slot that is not known to be durable.
+    /// The first slot of the pack file's table that is not known to be durable.
     pub durable: u32,
     pub is_closed: bool,
-    /// The number of the last used slot, plus one.
+    /// The number of the last used slot in the pack file's table, plus one.
     pub end: u32,
     /// The blocks, newest first.
     pub blocks: Vec<(Key, Location)>,
-    /// Slots that have no block, and whose space may not be free yet.
+    /// Slots of the pack file's table that have no block, and whose space may not be free yet.
     pub dead: Vec<u32>,
     /// The number of slots that may have a block, but cannot be read or decoded.
     pub unknown: usize,
@@ -37,7 +38,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Reads a pack's table. Fails if a read has failed and no block was found.
+    /// Reads the table that lists a pack file's blocks. Fails if a read has failed and no block was found.
     pub fn read<D: Disk>(pack: &Pack<D>) -> io::Result<Table> {
         let (name, file_bytes) = (pack.name, pack.file.size()?);
         let present = u32::try_from(file_bytes / SLOT_BYTES as u64).unwrap_or(u32::MAX).min(name.slots);
@@ -55,7 +56,7 @@ impl Table {
             table.add(pack, slot as u32, bytes);
         }
         if !has_header && table.end == 1 && file_bytes > name.data_offset().into() {
-            // The pack has data that no slot accounts for.
+            // The pack has data that no slot of its table accounts for.
             table.unknown += 1;
         }
         match table.failure.take_if(|_| table.blocks.is_empty()) {
@@ -81,7 +82,8 @@ impl Table {
         }
     }
 
-    /// Reads the first `count` slots. A slot that cannot be read is returned as bytes that cannot be decoded.
+    /// Reads the first `count` slots of a pack file's table. A slot that cannot be read is returned as bytes
+    /// that cannot be decoded.
     fn read_slots<D: Disk>(&mut self, pack: &Pack<D>, count: u32) -> Vec<SlotBytes> {
         let mut slots = vec![[0; SLOT_BYTES]; count as usize];
         let Err(error) = pack.file.read_at(slots.as_flattened_mut(), 0) else { return slots };

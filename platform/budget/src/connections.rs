@@ -95,7 +95,7 @@ impl Connections {
 
     /// Admits a connection without evicting. Returns `None` if the port is full or has too many
     /// unauthenticated connections. A warning is logged when the port becomes full. The next warning comes
-    /// only after a quarter of the slots have become free.
+    /// only after a quarter of the port's connection slots have become free.
     pub fn try_admit(self: &Arc<Self>) -> Option<Slot> {
         let mut state = self.state.lock();
         let is_full = state.open.len() >= state.limit;

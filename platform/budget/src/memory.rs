@@ -19,7 +19,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::Usage;
 use crate::client::{Client, Standing};
 
-/// How often a request that waits for memory looks for stalled lease holders to evict.
+/// How often a request that waits for memory looks for stalled clients that hold memory, in order to evict
+/// them.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Unauthenticated clients together may hold at most the budget's size divided by this number.
@@ -30,14 +31,14 @@ const STRANGERS_DIVISOR: usize = 8;
 pub struct Memory {
     /// The budget for requests and responses that are held in memory whole.
     pub bodies: Budget,
-    /// The budget for the data that streams buffer on the way to or from the disks.
+    /// The budget for the data that streamed uploads and downloads buffer on the way to or from the disks.
     pub blocks: Budget,
 }
 
 impl Memory {
     pub const DEFAULT_BYTES: usize = 1 << 30;
 
-    /// Splits `bytes` into a quarter for bodies and the rest for blocks.
+    /// Splits `bytes` into a quarter for request and response bodies, and the rest for streamed blocks.
     pub fn new(bytes: usize) -> Memory {
         Memory { bodies: Budget::new("bodies", bytes / 4), blocks: Budget::new("blocks", bytes - bytes / 4) }
     }
@@ -58,7 +59,7 @@ struct Shared {
     name: &'static str,
     all: Share,
     strangers: Share,
-    /// The client and the bytes of each lease, by lease number.
+    /// The client and the bytes of each memory lease, by lease number.
     holders: Mutex<HashMap<u64, (Client, usize)>>,
     next_lease: AtomicU64,
     refusals: AtomicU64,
@@ -91,8 +92,8 @@ impl Share {
         Share { limit, free: Arc::new(Semaphore::new(limit)) }
     }
 
-    /// Returns the permits needed for `bytes`. A request above the limit gets the whole budget, so that a
-    /// small budget still serves one request at a time.
+    /// Returns the semaphore permits needed for `bytes`. A request above the limit gets the whole budget, so
+    /// that a small budget still serves one request at a time.
     fn permits(&self, bytes: usize) -> u32 {
         u32::try_from(bytes.min(self.limit)).unwrap_or(u32::MAX)
     }
@@ -162,8 +163,8 @@ impl Budget {
         })
     }
 
-    /// Takes a lease for optional work, such as reading ahead. It is granted only while half of the budget
-    /// stays free.
+    /// Reserves memory for optional work, such as reading ahead. The `Lease` is granted only while half of
+    /// the budget stays free.
     pub fn acquire_spare(&self, client: &Client, bytes: usize) -> Option<Lease> {
         let mut shares = self.share_of(client).into_iter().chain([&self.0.all]);
         shares.all(|share| share.has_half_free_after(bytes)).then(|| self.take_now(client, bytes))?
@@ -212,9 +213,10 @@ impl Budget {
         Exhausted(self.0.name)
     }
 
-    /// Evicts stalled lease holders until the evicted leases add up to `bytes`. Unauthenticated holders are
-    /// evicted before authenticated ones. Within each class, the holder that is furthest behind the minimum
-    /// transfer rate goes first. Authenticated holders are evicted only if `waiter` is authenticated, too.
+    /// Evicts stalled holders of memory leases until the evicted leases add up to `bytes`. Unauthenticated
+    /// holders are evicted before authenticated ones. Within each class, the holder that is furthest behind
+    /// the minimum transfer rate goes first. Authenticated holders are evicted only if `waiter` is
+    /// authenticated, too.
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
         let stalled = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);

@@ -39,7 +39,7 @@ pub struct DirectoryEntry {
     /// The group's initial members. Only they may start with an empty store, and only before they have made a
     /// promise (cast a vote) in the group. All other members must receive a snapshot.
     pub founders: Vec<u64>,
-    /// The number of founders that must accept a write; 0 for a majority.
+    /// The number of the group's initial members (`founders`) that must accept a write; 0 for a majority.
     pub write_quorum: u32,
     pub settings: GroupSettings,
     /// The members that ought to have a replica, ascending.

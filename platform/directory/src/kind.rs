@@ -9,7 +9,8 @@ use alloc::string::String;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     Keyspace,
-    /// A bucket of the object store. Its group holds the records of the bucket's objects.
+    /// A bucket of the object store. Its group holds a record for each object: its metadata, and the body of
+    /// a small one.
     Bucket,
     /// An entry that says which members store one part of the buckets' blocks. It is placed and moved like a
     /// group, but no group runs for it.
@@ -41,7 +42,7 @@ impl GroupKind {
         }
     }
 
-    /// Returns the kind of the entry with this full name, which is determined by the name's prefix.
+    /// Returns the kind of the directory entry with this full name, which is determined by the name's prefix.
     pub fn of(name: &str) -> GroupKind {
         let has_prefix = |kind: &GroupKind| name.starts_with(kind.prefix());
         GroupKind::ALL.into_iter().rfind(has_prefix).unwrap_or(GroupKind::Keyspace)
@@ -52,7 +53,7 @@ impl GroupKind {
         [self.prefix(), own].concat()
     }
 
-    /// Returns true if members run a consensus group for such an entry.
+    /// Returns true if members run a consensus group for a directory entry of this kind.
     pub fn has_consensus(self) -> bool {
         match self {
             GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Shard => true,
@@ -70,8 +71,8 @@ impl GroupKind {
 }
 
 /// Returns true for a system group: a group that its service needs for every request, such as the bucket with
-/// S3's access keys. Such a group has a replica on every voter. Its name, without the kind's prefix, begins
-/// with a dot. Users cannot choose such a name.
+/// S3's access keys. Such a group has a replica on every voting member of the cluster. Its name, without the
+/// kind's prefix, begins with a dot. Users cannot choose such a name.
 pub fn is_system_group(name: &str) -> bool {
     name.starts_with('.')
 }

@@ -69,8 +69,8 @@ pub enum DirectoryChange {
     Delete {
         name: String,
     },
-    /// Sets where the replicas of these entries ought to be, which starts a move. Entries that no
-    /// longer exist are skipped.
+    /// Sets where the replicas of these directory entries (groups or volumes) ought to be, which starts a
+    /// move. Entries that no longer exist are skipped.
     Place(Vec<Placement>),
     /// Reports that the groups now have exactly these members, which ends their moves. A report is ignored if
     /// its placement is no longer wanted. From level 5 on, all these reports are ignored, because
@@ -83,8 +83,8 @@ pub enum DirectoryChange {
         member: u64,
         settings: NodeSettings,
     },
-    /// Like [`Create`](Self::Create) with default settings, but creates several entries atomically: either
-    /// all or none. `groups` has the name and the replicas of each. Requires level 5.
+    /// Like [`Create`](Self::Create) with default settings, but creates several groups or volumes atomically:
+    /// either all or none. `groups` has the name and the replicas of each. Requires level 5.
     CreateAll {
         kind: GroupKind,
         write_quorum: u32,
@@ -99,7 +99,8 @@ pub enum DirectoryChange {
     IdentifyStore {
         id: u64,
     },
-    /// Sets the default number of replicas, for entries that do not set their own. Requires level 6.
+    /// Sets the default number of replicas, for groups and volumes that do not set their own. Requires level
+    /// 6.
     DefaultReplicas(u32),
     /// See [`Directory::recover`]. The lost members are also removed from the cluster's table of members.
     /// Requires level 6.
@@ -107,7 +108,7 @@ pub enum DirectoryChange {
     /// Sets whether keyspaces without users of their own require clients to log in as users of the cluster.
     /// Requires level 6.
     CloseKeyspaces(bool),
-    /// Like [`Create`](Self::Create), for an entry of any kind. Requires level 6.
+    /// Like [`Create`](Self::Create), for a directory entry of any kind. Requires level 6.
     CreateGroup {
         kind: GroupKind,
         name: String,
@@ -188,7 +189,7 @@ impl Directory {
         is_sound.then_some(Directory { last_id, keyspaces, nodes, ..Directory::default() })
     }
 
-    /// Returns the greatest id that was ever given to an entry.
+    /// Returns the greatest id that was ever given to a group or volume.
     pub fn last_id(&self) -> u32 {
         self.last_id
     }
@@ -204,7 +205,7 @@ impl Directory {
         self.store_id.get_or_insert(id);
     }
 
-    /// Returns the default number of replicas, for entries that do not set their own.
+    /// Returns the default number of replicas, for groups and volumes that do not set their own.
     pub fn default_replicas(&self) -> u32 {
         self.replicas.unwrap_or(entry::DEFAULT_REPLICAS)
     }
@@ -219,8 +220,8 @@ impl Directory {
         self.replicas = (replicas > 0).then_some(replicas);
     }
 
-    /// Returns the number of replicas that an entry should have, or `None` if it should have a replica on
-    /// every voter. `name` does not include the kind's prefix.
+    /// Returns the number of replicas that a group or volume should have, or `None` if it should have a
+    /// replica on every voting member of the cluster. `name` does not include the kind's prefix.
     pub fn wanted_replicas(&self, name: &str, settings: &GroupSettings) -> Option<usize> {
         (!is_system_group(name)).then(|| self.replicas_for(settings))
     }
@@ -455,7 +456,8 @@ impl Directory {
     }
 }
 
-/// Returns the members of `wanted` that are voters. If `wanted` contains no voter, returns all voters.
+/// Returns the members of `wanted` that are voting members of the cluster. If `wanted` contains no voter,
+/// returns all voters.
 fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     let chosen: Vec<u64> = voters.iter().copied().filter(|id| wanted.contains(id)).collect();
     if chosen.is_empty() { voters.to_vec() } else { chosen }

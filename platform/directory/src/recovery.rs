@@ -8,16 +8,17 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::{Directory, DirectoryEntry};
 
-/// The log of a rebuilt group continues at the next multiple of this number, far above any replica's index.
+/// The log of a group that is rebuilt from one replica after a loss of quorum continues at the next multiple
+/// of this number, far above any replica's index.
 const INDEX_STEP: u64 = 1 << 40;
 
 /// An *order*: the instruction to rebuild a group from the replica on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub member: u64,
-    /// The index of the entry that makes the replica the only voter. The log has a gap before this index, so
-    /// every other replica needs a snapshot, and thereby drops any entries that the chosen replica lacks. The
-    /// index also shows whether the rebuild has been carried out.
+    /// The index of the log entry that makes the replica the only voter. The log has a gap before this index,
+    /// so every other replica needs a snapshot, and thereby drops any entries that the chosen replica lacks.
+    /// The index also shows whether the rebuild has been carried out.
     pub index: u64,
 }
 
@@ -28,7 +29,7 @@ impl Rebuild {
         Rebuild { member, index: (last / INDEX_STEP + 1).saturating_mul(INDEX_STEP) }
     }
 
-    /// Returns how often a group was rebuilt before its log reached this index.
+    /// Returns how often a group was rebuilt from a single replica before its log reached this index.
     pub fn count_before(index: u64) -> u64 {
         index / INDEX_STEP
     }
@@ -42,7 +43,7 @@ pub struct Recovery {
     /// removal from a group. Otherwise they could form a quorum, and keep alive the old version of a group
     /// that has been rebuilt without them.
     pub lost: BTreeSet<u64>,
-    /// For each group id, the latest instruction to rebuild that group.
+    /// For each group id, the latest instruction to rebuild that group from one of its replicas.
     pub rebuilds: BTreeMap<u32, Rebuild>,
 }
 

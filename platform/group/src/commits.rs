@@ -17,14 +17,16 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 
 use crate::kind::Context;
 
-/// The first byte of an entry that holds a commit record. No other command of a kind may begin with it.
+/// The first byte of a log entry that holds a record of the atomic commit protocol. No other command of a
+/// kind may begin with it.
 const RECORD_TAG: u8 = 3;
 
 pub fn encode_record(record: &Record) -> Bytes {
     Writer::whole(&(RECORD_TAG, Writer::whole(record)))
 }
 
-/// Decodes the commit record in an entry. Returns `None` if the entry holds another command.
+/// Decodes the record of the atomic commit protocol in a log entry. Returns `None` if the entry holds another
+/// command.
 pub fn decode_record(entry: &Bytes) -> Option<Result<Record, Malformed>> {
     (entry.first() == Some(&RECORD_TAG)).then(|| Reader::whole(Reader::whole(entry.slice(1..))?))
 }
@@ -32,8 +34,8 @@ pub fn decode_record(entry: &Bytes) -> Option<Result<Record, Malformed>> {
 #[derive(Debug)]
 pub struct Commits<R = Paper> {
     driver: Driver<R>,
-    /// Records that end a transaction. No client waits for them, so they are proposed with the next record,
-    /// or at the next tick.
+    /// Records of the commit protocol that end a transaction. No client waits for them, so they are proposed
+    /// with the next record, or at the next tick.
     end_records: Vec<Bytes>,
 }
 
@@ -84,7 +86,8 @@ impl<R: Rules> Commits<R> {
         self.step(state, Event::Drive(context.is_established), context)
     }
 
-    /// Reports a dropped record to the driver, which proposes it again a few ticks later.
+    /// Reports a record that the orderer has dropped to the commit protocol's driver, which proposes it again
+    /// a few ticks later.
     pub fn on_dropped<S: Resource>(&mut self, state: &State<S>, proposal: &Bytes) {
         if let Some(Ok(record)) = decode_record(proposal) {
             self.driver.step(state, Event::Lost(record), &mut Vec::new());
@@ -113,8 +116,8 @@ impl<R: Rules> Commits<R> {
                 other => others.push(other),
             }
         }
-        // The driver limits how many records may be proposed at a time, and the buffered `end_records` count
-        // towards that limit. So propose them once they take up a quarter of it.
+        // The commit protocol's driver limits how many of its records may be proposed at a time, and the
+        // buffered `end_records` count towards that limit. So propose them once they take up a quarter of it.
         if !context.proposals.is_empty() || self.end_records.len() >= max_proposed / 4 {
             context.proposals.append(&mut self.end_records);
         }

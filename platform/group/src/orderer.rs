@@ -83,7 +83,7 @@ pub struct Orderer<C: Consensus> {
     quiescence: Quiescence,
     is_machine_active: bool,
     is_suspended: bool,
-    /// A buffer for the core's effects, reused to avoid allocations.
+    /// A buffer for the consensus core's effects, reused to avoid allocations.
     effects: Vec<Effect<C::Message>>,
 }
 

@@ -13,7 +13,7 @@ use quorate_protocol::{Membership, NodeId, PeerStatus, Status};
 
 use crate::GroupId;
 
-/// The maximum number of entries by which a learner may lag when it is promoted to voter.
+/// The maximum number of log entries by which a learner may lag when it is promoted to voter.
 const MAX_LAG: u64 = 100;
 
 /// The desired membership of a group. The default value requests no change.
@@ -23,11 +23,11 @@ pub struct Target {
     /// Whether new voters join as learners until they have caught up. It is false in the first group, where
     /// the operator decides whether a member joins as a learner.
     learners_first: bool,
-    /// True if the directory records a move of this group. The directory must then be told when the target is
-    /// reached.
+    /// True if the directory records a move of this group. The directory must then be told when this target
+    /// membership is reached.
     pub(crate) is_moving: bool,
-    /// The applied index of the first group when this target was read from the directory. Targets can arrive
-    /// out of order, so a target never replaces another that has a higher `version`.
+    /// The applied index of the first group when this target membership was read from the directory. Targets
+    /// can arrive out of order, so a target never replaces another that has a higher `version`.
     pub version: u64,
 }
 
@@ -38,9 +38,10 @@ impl Target {
         Target { members, ..Target::default() }
     }
 
-    /// Returns the target of a group other than the first, or `None` if the group is deleted. The target
-    /// comes from the directory in `first`, the first group's state. Call this after a linearizable read of
-    /// the first group: a stale directory could name members that have removed their replicas.
+    /// Returns the target (desired membership) of a group other than the first, or `None` if the group is
+    /// deleted. The target comes from the directory in `first`, the first group's state. Call this after a
+    /// linearizable read of the first group: a stale directory could name members that have removed their
+    /// replicas.
     pub fn of_directory(first: &Meta, group: GroupId) -> Option<Self> {
         let (_, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
         Some(Target {
@@ -51,7 +52,7 @@ impl Target {
         })
     }
 
-    /// Returns the membership that the group has once the target is reached. Its write quorum is that of
+    /// Returns the membership that the group has once this `Target` is reached. Its write quorum is that of
     /// `present`, capped at the number of voters.
     pub fn membership(&self, present: &Membership) -> Membership {
         with_quorum_of(self.members.clone(), present)
@@ -61,9 +62,9 @@ impl Target {
         self.membership(present) == *present
     }
 
-    /// Returns the membership that a leader should propose next on the way to the target. New voters stay
-    /// learners until all of them have caught up, so a group never waits for a voter without data. Even then,
-    /// the membership stays as it is until a quorum of the target's voters is responding.
+    /// Returns the membership that a leader should propose next on the way to this desired membership. New
+    /// voters stay learners until all of them have caught up, so a group never waits for a voter without
+    /// data. Even then, the membership stays as it is until a quorum of the target's voters is responding.
     pub(crate) fn next_membership(&self, status: &Status) -> Membership {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);

@@ -27,14 +27,14 @@ use crate::{Context, GroupId};
 /// The length of an epoch, a fixed span of wall-clock time. Old decisions are forgotten an epoch at a time.
 const EPOCH_US: u64 = 10_000_000;
 
-/// The number of epochs for which a decision is remembered.
+/// The number of epochs (spans of `EPOCH_US`) for which a transaction's commit decision is remembered.
 const KEPT_EPOCHS: u64 = 6;
 
 /// How long a client waits for the results of its transaction after the commit is known. The wait is bounded
 /// because a change of leader loses the results.
 const RESULTS_TICKS: u64 = 50;
 
-/// Returns the epoch of a transaction that begins at this time.
+/// Returns the epoch (a fixed span of wall-clock time) of a transaction that begins at this time.
 pub fn epoch(wall_us: u64) -> u64 {
     wall_us / EPOCH_US
 }
@@ -105,7 +105,8 @@ pub struct Transactions {
 struct Client {
     member: NodeId,
     is_outcome_enough: bool,
-    /// Set once the commit is known: whether the first branch was taken, and the tick at that time.
+    /// Set once the commit is known: whether the transaction's first branch (`success`) was taken, and the
+    /// tick at that time.
     committed: Option<(bool, u64)>,
 }
 
@@ -120,7 +121,8 @@ impl Transactions {
 
     pub fn on_role(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
         if !context.is_established {
-            // Forget the waiting clients: their members will repeat the requests to the next leader.
+            // Forget the waiting clients: the members that received their requests will repeat these to the
+            // next leader.
             self.clients.clear();
         }
         let effects = self.commits.on_role(site, context);
@@ -187,9 +189,10 @@ impl Transactions {
         self.carry_out(effects, context);
     }
 
-    /// Forgets the decisions that are much older than `txn`. A site refuses all transactions of a forgotten
-    /// epoch, so one fast clock must not make it forget too much. The age is therefore measured from the
-    /// earlier of two epochs: that of the local clock, and that of `txn`.
+    /// Forgets the commit decisions of transactions that are much older than `txn`. A site refuses all
+    /// transactions of a forgotten epoch (a fixed span of wall-clock time), so one fast clock must not make
+    /// it forget too much. The age is therefore measured from the earlier of two epochs: that of the local
+    /// clock, and that of `txn`.
     fn forget_older(
         &mut self,
         site: &State<impl Resource>,
@@ -230,8 +233,8 @@ impl Transactions {
                 return None;
             }
             Outcome::Aborted(reason) => TxnResult::Aborted(reason),
-            // Give no answer, since the transaction may have been committed under another leader. The
-            // client's member will repeat the request.
+            // Give no answer, since the transaction may have been committed under another leader. The member
+            // that received the client's request will repeat it.
             Outcome::Unknown | Outcome::Refused(Refusal::NotDriving | Refusal::Stale) => return None,
             Outcome::Refused(_) => TxnResult::Aborted(Reason::Overloaded),
         };

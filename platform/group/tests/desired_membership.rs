@@ -17,8 +17,8 @@ use quorate_protocol::{
 
 const OWN: NodeId = NodeId(1);
 
-/// Returns a restarted replica. Its state is at slot 1, where members 1 and 2 were voters; its log extends to
-/// slot 4, where this replica is the only voter.
+/// Returns a restarted replica. Its state is at Paxos slot (log index) 1, where members 1 and 2 were voters;
+/// its log extends to slot 4, where this replica is the only voter.
 fn restarted() -> Orderer<Paxos> {
     let ballot = Ballot { round: 3, node: OWN };
     let of = |voters: &[u64]| Membership::new(voters.iter().copied().map(NodeId), []);

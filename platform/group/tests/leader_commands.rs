@@ -17,7 +17,7 @@ const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 struct Group<C: Consensus> {
     replicas: Vec<Orderer<C>>,
     inputs: VecDeque<(usize, Input<C::Message>)>,
-    /// The commands that the first replica has applied.
+    /// The commands that `replicas[0]` has applied.
     applied: Vec<Bytes>,
 }
 

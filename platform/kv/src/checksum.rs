@@ -3,7 +3,7 @@
 use crate::crc::Crc32c;
 use crate::record::{KeyValue, Record, Revision};
 
-/// The checksum of a sequence of records.
+/// The checksum of a sequence of key-value records.
 #[derive(Clone, Copy, Debug)]
 pub struct Checksum(Crc32c);
 

@@ -235,7 +235,7 @@ pub enum Command {
     /// A change of users and roles, boxed because it is large and rare.
     Auth(Box<AuthChange>),
     Alarm(AlarmChange),
-    /// Begins a downgrade to this version. `None` ends the downgrade in progress.
+    /// Begins a downgrade to this release version. `None` ends the downgrade in progress.
     Downgrade(Option<String>),
     /// A change of the directory. It occurs only in the first group.
     Keyspace(DirectoryChange),

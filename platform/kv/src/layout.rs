@@ -120,7 +120,7 @@ impl Decode for AlarmChange {
     }
 }
 
-/// Encodes an optional version as a list of at most one element.
+/// Encodes an optional release version (the target of a downgrade) as a list of at most one element.
 mod optional_version {
     use super::*;
 
@@ -161,8 +161,8 @@ layout!(struct Revision { main, sub });
 layout!(enum Load "load: unknown kind" { 1 => Records { after, records in loaded_records }, 2 => Finish(loaded) });
 layout!(struct Loaded { checksum, revision, compact_revision, finished_compaction, leases, auth in loaded_auth });
 
-/// Encodes loaded records. A put's `mod_revision` is omitted: it equals the main revision that is encoded
-/// before the record.
+/// Encodes the key-value records of a snapshot that is being loaded. A put's `mod_revision` is omitted: it
+/// equals the main revision that is encoded before the record.
 mod loaded_records {
     use super::*;
 

@@ -22,7 +22,7 @@ pub enum Load {
     Finish(Loaded),
 }
 
-/// A store's content besides its records.
+/// The content of a snapshot that is being loaded, besides its key-value records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded {
     /// The [`Checksum`](crate::Checksum) of all records.

@@ -64,8 +64,8 @@ impl Members {
         Members { list, removed: BTreeSet::new() }
     }
 
-    /// Builds a table from these members, in ascending order, and these removed ids. Returns `None` if the
-    /// ids do not ascend strictly, or if one is 0 or also in `removed`.
+    /// Builds a members table from these members, in ascending order, and these removed ids. Returns `None`
+    /// if the ids do not ascend strictly, or if one is 0 or also in `removed`.
     pub fn from_parts(list: Vec<Member>, removed: BTreeSet<u64>) -> Option<Self> {
         let ascending = list.windows(2).all(|pair| pair[0].id < pair[1].id);
         let sound = list.iter().all(|member| member.id != 0 && !removed.contains(&member.id));
@@ -121,7 +121,7 @@ impl Members {
         self.list.binary_search_by_key(&id, |member| member.id)
     }
 
-    /// Returns the position of a member.
+    /// Returns the position of a member in the sorted list of members.
     fn present(&self, id: u64) -> Result<usize, Error> {
         // etcd distinguishes removed members from unknown ones internally, but clients get the
         // same error for both.
@@ -173,7 +173,8 @@ impl Members {
         Ok(())
     }
 
-    /// Returns the table after the removal of these members. Ids that are not in the table are ignored.
+    /// Returns the members table after the removal of these members. Ids that are not in the table are
+    /// ignored.
     ///
     /// # Errors
     /// Fails if no voter would be left.

@@ -82,7 +82,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Creates a hub without streams, for a state at `revision`.
+    /// Creates a `Hub` without watch streams, for a state at `revision`.
     pub fn new(revision: i64, options: HubOptions) -> Self {
         Hub {
             published: revision,
@@ -115,13 +115,13 @@ impl Hub {
         !self.queue.is_empty()
     }
 
-    /// Opens a stream. Its watchers start to lag when `capacity` messages await delivery to the client.
+    /// Opens a watch stream. Its watchers start to lag when `capacity` messages await delivery to the client.
     pub fn open(&mut self, stream: StreamId, capacity: usize) {
         self.close(stream);
         self.streams.insert(stream, Stream::new(capacity, self.options.stream_bytes));
     }
 
-    /// Closes a stream and drops its messages.
+    /// Closes a watch stream and drops its messages.
     pub fn close(&mut self, stream: StreamId) {
         if let Some(closed) = self.streams.remove(&stream) {
             for (id, watcher) in closed.watchers {
@@ -148,7 +148,7 @@ impl Hub {
         }
     }
 
-    /// Returns true if a stream has reached its capacity.
+    /// Returns true if a watch stream has reached its capacity.
     pub fn is_full(&self, stream: StreamId) -> bool {
         self.streams.get(&stream).is_some_and(Stream::is_full)
     }

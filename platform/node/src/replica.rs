@@ -62,7 +62,7 @@ use waiters::Waiters;
 /// The maximum number of writes in progress. Reads have a separate limit of the same size.
 pub const MAX_REQUESTS: usize = 20_000;
 
-/// The maximum number of entries by which a healthy member is assumed to lag.
+/// The maximum number of log entries by which a healthy member is assumed to lag.
 const MAX_LAG: u64 = 10_000;
 
 /// The files of a group's state.
@@ -186,8 +186,8 @@ impl Replica {
         self.others.read().values().cloned().collect()
     }
 
-    /// Returns this replica's part of the member's report, or `None` until the replica has received its
-    /// group's state.
+    /// Returns this replica's part of the member's status report, or `None` until the replica has received
+    /// its group's state.
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
         self.view.report(self.leadership.is_leader())
     }

@@ -158,7 +158,7 @@ impl Policy {
     }
 }
 
-/// Returns the IANA name of a suite.
+/// Returns the IANA name of a cipher suite.
 fn name_of(suite: &rustls::SupportedCipherSuite) -> String {
     // In `rustls`, the names of TLS 1.3 suites begin with `TLS13_`. IANA's begin with `TLS_`.
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")

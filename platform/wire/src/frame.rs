@@ -93,7 +93,7 @@ pub enum FrameError {
     TooLarge { len: u32, max: u32 },
 }
 
-/// Returns the segments of a frame, header first, for a vectored write.
+/// Returns the buffers of a frame, header first, for a vectored write.
 ///
 /// # Errors
 /// Returns `TooLarge` if the payload exceeds [`MAX_PAYLOAD_BYTES`], since the receiver would refuse it.
@@ -101,7 +101,7 @@ pub fn encode_frame(kind: Kind, payload: Writer) -> Result<Vec<Bytes>, FrameErro
     encode_segments(kind, payload.into_segments())
 }
 
-/// Like [`encode_frame`], for a payload that is already split into segments.
+/// Like [`encode_frame`], for a payload that is already split into several buffers.
 ///
 /// # Errors
 /// Returns `TooLarge` if the payload exceeds `MAX_PAYLOAD_BYTES`.

@@ -23,7 +23,7 @@ pub enum PeerRequest {
     LeaseRemaining {
         id: i64,
     },
-    /// Asks for the member's version number.
+    /// Asks for the member's release version.
     Probe,
     /// Asks for the members of the cluster.
     Members,
@@ -58,8 +58,8 @@ pub enum PeerRequest {
     },
     /// Asks for the status of a keyspace. The receiver must have a replica of it.
     Keyspace,
-    /// Asks for the hash of all records up to `revision`, which can take a long time. The receiver answers
-    /// `NotFound` if it has not yet applied the entry with index `applied`.
+    /// Asks for the hash of all key-value records up to `revision`, which can take a long time. The receiver
+    /// answers `NotFound` if it has not yet applied the entry with index `applied`.
     HashKv {
         applied: u64,
         revision: i64,

@@ -32,7 +32,7 @@ struct Model {
     possible: BTreeSet<u8>,
     pending: Vec<(u8, Appended)>,
     /// True once a fault has been injected. From then on, a removed block may reappear: if it was written
-    /// twice, the store may have failed to free the old copy.
+    /// twice, the block store may have failed to free the old copy.
     has_failed: bool,
 }
 

@@ -79,8 +79,8 @@ pub struct Health {
     /// All voters that are not in `current`: they are down or their state is unknown, they lag far behind, or
     /// they have lost data.
     pub absent: Vec<u64>,
-    /// How many more members can be lost while the current replicas remain a quorum. `None` if they are not a
-    /// quorum now.
+    /// How many more members can be lost while the up-to-date replicas remain a quorum. `None` if they are
+    /// not a quorum now.
     pub tolerance: Option<usize>,
 }
 
@@ -129,7 +129,7 @@ impl Survey {
 }
 
 /// Returns how many members the cluster can lose while all of `groups` keep serving. `None` if one of them
-/// has no quorum of current replicas.
+/// has no quorum of up-to-date replicas.
 pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usize> {
     groups.into_iter().map(|group| group.tolerance).min().flatten()
 }

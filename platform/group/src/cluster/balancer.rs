@@ -32,11 +32,11 @@ fn is_moving(entry: &DirectoryEntry) -> bool {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// The interval between checks while a move is in progress.
+    /// The interval between checks of the cluster's balance while a move is in progress.
     pub busy_ticks: u64,
-    /// The interval between checks while no move is in progress.
+    /// The interval between checks of the cluster's balance while no move is in progress.
     pub idle_ticks: u64,
-    /// The interval between two rounds of leadership transfers.
+    /// The interval between two batches of leadership transfers.
     pub transfer_ticks: u64,
     /// After this long without a connection a member counts as dead, and its replicas are replaced.
     pub dead_ticks: u64,
@@ -91,7 +91,8 @@ pub struct Moves {
     pub replicas: Vec<Placement>,
     /// Leadership transfers for groups that this member leads.
     pub leaderships: Vec<(GroupId, NodeId)>,
-    /// Ticks until the next check, unless the members or the directory change earlier.
+    /// Ticks until the next check of the cluster's balance, unless the members or the directory change
+    /// earlier.
     pub wait_ticks: u64,
 }
 

@@ -89,8 +89,9 @@ impl Survey {
     }
 
     /// Returns the groups and volumes that would lose a replica if a member were drained, because no running
-    /// member could take the replica over. A group that is meant to be on every voter always loses a replica.
-    /// Such a group is returned only if no majority of its other replicas is up to date.
+    /// member could take the replica over. A group that is meant to be on every voting member of the cluster
+    /// always loses a replica. Such a group is returned only if no majority of its other replicas is up to
+    /// date.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);

@@ -9,7 +9,7 @@ use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, NodeSett
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Factor, Key, Node, Ring};
 
-/// The number of points that each member has on the ring.
+/// The number of points that each member has on the consistent-hashing ring.
 const RING_POINTS: u32 = 64;
 
 /// The most replicas, and the most leaderships, that a member may have, as a percentage of its fair share.
@@ -45,7 +45,7 @@ fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<r
     directory.of_kind(kind).map(group).collect()
 }
 
-/// Returns the consistent-hashing ring of the voters that may hold replicas.
+/// Returns the consistent-hashing ring of the cluster's voting members that may hold replicas.
 fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
     let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
     let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
@@ -66,8 +66,8 @@ fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bo
     Ring::of(RING_POINTS, &nodes.collect::<Vec<_>>()).expect("the members are distinct")
 }
 
-/// Returns the members on which a new keyspace starts. The result is empty if no member is ready; all voters
-/// should then hold the keyspace.
+/// Returns the members on which a new keyspace starts. The result is empty if no member is ready; all voting
+/// members of the cluster should then hold the keyspace.
 pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u64> {
     choose_for(members, directory, GroupKind::Keyspace, wanted)
 }

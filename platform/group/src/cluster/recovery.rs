@@ -18,7 +18,7 @@ use super::assessment::Survey;
 use super::report::ReplicaReport;
 use crate::GroupId;
 
-/// Why no plan can be made.
+/// Why no plan for the recovery from lost members can be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// This member is declared lost, but answers.
@@ -36,7 +36,7 @@ pub enum Fate {
     Rebuilt(Rebuild),
     /// The volume continues, but may lack blocks that only the lost members had.
     Incomplete,
-    /// No replica is left. The entry stays in the directory until the operator deletes it.
+    /// No replica is left. The group or volume stays in the directory until the operator deletes it.
     Lost,
 }
 
@@ -59,7 +59,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the command that carries out the plan.
+    /// Returns the command that carries out this recovery plan.
     pub fn recovery(&self) -> Recovery {
         let rebuild = |group: &Affected| match group.fate {
             Fate::Rebuilt(rebuild) => Some((group.id, rebuild)),

@@ -54,7 +54,7 @@ impl Stored {
     }
 }
 
-/// The state with which a replica starts, in addition to its group's records in the log.
+/// The state with which a replica starts, in addition to what the log holds for its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The state on the disk.
@@ -163,8 +163,8 @@ impl Replicas {
         match (self.groups.get(&id)?, self.suspended.get(&id)) {
             (Replica::Stopped(Stored::Promises), _) => None,
             // Until the first group has caught up, the directory may be stale, so do not suspend the replica
-            // yet. A mistaken suspension could last long, since it ends only once the first group has a
-            // quorum. All that time, the suspended replica's group would lack a voter.
+            // (cut it off from its peers) yet. A mistaken suspension could last long, since it ends only once
+            // the first group has a quorum. All that time, the suspended replica's group would lack a voter.
             _ if !self.has_caught_up => None,
             (_, None) => {
                 self.suspended.insert(id, Confirmation::Needed);
@@ -180,7 +180,7 @@ impl Replicas {
     }
 
     /// Returns true if the host must begin a linearizable read of the first group now, to confirm that the
-    /// suspended replicas can be removed.
+    /// suspended replicas (those that the directory no longer lists) can be removed.
     pub fn begin_read(&mut self) -> bool {
         let begins = !self.is_reading && self.advance(Confirmation::Needed, Confirmation::InFlight);
         self.is_reading |= begins;

@@ -10,7 +10,7 @@ use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role,
 
 use crate::GroupId;
 
-/// The number of entries by which a follower may be behind its leader and still count as current.
+/// The number of log entries by which a follower may be behind its leader and still count as up to date.
 const MAX_LAG: u64 = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Progress {
 }
 
 impl ReplicaReport {
-    /// Returns the report of a core with this status and these capabilities.
+    /// Returns the report of a replica whose consensus core has this status and these capabilities.
     pub fn of(status: &Status, caps: Caps) -> Self {
         let is_leader = status.role == Role::Leader;
         let followers = if is_leader { &status.peers[..] } else { &[] };

@@ -69,7 +69,7 @@ pub enum Input<M> {
     Reads(Vec<ReadId>),
     /// Commands to propose only if this replica is still the leader of `round` (Raft's term).
     LeaderCommands { round: u64, commands: Vec<Bytes> },
-    /// The members that the group ought to have. `at` is the index that this replica had applied when the
+    /// The members that the group ought to have. `at` is the log index that this replica had applied when the
     /// target was determined.
     Target { target: Target, at: Index },
     /// The leader of this round announces that the group quiesces; `last` is its last entry.
@@ -81,8 +81,8 @@ pub enum Input<M> {
     /// Retains at most this many bytes of applied entries from now on, and never more than
     /// [`Limits::retain_bytes`].
     Retain(usize),
-    /// Stops retaining the oldest three quarters of the retained entries, because the log is short of space.
-    /// The limits for future entries stay the same.
+    /// Stops retaining the oldest three quarters of the applied entries that are kept for lagging followers,
+    /// because the log is short of space. The limits for future entries stay the same.
     Shed,
 }
 

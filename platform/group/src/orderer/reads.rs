@@ -54,7 +54,7 @@ impl Reads {
         }
     }
 
-    /// Queues the reads of a batch again after the core's read has failed.
+    /// Queues the reads of a batch again after the consensus core has failed to confirm the batch.
     pub fn failed(&mut self, group: ReadId, not_before: u64) {
         if let Some((_, mut reads)) = self.in_flight.take_if(|(in_flight, _)| *in_flight == group) {
             reads.append(&mut self.waiting);

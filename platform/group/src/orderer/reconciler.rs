@@ -18,8 +18,8 @@ use crate::target::Target;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Change the membership. A core may ignore a change or a transfer, so the reconciler repeats both until
-    /// they take effect.
+    /// Change the membership. A core may ignore a change or a leadership transfer, so the reconciler repeats
+    /// both until they take effect.
     Change(Membership),
     Transfer(NodeId),
     /// Confirm the leadership by a read, then call [`Reconciler::confirmed`].
@@ -29,11 +29,11 @@ pub enum Action {
 #[derive(Debug, Default)]
 pub struct Reconciler {
     target: Target,
-    /// The index that this replica had applied when the target was determined.
+    /// The log index that this replica had applied when the target membership was determined.
     at: Index,
     leadership: Option<Leadership>,
-    /// While a read is confirming the leadership: the round (Raft's term) and the target's version at the
-    /// start of that read.
+    /// While a read is confirming the leadership: the round (Raft's term) and the version of the target
+    /// membership at the start of that read.
     confirming: Option<(u64, u64)>,
 }
 
@@ -42,11 +42,11 @@ struct Leadership {
     round: u64,
     /// The last index of the log when this leadership began.
     first: Index,
-    /// The last index of the log when the core's membership was first seen to match the target.
+    /// The last index of the log when the core's membership was first seen to match the desired one.
     reached: Option<Index>,
     /// The tick at which this leader first tried to transfer its leadership.
     transfer_since: Option<u64>,
-    /// The version of the last target that has settled.
+    /// The version of the last target membership that the group is confirmed to have reached.
     settled: Option<u64>,
 }
 
@@ -77,7 +77,7 @@ impl Reconciler {
         has_reached && (!self.target.is_moving || self.settled().is_some())
     }
 
-    /// Returns the target's version if the move to that target has settled.
+    /// Returns the version of the target membership if the move to that target has settled.
     pub fn settled(&self) -> Option<u64> {
         self.leadership.as_ref()?.settled.filter(|version| *version == self.target.version)
     }

@@ -21,24 +21,24 @@ use crate::storage::{Meta, Storage};
 use crate::tree::Only;
 use crate::versions::Version;
 
-/// A pass of physical removal.
+/// One pass over the keys, which removes compacted records from the index and the storage.
 #[derive(Clone, Debug)]
 pub struct Compaction {
-    /// The revision of the compaction that this pass completes.
+    /// The revision of the compaction that this pass over the keys completes.
     target: i64,
     /// The first key not yet visited.
     cursor: Box<[u8]>,
 }
 
 impl Compaction {
-    /// Returns a new pass if `meta` has a compaction whose records are not all removed yet.
+    /// Returns a new pass over the keys if `meta` has a compaction whose records are not all removed yet.
     pub fn pending(meta: &Meta) -> Option<Self> {
         let target = meta.compact_revision;
         (meta.finished_compaction < target).then(|| Compaction { target, cursor: Box::default() })
     }
 }
 
-/// The records that one step of a pass removes.
+/// The records that one step of a compaction removes.
 #[derive(Default)]
 struct Garbage {
     revisions: Vec<Revision>,
@@ -89,7 +89,7 @@ impl<S: Storage> State<S> {
         self.compaction.is_some()
     }
 
-    /// Returns the next records to remove, from `cursor` on.
+    /// Returns the next records that the compaction removes, from the key `cursor` on.
     fn garbage(&self, cursor: &[u8], budget: usize) -> Garbage {
         let mut garbage = Garbage::default();
         let mut looked = 0;
@@ -105,8 +105,8 @@ impl<S: Storage> State<S> {
                 garbage.keys.push((key.into(), revisions.len()));
                 garbage.revisions.extend(&revisions);
             }
-            // If the budget ran out at this key, the key may have more garbage, so the next step begins
-            // there.
+            // If this compaction step's budget ran out at this key, the key may have more garbage, so the
+            // next step begins there.
             let full = revisions.len() == left;
             if full {
                 garbage.cursor = Some(key.into());

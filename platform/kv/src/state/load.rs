@@ -23,7 +23,7 @@ use crate::versions::{Version, Versions};
 /// The revision of an empty store.
 pub const EMPTY: i64 = 1;
 
-/// The progress of an unfinished load.
+/// The progress of an unfinished load of a snapshot.
 #[derive(Clone, Debug)]
 pub struct Loading {
     pub index: CountedTree<Versions>,
@@ -38,7 +38,7 @@ impl Default for Loading {
 }
 
 impl Loading {
-    /// Adds the next record.
+    /// Adds the next key-value record of the snapshot that is being loaded.
     pub fn add(&mut self, revision: Revision, record: &Record) {
         self.index.upsert(record.key(), |versions| versions.add(revision, record));
         self.last = revision;
@@ -108,7 +108,8 @@ impl<S: Storage> State<S> {
         Ok(())
     }
 
-    /// Discards the records of an unfinished load. Call it before every change of an empty store.
+    /// Discards the records of an unfinished load of a snapshot. Call it before every change of an empty
+    /// store.
     pub(super) fn discard_load(&mut self) {
         let Some(loading) = self.loading.take() else { return };
         let mut revisions = Vec::new();

@@ -26,7 +26,7 @@ pub struct History {
 /// records of the same main revision, and then ends.
 pub type Reader<'r> = dyn FnMut(Revision, Record) -> bool + 'r;
 
-/// The bounds of a scan.
+/// The bounds of a scan of history.
 #[derive(Clone, Copy, Debug)]
 pub struct RevisionRange {
     /// The first revision to read. It must not be below the compact revision.
@@ -149,7 +149,7 @@ impl Steps {
         Steps { stretch, seen: 0, last: 0, stopped: false, next: None }
     }
 
-    /// Returns true if a change of main revision `main` is part of the scan.
+    /// Returns true if a change of main revision `main` is part of the scan of history.
     fn enter(&mut self, main: i64) -> bool {
         if main > self.stretch.to {
             return false;

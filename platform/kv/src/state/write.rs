@@ -127,7 +127,7 @@ impl<S: Storage> State<S> {
         self.log(change, Record::Tombstone { key });
     }
 
-    /// Writes a record and adds its event.
+    /// Writes a key's record to the storage, and adds the event for watchers to `change`.
     fn log(&mut self, change: &mut Change, record: Record) {
         self.discard_load();
         let revision = change.next();

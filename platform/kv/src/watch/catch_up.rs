@@ -52,8 +52,8 @@ impl Hub {
         self.has_lagging()
     }
 
-    /// Serves the first watcher in the queue. Returns the number of records read, or `None` if `state` has
-    /// not yet reached the next revision that the watcher needs.
+    /// Serves the first watcher in the queue of lagging watchers. Returns the number of records read, or
+    /// `None` if `state` has not yet reached the next revision that the watcher needs.
     fn serve<S: Storage>(&mut self, first: WatcherKey, state: &State<S>) -> Option<usize> {
         let from = self.watcher(first).map_or(0, |watcher| watcher.next);
         if self.is_full(first.stream) {
@@ -76,9 +76,9 @@ impl Hub {
         Some(read)
     }
 
-    /// Reads the revisions in `stretch` for the first watcher in the queue. If this needs a full scan rather
-    /// than index lookups, the scan also serves other queued watchers. Returns the first unread revision,
-    /// each watcher's batch of events, and the number of records read.
+    /// Reads the revisions in `stretch` for the first watcher in the queue of lagging watchers. If this needs
+    /// a full scan rather than index lookups, the scan also serves other queued watchers. Returns the first
+    /// unread revision, each watcher's batch of events, and the number of records read.
     fn gather<S: Storage>(
         &self,
         first: WatcherKey,
@@ -116,9 +116,9 @@ impl Hub {
         fellows
     }
 
-    /// Sends a watcher its batch, which comes from a scan that ended before revision `next`. Marks the
-    /// watcher as synced (no longer lagging) if it has caught up. `first` is true for the watcher at the head
-    /// of the queue, which is requeued if it still lags.
+    /// Sends a watcher its batch of past events, which comes from a scan of history that ended before
+    /// revision `next`. Marks the watcher as synced (no longer lagging) if it has caught up. `first` is true
+    /// for the watcher at the head of the queue, which is requeued if it still lags.
     fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
         let published = self.published;
         let Some(watcher) = self.watcher_mut(who) else { return };

@@ -57,7 +57,7 @@ pub enum CancelReason {
     Host(String),
 }
 
-/// One response on a stream.
+/// One response on a watch stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchMessage {
     /// The id of the watcher that this message is for, or [`NO_WATCHER`].
@@ -79,7 +79,7 @@ pub struct HubOptions {
     /// A response of at least this many bytes is split into fragments, if the watcher allows that. The
     /// default is etcd's maximum request size plus 512 KiB.
     pub fragment_bytes: usize,
-    /// The maximum number of bytes that may be queued for a stream.
+    /// The maximum number of bytes that may be queued for a watch stream.
     pub stream_bytes: usize,
     /// The maximum number of revisions in one batch of past events for a lagging watcher.
     pub batch_revisions: usize,

@@ -15,18 +15,19 @@ use super::Cluster;
 use crate::node::ManagerInput;
 use crate::node::workers::report_failure;
 
-/// The timeout of one announcement. It is shorter than the timeout of other requests, because a member that
-/// has just started easily loses a proposal on a connection that is not ready yet, and repeating the
-/// announcement is harmless.
+/// The timeout of one attempt to announce this member's name and client URLs. It is shorter than the timeout
+/// of other requests, because a member that has just started easily loses a proposal on a connection that is
+/// not ready yet, and repeating the announcement is harmless.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a member logs that it is still waiting.
+/// How often a member logs that it is still waiting for its announcement (its name and client URLs) to be
+/// applied.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Announces this member, retrying until it succeeds. Then runs the services' checks, and tells the replica
-/// manager that the member has caught up.
+/// Announces this member's name and client URLs, retrying until it succeeds. Then runs the services' checks,
+/// and tells the replica manager that the member has caught up.
 pub async fn run(cluster: Arc<Cluster>) {
     let (node, member) = (&cluster.node, cluster.member());
     let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();

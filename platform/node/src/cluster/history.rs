@@ -93,7 +93,7 @@ impl Samples {
     }
 }
 
-/// Samples this member until it stops.
+/// Samples this member's metrics until the member stops.
 pub(super) async fn run(cluster: Arc<Cluster>) {
     while !cluster.node.shutdown.is_draining() {
         let readings = cluster.readings();
@@ -103,7 +103,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 }
 
 impl Cluster {
-    /// Begins to answer the other members' requests for this member's history.
+    /// Begins to answer the other members' requests for this member's recent metrics.
     pub fn serve_history(self: &Arc<Self>) {
         let cluster = Arc::clone(self);
         self.rpc.serve::<HistoryCalls, _>(&self.node.runtime, move |HistoryRequest {}| {
@@ -111,7 +111,7 @@ impl Cluster {
         });
     }
 
-    /// Returns the histories of the members that answer in time, by member id.
+    /// Returns the recent metrics of the members that answer in time, by member id.
     pub async fn histories(self: &Arc<Self>) -> BTreeMap<u64, History> {
         let ask = |member: u64| {
             // An RPC's future must not be dropped before it completes (see `Rpc::call`), so it runs in a task

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{Cluster, NotApplied};
 use crate::node::identity::Identity;
 
-/// The cluster level that introduced recoveries.
+/// The cluster level that introduced the recovery from permanently lost members.
 pub(super) const LEVEL: u32 = 6;
 
 /// How long `plan_recovery` waits for a majority of the first group. It is shorter than the clients' timeout,

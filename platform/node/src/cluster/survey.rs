@@ -23,7 +23,8 @@ const LEVEL: u32 = 6;
 /// How long a member may take to report. After that it counts as down.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a report waits for the disk space to be measured. After that it uses the last known figures.
+/// How long this member's status report waits for the disk space to be measured. After that it uses the last
+/// known figures.
 const SPACE_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct ReportCalls;
@@ -62,7 +63,7 @@ impl Assessed {
 
 #[derive(Default)]
 pub(super) struct Surveys {
-    /// Held during a survey.
+    /// Held during a survey, so that only one runs at a time.
     running: tokio::sync::Mutex<()>,
     /// The last survey, and when it began.
     last: Mutex<Option<(Instant, Arc<Assessed>)>>,

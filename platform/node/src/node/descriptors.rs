@@ -16,7 +16,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use quorate_config::Config;
 
-/// Descriptors reserved for the log, the state, snapshots, links to peers, listeners and the runtime.
+/// File descriptors reserved for the log, the state, snapshots, links to peers, listeners and the runtime.
 const RESERVED: usize = 64;
 
 /// The maximum number of connections from peers.
@@ -155,9 +155,9 @@ impl Slots {
         Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
     }
 
-    /// Takes a slot. Returns `None` if all are taken; the caller must then close the connection. The first
-    /// refusal is logged as a warning. The next warning comes only after the usage has dropped below three
-    /// quarters of the limit.
+    /// Takes a slot (a permit for one connection). Returns `None` if all are taken; the caller must then
+    /// close the connection. The first refusal is logged as a warning. The next warning comes only after the
+    /// usage has dropped below three quarters of the limit.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let slot = Slot(Arc::clone(self));
         // The connection is counted even if it is refused: dropping the slot undoes the count.

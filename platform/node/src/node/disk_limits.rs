@@ -25,7 +25,8 @@ impl Default for DiskLimits {
 }
 
 impl DiskLimits {
-    /// Makes the block store leave this many bytes free on its file system, in addition to the reserve.
+    /// Makes the block store leave this many bytes free on its file system, in addition to the reserve that
+    /// it always leaves free.
     pub fn withhold(&self, bytes: u64) {
         self.withheld_bytes.store(bytes, Ordering::Relaxed);
     }

@@ -33,22 +33,23 @@ use super::rewrite_budget::RewriteBudget;
 use super::scrubbing::Scrubber;
 
 /// After this long without a write the log is sealed: a further frame is written, which proves that the last
-/// commit was durable.
+/// batch of writes was durable.
 const IDLE: Duration = Duration::from_millis(10);
 
 /// No further writes are added to a commit (a batch with one fdatasync) once it exceeds this many bytes.
 const MAX_COMMIT_BYTES: usize = 16 << 20;
 
-/// Before a rewrite of at least this size, the thread checks that the rewrite is still needed. Smaller
-/// rewrites skip the check, because it visits all groups.
+/// Before rewriting at least this many bytes of a group's old entries, the log thread checks that the rewrite
+/// is still needed. Smaller rewrites skip the check, because it visits all groups.
 const LARGE_REWRITE_BYTES: u64 = 64 << 10;
 
 #[derive(Default)]
 struct Pending {
-    /// The sequence number of the group's last write in the frame that is being filled.
+    /// The sequence number of the group's last write in the log frame that is being filled.
     written: Option<Seq>,
     outbox: Outbox<GroupMessage>,
-    /// True while the log thread waits for the group to send its entries for a rewrite.
+    /// True while the log thread waits for the group to send its entries to be written again at the end of
+    /// the log.
     rewriting: bool,
 }
 
@@ -57,11 +58,12 @@ pub struct LogWriter {
     wal: Wal<RealDisk>,
     inputs: Receiver<LogInput>,
     pending: BTreeMap<GroupId, Pending>,
-    /// Groups with a write in the frame being filled.
+    /// Groups with a write in the log frame being filled.
     written: Vec<GroupId>,
     /// Wakes the thread that runs [`prepare_segments`].
     prepare: crossbeam_channel::Sender<()>,
-    /// How many segments a group may pin (keep from being reused). The limit is reread at each commit.
+    /// How many log segments a group may pin (keep from being reused). The limit is reread at each fdatasync
+    /// of a batch of writes.
     pinned_segments: usize,
     rewrites: RewriteBudget,
 }
@@ -222,17 +224,18 @@ impl LogWriter {
     fn rewrite(&mut self, group: GroupId, entries: Option<Vec<Entry>>) -> Result<(), WalError> {
         self.pending.entry(group).or_default().rewriting = false;
         let Some(entries) = entries else { return Ok(()) };
-        // First commit the buffered writes and report them as durable.
+        // First sync the buffered writes to the log, and report them as durable.
         self.commit()?;
         let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
-        // The group may have purged its old entries since it was asked.
+        // The group may have purged its old entries since it was asked for them, which makes this rewrite
+        // needless.
         if bytes >= LARGE_REWRITE_BYTES && !self.wal.groups_pinning(self.pinned_segments).contains(&group) {
             return Ok(());
         }
         self.rewrites.on_rewrite(bytes);
         match self.wal.rewrite(group, entries) {
-            // The rewrite was refused, so the log is unchanged. The group is asked for its entries again when
-            // the log needs its next segment.
+            // Rewriting the group's old entries was refused, so the log is unchanged. The group is asked for
+            // its entries again when the log needs its next segment.
             Err(error @ WalError::Refused { .. }) => tracing::warn!("old segments are kept: {error}"),
             result => result?,
         }

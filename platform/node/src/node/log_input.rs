@@ -31,8 +31,8 @@ pub enum LogInput {
         group: GroupId,
         kept: crossbeam_channel::Sender<Recovered>,
     },
-    /// The group's replica has been rebuilt. Its log is reset to `id`, and the sequence numbers of its writes
-    /// start again.
+    /// The group's replica has been rebuilt as the only voter, after a loss of quorum. Its log is reset to
+    /// `id`, and the sequence numbers of its writes start again.
     Restart {
         group: GroupId,
         id: LogId,

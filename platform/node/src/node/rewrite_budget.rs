@@ -5,13 +5,14 @@
 //! rewrite makes another group's rewrite necessary, and the log does little else. So once this budget is
 //! spent, groups drop retained entries instead.
 
-/// The number of newly written bytes that earn the log one byte of rewriting.
+/// The number of newly written bytes that earn the log one byte for rewriting old entries.
 const FRESH_PER_REWRITTEN: u64 = 8;
 
-/// Both the credit and the debt are limited to the size of a segment divided by this number.
+/// Both the credit and the debt of a `RewriteBudget` are limited to the size of a log segment divided by this
+/// number.
 const SEGMENT_FRACTION: u64 = 2;
 
-/// A token bucket of bytes, which can be overdrawn.
+/// A token bucket for the bytes of old entries that the log may write again. It can be overdrawn.
 pub struct RewriteBudget {
     balance: i64,
     limit: i64,

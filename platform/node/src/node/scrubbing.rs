@@ -21,7 +21,8 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The interval between scrubbing steps while the log is never idle.
 const EVERY_WHEN_BUSY: Duration = Duration::from_secs(10);
 
-/// The approximate number of bytes read in one step. A pass over an idle log of 64 MiB takes four minutes.
+/// The approximate number of bytes read in one step of scrubbing the log. A pass over an idle log of 64 MiB
+/// takes four minutes.
 const BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]

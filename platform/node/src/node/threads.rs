@@ -23,8 +23,8 @@ const RESERVED: usize = 64;
 /// The maximum number of threads that wait for the block storage's disk.
 const MAX_FOR_DISK: usize = 64;
 
-/// The maximum number of threads that one measurement grants to replicas. A measurement also keeps this many
-/// threads free as a margin.
+/// The maximum number of threads that one measurement of the system's thread limits grants to replicas. A
+/// measurement also keeps this many threads free as a margin.
 const BATCH: usize = 4 * PER_REPLICA;
 
 /// Memory mappings per thread: a stack and a signal stack, each with a guard page.
@@ -72,9 +72,9 @@ impl ThreadBudget {
         self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
     }
 
-    /// Returns true if, at the last measurement, the spare threads were enough for only a few more replicas.
-    /// New groups are then refused, so that these threads remain for the groups that are already being
-    /// created.
+    /// Returns true if, at the last measurement of the system's thread limits, the spare threads were enough
+    /// for only a few more replicas. New groups are then refused, so that these threads remain for the groups
+    /// that are already being created.
     pub fn is_near_limit(&self) -> bool {
         self.is_near_limit.load(Ordering::Relaxed)
     }

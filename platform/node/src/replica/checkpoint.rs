@@ -20,7 +20,7 @@ use super::handles::AnyMachine;
 /// The conditions under which a checkpoint is due. Each kind of group has its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// A checkpoint is due once this many bytes of records are not yet in the file.
+    /// A checkpoint is due once this many bytes of key-value records are not yet in the group's state file.
     pub max_pending_bytes: u64,
     /// A checkpoint is due once this much time has passed since the last one.
     pub max_age: Duration,
@@ -40,11 +40,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// state's lock.
 const COMPACT_STEP: usize = 500;
 
-/// A file is shrunk only if it has at most this many bytes in use, because the group's clients wait while it
-/// is shrunk. A larger file just reuses its free space.
+/// A group's state file is shrunk only if it has at most this many bytes in use, because the group's clients
+/// wait while it is shrunk. A larger file just reuses its free space.
 const MAX_SHRUNK_BYTES: u64 = 4 << 20;
 
-/// The minimum number of unused bytes that makes shrinking a file worthwhile.
+/// The minimum number of unused bytes that makes shrinking a group's state file worthwhile.
 const MIN_UNUSED_BYTES: u64 = 8 << 20;
 
 /// The progress that a checkpoint saves: the last entry applied, and the last compaction whose removals are

@@ -93,7 +93,8 @@ impl ClusterView {
         self.known.write().applied = membership.clone();
     }
 
-    /// Sets the members table and the target, unless the current target has a higher version.
+    /// Sets the members table and the target (the group's desired membership), unless the current target has
+    /// a higher version.
     pub fn set_target(&self, table: &Arc<Members>, target: Target) {
         let mut known = self.known.write();
         if known.target.version <= target.version {
@@ -137,8 +138,9 @@ impl ClusterView {
         is_new
     }
 
-    /// Records the members of a peer's roster as unconfirmed peers, unless the members table already lists
-    /// them. Returns true if any unconfirmed peer is new or has new addresses.
+    /// Records the members of a peer's roster as unconfirmed peers (which this member connects to, too),
+    /// unless the members table already lists them. Returns true if any unconfirmed peer is new or has new
+    /// addresses.
     pub fn add_unconfirmed(&self, roster: &Roster) -> bool {
         let mut known = self.known.write();
         let is_new = |node: &NodeId, at: &Vec<String>| {
@@ -151,7 +153,7 @@ impl ClusterView {
         any
     }
 
-    /// Returns true if the last applied membership equals the target, so that no change is pending.
+    /// Returns true if the last applied membership equals the desired one, so that no change is pending.
     pub fn is_reconciled(&self) -> bool {
         let known = self.known.read();
         known.target.is_reached(&known.applied)
@@ -200,7 +202,8 @@ impl ClusterView {
         Some(id == own || peer.is_some_and(|peer| enough(peer.matched.0)))
     }
 
-    /// Returns this replica's part of the member's report. See [`Replica::report`](super::Replica::report).
+    /// Returns this replica's part of the member's status report. See
+    /// [`Replica::report`](super::Replica::report).
     pub(super) fn report(&self, is_leader: bool) -> Option<ReplicaReport> {
         let known = self.known.read();
         (!known.in_force.is_empty()).then(|| ReplicaReport {

@@ -29,8 +29,8 @@ use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
 
-/// If a group's entries exceed this size, they are not rewritten to free old segments, because all groups
-/// would wait for the rewrite.
+/// If a group's log entries exceed this size, they are not rewritten to free old segments of the shared log,
+/// because all groups would wait for the rewrite.
 const MAX_REWRITTEN_BYTES: usize = 64 << 20;
 
 /// A consensus core that any thread can run.
@@ -78,7 +78,8 @@ pub struct Driver<C: Core> {
     /// A buffer for the orderer's outputs, reused to avoid allocations.
     outputs: Vec<Output<C::Message>>,
     ticks: Ticks,
-    /// The index of a requested rebuild, which is postponed until no log write is in progress.
+    /// The log index of a requested rebuild, which makes this replica the only voter. The rebuild is
+    /// postponed until no log write is in progress.
     rebuild: Option<Index>,
 }
 
@@ -236,8 +237,8 @@ impl<C: Core> Driver<C> {
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
         self.step(input);
-        // If the snapshot is still staged, the core did not install it, because the replica already has
-        // everything in it. Discard the snapshot.
+        // If the received snapshot is still in `staged`, the core did not install it, because the replica
+        // already has everything in it. Discard the snapshot.
         if let Some(Err(error)) = self.staged.take().map(Image::discard) {
             tracing::warn!("a snapshot that is not needed stays: {error}");
         }
@@ -339,8 +340,8 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    /// Installs the staged snapshot and waits until that is done, because the snapshot must be durable before
-    /// the log is reset.
+    /// Installs the snapshot that a peer has sent, and waits until that is done, because the snapshot must be
+    /// durable before the log is reset.
     fn install(&mut self, id: LogId) {
         let Some(image) = self.staged.take() else {
             return self

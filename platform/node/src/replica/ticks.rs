@@ -24,7 +24,7 @@ pub const TICK: Duration = Duration::from_millis(10);
 /// This does not apply to the first group.
 pub const TICKS_OF_KEYSPACE: u32 = 5;
 
-/// The maximum number of ticks processed at once without leases.
+/// The maximum number of ticks processed at once without read leases.
 const MAX_TICKS: u32 = 3;
 
 /// The maximum number of ticks processed at once when read leases are on. It is many times the longest

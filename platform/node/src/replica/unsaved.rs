@@ -16,9 +16,9 @@ pub struct Unsaved {
 }
 
 impl Unsaved {
-    /// Records the number of unsaved bytes. If that ends the back pressure, returns how long the
-    /// back pressure lasted. Call it with the state's lock held; otherwise an older number could
-    /// overwrite a newer one.
+    /// Records the number of bytes that no checkpoint has saved yet. If that ends the back pressure on
+    /// writes, returns how long the back pressure lasted. Call it with the state's lock held; otherwise an
+    /// older number could overwrite a newer one.
     pub fn set(&self, bytes: u64) -> Option<Duration> {
         let is_behind = bytes > MAX_UNSAVED_BYTES;
         if self.is_behind.swap(is_behind, Ordering::Relaxed) == is_behind {

@@ -31,13 +31,14 @@ impl UnsavedLog {
         self.applied_bytes().saturating_sub(self.saved_bytes.load(Ordering::Relaxed))
     }
 
-    /// Makes a checkpoint due whenever this many bytes are unsaved, whatever the kind's schedule says.
+    /// Makes a checkpoint due whenever this many bytes of the group's log are not covered by one, whatever
+    /// the kind's schedule says.
     pub fn set_due_bytes(&self, bytes: u64) {
         self.due_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Makes a checkpoint due now, if at least `MIN_URGENT_BYTES` are unsaved. Called when the log is short
-    /// of space.
+    /// Makes a checkpoint due now, if at least `MIN_URGENT_BYTES` of the group's log are not covered by a
+    /// checkpoint. Called when the log is short of space.
     pub(super) fn urge(&self) {
         self.is_urgent.store(self.bytes() >= MIN_URGENT_BYTES, Ordering::Relaxed);
     }

@@ -34,8 +34,8 @@ const COPY: &str = "files-label";
 /// increment.
 const GENERATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The delay before packs that failed to load are tried again. It doubles up to `MAX_RELOAD_INTERVAL`,
-/// because reading a bad sector can block a disk for seconds.
+/// The delay before pack files (which hold the blocks) that failed to load are tried again. It doubles up to
+/// `MAX_RELOAD_INTERVAL`, because reading a bad sector can block a disk for seconds.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RELOAD_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -76,24 +76,24 @@ pub struct Folder {
     state: Mutex<State>,
     failure: Mutex<Option<String>>,
     is_gone: AtomicBool,
-    /// Whether this process has incremented the label's generation, which it does before its
-    /// first block write.
+    /// Whether this process has incremented the generation counter in the folder's label, which it does
+    /// before its first block write.
     has_generation: AtomicBool,
-    /// Whether a block was written since the label's generation was last incremented.
+    /// Whether a block was written since the generation counter in the folder's label was last incremented.
     has_news: AtomicBool,
 }
 
 #[derive(Default)]
 struct State {
-    /// The folder's label; `None` until the folder is known to be this member's and is loaded.
+    /// The folder's label; `None` until the folder of blocks is known to be this member's and is loaded.
     label: Option<Label>,
     /// When the label was last written to both the folder and the data directory, or was found in both.
     recorded: Option<Instant>,
-    /// True if the member has started without knowing whether the folder is its own, and can decide that only
-    /// after hearing from the other members. If the folder is then refused, the member stops, as it would
-    /// have at startup.
+    /// True if the member has started without knowing whether the folder of blocks is its own, and can decide
+    /// that only after hearing from the other members. If the folder is then refused, the member stops, as it
+    /// would have at startup.
     is_waiting: bool,
-    /// When packs last failed to load, and the delay before the next attempt.
+    /// When pack files (which hold the blocks) last failed to load, and the delay before the next attempt.
     left_out: Option<(Instant, Duration)>,
     is_probed: bool,
 }
@@ -119,7 +119,7 @@ impl Folder {
         }
     }
 
-    /// Checks whether the folder would be refused, without changing anything.
+    /// Checks whether this member would refuse to use its folder of blocks, without changing anything.
     ///
     /// # Errors
     /// Returns `FolderError::Refused` if the folder would be refused.
@@ -225,7 +225,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Decides whether the folder is this member's. If so, loads its packs and returns its label.
+    /// Decides whether the folder of blocks is this member's. If so, loads its pack files and returns its
+    /// label.
     fn decide(&self, state: &mut State, known: &Known) -> Result<Label, FolderError> {
         let (verdict, is_recorded) = self.judge(known)?;
         let label = match verdict {
@@ -255,8 +256,8 @@ impl Folder {
         Ok(label)
     }
 
-    /// Decides whether the folder is this member's. The returned `bool` is true if the verdict's label is
-    /// already stored in both the folder and the data directory.
+    /// Decides whether the folder of blocks is this member's. The returned `bool` is true if the verdict's
+    /// label is already stored in both the folder and the data directory.
     fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
         // If the copy of the label is damaged, use a blank label with this member's id. The copy's existence
         // still shows that this member has had a folder.
@@ -290,8 +291,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Increments the label's generation, and writes the label to the data directory first and then to the
-    /// folder. [`judge`] relies on that order.
+    /// Increments the generation counter in the folder's label, and writes the label to the data directory
+    /// first and then to the folder. [`judge`] relies on that order.
     fn record(&self, state: &mut State) -> Result<(), BlockError> {
         let Some(label) = &mut state.label else {
             return Err(BlockError::from_io(
@@ -346,7 +347,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Increments the label's generation a last time if blocks were written. Call it after the last write.
+    /// Increments the generation counter in the folder's label a last time if blocks were written. Call it
+    /// after the last write.
     pub fn close(&self) {
         if self.has_news.load(Ordering::Relaxed)
             && !self.has_failed()
@@ -356,7 +358,7 @@ impl Folder {
         }
     }
 
-    /// Records that a write or a removal has failed. The folder counts as failed until a later
+    /// Records that a write or a removal of a block has failed. The folder counts as failed until a later
     /// [`check`](Self::check) succeeds.
     pub fn report(&self, error: &BlockError) {
         if !self.has_failed() {
@@ -364,7 +366,8 @@ impl Folder {
         }
     }
 
-    /// Sets or clears the failure. Logs only when the folder begins to fail and when it recovers.
+    /// Sets or clears the reason why the folder of blocks cannot be used. Logs only when the folder begins to
+    /// fail and when it recovers.
     fn set_failure(&self, failure: Option<String>) {
         let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
         match (before, failure) {
@@ -378,8 +381,8 @@ impl Folder {
         self.failure.lock().is_some()
     }
 
-    /// Returns true if the last check found the folder removed, emptied or replaced, so that none of its
-    /// blocks can be relied on.
+    /// Returns true if the last check found the folder of blocks removed, emptied or replaced, so that none
+    /// of its blocks can be relied on.
     pub fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::Relaxed)
     }

@@ -22,7 +22,7 @@ pub async fn load(data_dir: &Path) -> Option<ScrubPosition> {
 pub async fn save(data_dir: &Path, position: ScrubPosition) {
     let path = data_dir.join(NAME);
     let write = move || {
-        // Every position has the same length, so the file need not be truncated.
+        // Every encoded scrub position has the same length, so the file need not be truncated.
         let mut file =
             std::fs::File::options().create(true).write(true).truncate(false).mode(0o600).open(path)?;
         file.write_all(&Writer::whole(&position))

@@ -15,9 +15,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
     let mut is_confirmed = false;
     loop {
-        // To decide who owns the folder, `check` may need an up-to-date cluster directory, which takes a
-        // linearizable read. A folder with an undecided owner counts as failed, so only a failed folder needs
-        // that read.
+        // To decide to which member the folder of blocks belongs, `check` may need an up-to-date cluster
+        // directory, which takes a linearizable read. Until that is decided, the folder counts as failed, so
+        // only a failed folder needs that read.
         is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
         let Some(known) = known(&cluster, is_confirmed) else { return };
         let checked = Arc::clone(&folder);

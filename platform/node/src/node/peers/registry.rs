@@ -117,8 +117,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the registry. `snapshot_rate_bytes` limits the bytes of snapshots sent per second; 0 means no
-    /// limit.
+    /// Creates the registry of peer connections. `snapshot_rate_bytes` limits the bytes of snapshots sent per
+    /// second; 0 means no limit.
     pub fn new(
         local: Local,
         groups: Arc<Groups>,
@@ -323,7 +323,7 @@ impl Peers {
         }
     }
 
-    /// Counts sent bytes that do not go through the peer's link.
+    /// Counts sent bytes that do not go through the peer's link (its connection for consensus messages).
     pub(super) fn count_sent(&self, to: NodeId, bytes: u64) {
         if let Some(link) = self.links.read().get(&to) {
             link.traffic.sent_bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -58,7 +58,7 @@ pub fn read_some(socket: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize>
     }
 }
 
-/// Writes all segments with vectored writes.
+/// Writes all buffers in `segments` with vectored writes.
 pub fn write_all(socket: &mut impl Write, segments: &[bytes::Bytes]) -> io::Result<()> {
     let mut slices: Vec<IoSlice<'_>> = segments.iter().map(|segment| IoSlice::new(segment)).collect();
     let mut rest = &mut slices[..];
