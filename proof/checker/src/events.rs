@@ -44,7 +44,7 @@ pub enum Change {
 }
 
 impl Event {
-    /// Returns the key's record after this event.
+    /// Returns the key's value, revisions and version after this event.
     pub fn record(&self) -> Option<Record> {
         match &self.change {
             Change::Put { value, create_revision, version } => Some(Record {

@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
 
-/// The record of an existing key, as a read returns it.
+/// The value, revisions and version of an existing key, as a read returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub value: Bytes,
@@ -204,7 +204,7 @@ impl fmt::Display for Record {
     }
 }
 
-/// Displays a record or its absence.
+/// Displays a key's `Record`, or that the key does not exist.
 struct DisplayRecord<'a>(Option<&'a Record>);
 
 impl fmt::Display for DisplayRecord<'_> {

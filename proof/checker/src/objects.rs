@@ -74,7 +74,8 @@ pub enum Step {
     },
 }
 
-/// A step with its times, which are defined as in [`crate::history`].
+/// An operation on a bucket, with the times of its invocation and answer. These are defined as in
+/// [`crate::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     pub invoked: u64,
@@ -115,7 +116,7 @@ impl Change {
 }
 
 impl Step {
-    /// Returns the objects after this step, or `None` if its result is impossible.
+    /// Returns the bucket's objects after this operation, or `None` if its result is impossible.
     fn after(&self, objects: &Objects) -> Option<Objects> {
         let apply = |changes: &[Change]| {
             changes.iter().try_fold(objects.clone(), |before, change| change.apply(before))

@@ -78,7 +78,7 @@ fn changes(events: &[Event]) -> Changes<'_> {
     changes
 }
 
-/// Returns the record of `key` when the store is at `revision`.
+/// Returns the value, revisions and version of `key` when the store is at `revision`.
 fn at(changes: &Changes<'_>, key: &Bytes, revision: u64) -> Option<Record> {
     let events = changes.get(key)?;
     let end = events.partition_point(|event| event.revision <= revision);

@@ -67,7 +67,7 @@ pub trait SimNode {
 
     fn advance_clock(&mut self, ticks: u64, env: &mut Env);
 
-    /// Returns a frame with a message that only a later version knows, or `None` if the node is down.
+    /// Returns a frame with a message that only a later release knows, or `None` if the node is down.
     fn unknown_message(&self) -> Option<Bytes>;
 }
 

@@ -32,8 +32,8 @@ pub use levels::Faults;
 macro_rules! with_fault_classes {
     ($callback:ident) => {
         $callback! {
-            // Columns: class, name, group, (percentage of runs that have the class, highest level drawn,
-            // highest level possible), description, [counters].
+            // Columns: class, name, affected part of the system, (percentage of runs that have the class,
+            // highest probability drawn, the value that means certainty), description, [counters].
             rates {
                 Loss "loss" Network (50, 200, 1_000)
                     "messages are lost" [Loss "messages lost", BrokenImage "images broken off"];
@@ -62,8 +62,9 @@ macro_rules! with_fault_classes {
                 Stall "stall" Files (0, 0, 100)
                     "a client stops for several sweeps in the middle of a transfer" [Stall "transfers stalled"];
             }
-            // Columns: class, name, group, (percentage of runs that have the class, highest level drawn), the
-            // kind of node that it applies to, the function that injects it, description, [counters].
+            // Columns: class, name, affected part of the system, (percentage of runs that have the class,
+            // highest weight drawn), the kind of node that it applies to, the function that injects it,
+            // description, [counters].
             actions {
                 Crash "crash" Process (60, 8) any crash
                     "a node crashes and restarts after a while"
@@ -171,8 +172,8 @@ macro_rules! with_fault_classes {
                     "an operator sweeps, repairs or scrubs"
                     [Sweep "sweeps asked for"];
             }
-            // Columns: class, name, group, (setting = its value when the class is off), description,
-            // [counters].
+            // Columns: class, name, affected part of the system, (setting = its value when the class is off),
+            // description, [counters].
             settings {
                 Slow "slow" Network (timing.tail_percent = 0)
                     "some messages take far longer than others" [Slow "messages slow"];

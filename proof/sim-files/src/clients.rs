@@ -332,7 +332,7 @@ impl Request {
         self.sim.with(|world| world.history.contents.insert(self.id, world.history.contents[&value].clone()));
         let put = Change::Put { key: self.key(), value: self.id, condition: objects::Condition::Always };
         match self.change(&mut bucket, vec![put], Some(source.content)).await {
-            // The source was replaced meanwhile, so its blob can no longer be committed.
+            // The copy's source object was replaced meanwhile, so its blob can no longer be committed.
             Err(Error::UploadExpired) => Ok(()),
             result => result,
         }
@@ -451,9 +451,9 @@ impl World {
         }
     }
 
-    /// Returns true if no request may fail, because all faults so far are ones that the store must tolerate.
-    /// An unreadable, read-only or full disk must be tolerated only if no other disk has had such a fault, no
-    /// copy of a block has been lost, and the cluster began with at least three members.
+    /// Returns true if no request may fail, because all faults so far are ones that the object store must
+    /// tolerate. An unreadable, read-only or full disk must be tolerated only if no other disk has had such a
+    /// fault, no copy of a block has been lost, and the cluster began with at least three members.
     fn must_be_available(&self) -> bool {
         let is_one_of_three =
             self.troubled_disks.len() <= 1 && self.losses.is_empty() && self.settings.founders >= 3;

@@ -22,8 +22,8 @@ impl World {
         self.view().directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume)
     }
 
-    /// Returns every block that the record of an object or part refers to, with the moment when a record
-    /// first referred to the block.
+    /// Returns every block that a bucket's objects and multipart uploads or a shard's partitions refer to,
+    /// with the moment of the first reference to the block.
     pub fn named(&self) -> impl Iterator<Item = (BlockId, Moment)> {
         let of_buckets = self.buckets.values().flat_map(|bucket| &bucket.named);
         let of_shards = self.topics.shards.values().flat_map(|shard| &shard.named);
@@ -57,7 +57,7 @@ impl World {
 
     /// Checks two things for each of these blocks. It must have at least one intact copy. And its intact
     /// copies, together with those that faults have destroyed, must make a majority of its volume. Blocks
-    /// that no record refers to are skipped.
+    /// that no bucket or shard refers to are skipped.
     pub fn check_copies(&mut self, property: &'static str, blocks: impl IntoIterator<Item = BlockId>) {
         for block in blocks {
             let (holders, losses, majority) =
@@ -87,7 +87,8 @@ impl World {
         (named, new)
     }
 
-    /// Checks a bucket's records after it has applied a command.
+    /// Checks the blobs that a bucket's objects and multipart uploads refer to, after the bucket has applied
+    /// a command.
     pub fn check_records(&mut self, id: u32) {
         let volumes: BTreeSet<_> = self.volumes().map(|volume| volume.id).collect();
         let Some(bucket) = self.buckets.get_mut(&id) else { return };

@@ -86,7 +86,8 @@ impl<C: Consensus> FilesWorld<C> {
         }
     }
 
-    /// Delivers notices, carries out orders and polls woken tasks, until nothing is left to do.
+    /// Delivers the nodes' notices, carries out the tasks' orders to the nodes, and polls woken tasks, until
+    /// nothing is left to do.
     fn settle(&mut self) {
         while self.cluster.base.env.checks.failure.is_none() {
             for (place, notice) in std::mem::take(&mut self.cluster.base.env.notices) {

@@ -18,14 +18,16 @@ pub const DAY_MS: u64 = 24 * 3_600_000;
 
 pub const LEAP_MS: u64 = 25 * 3_600_000;
 
-/// How long before its due time a version or upload may expire. This allows for the skew of healthy clocks.
+/// How long before its due time an object version or multipart upload may expire. This allows for the skew of
+/// healthy clocks.
 const TOLERANCE_MS: u64 = 60_000;
 
-/// The number of days after which an upload expires if no rule applies to it.
+/// The number of days after which a multipart upload expires if no lifecycle rule applies to it.
 const UPLOAD_DAYS: u32 = 7;
 
-/// Returns the earliest write time of these versions. This need not be the time of the oldest version: if a
-/// command is delayed, the version that it creates can have an earlier time than its predecessor.
+/// Returns the earliest write time of these versions of an object. This need not be the time of the oldest
+/// version: if a command is delayed, the version that it creates can have an earlier time than its
+/// predecessor.
 fn earliest(versions: &[Version]) -> u64 {
     versions.iter().map(|version| version.written_ms).min().unwrap_or(u64::MAX)
 }
@@ -91,8 +93,8 @@ impl Lifecycle<'_> {
         self.is_aged(days.or(Some(UPLOAD_DAYS)), began_ms)
     }
 
-    /// Compares the records before and after a command. Returns the number of versions and the number of
-    /// uploads that expired through the command.
+    /// Compares a bucket's records before and after a command. Returns the number of object versions and the
+    /// number of multipart uploads that expired through the command.
     ///
     /// # Errors
     /// Returns a description of the violation if a version or upload expired before it was due.
@@ -125,8 +127,8 @@ impl Lifecycle<'_> {
         Ok((expired, aborted))
     }
 
-    /// Describes a version or upload that should have expired, if there is one. It must be due whether its
-    /// age counts from the actual time of its write or from the time in its record.
+    /// Describes an object version or multipart upload that should have expired, if there is one. It must be
+    /// due whether its age counts from the actual time of its write or from the time in its record.
     pub fn overdue(&self, records: &Records) -> Option<String> {
         let version = records.versions.iter().find_map(|(key, versions)| {
             let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;

@@ -106,7 +106,7 @@ impl Sim {
         Ok(())
     }
 
-    /// Checks the folder periodically, until the member's process ends.
+    /// Checks a member's folder of blocks periodically, until the member's process ends.
     pub async fn watch_folder(self, id: u64) {
         let mut is_loaded = self.with(|world| world.load(id));
         loop {

@@ -31,7 +31,7 @@ pub fn tag_of_deletes() -> Delete {
     Delete { key: "client".into(), version: Some(VersionId::Null), condition: Condition::Always }
 }
 
-/// Returns the number of the request that wrote a version.
+/// Returns the number of the request that wrote the object version with this ETag.
 pub fn version_of(etag: &str) -> u64 {
     etag.parse().expect("an ETag is the number of a request")
 }

@@ -33,7 +33,8 @@ pub async fn identify(sim: Sim) {
 }
 
 impl World {
-    /// Returns the voters that can hold replicas: they have not lost their disks and are not being drained.
+    /// Returns the cluster's voting members that can hold replicas: they have not lost their disks and are
+    /// not being drained.
     pub fn usable(&self) -> Vec<u64> {
         self.view()
             .members
@@ -53,7 +54,7 @@ impl World {
                 .all(|(_, group)| !group.is_held_by(id) || group.is_settled() && group.replicas.len() >= 3)
     }
 
-    /// Begins a change of the members.
+    /// Begins to add, replace or remove a member of the cluster.
     pub fn change_members(&mut self, order: Order) {
         self.is_changing = true;
         self.orders.push(order);
@@ -63,7 +64,7 @@ impl World {
         self.usable().len() > 3
     }
 
-    /// Destroys a member permanently, unless the replicas could not tolerate the loss.
+    /// Destroys a member permanently, unless its groups and volumes could not tolerate the loss.
     fn destroy(&mut self, id: u64) -> Option<()> {
         let blocks = self.members.get(&id)?.block_ids();
         let is_needed =

@@ -18,7 +18,7 @@ pub struct Version {
 #[derive(Clone, Debug)]
 pub struct Upload {
     pub key: String,
-    /// The true time at which the upload began.
+    /// When the multipart upload began, by the simulator's clock rather than a member's.
     pub began_ms: u64,
     /// The start time in the upload's record.
     pub recorded_ms: u64,
@@ -29,13 +29,14 @@ pub struct Records {
     /// The versions of each key, the newest first.
     pub versions: BTreeMap<String, Vec<Version>>,
     pub uploads: BTreeMap<u64, Upload>,
-    /// The blobs of all versions and parts.
+    /// The blobs of all object versions, and of all parts of multipart uploads.
     pub blobs: Vec<Blob>,
 }
 
 impl Records {
-    /// Reads the records from `state`, the state after a command; `self` holds the records before it. New
-    /// records get the write time `proposed_ms`, the true time at which the command was proposed.
+    /// Reads a bucket's records of objects and uploads from `state`, the state after a command; `self` holds
+    /// the records before it. New records get the write time `proposed_ms`, the true time at which the
+    /// command was proposed.
     pub fn after(&self, state: &State<MemoryStorage>, proposed_ms: u64) -> Records {
         let (all, mut records) = (List { limit: MAX_PAGE, ..List::default() }, Records::default());
         if let Ok(Answer::Versions(page)) = query(state, &Query::Versions(all.clone())) {

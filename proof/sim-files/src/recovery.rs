@@ -12,7 +12,7 @@ use super::world::{LATE_MS, Order, Sim, World, note};
 use super::{folder, nemesis, operator, status, topics};
 use crate::faults::{Fault, FaultClass};
 
-/// The deadline for each stage of the recovery.
+/// The deadline for each stage of the object store's recovery after the faults have ended.
 const DEADLINE_MS: u64 = 90_000;
 
 const CHECK_MS: u64 = 250;

@@ -83,8 +83,8 @@ impl Sim {
 }
 
 impl World {
-    /// Returns true if this member may be removed. Every group must keep a quorum, another voter that is not
-    /// drained must remain, and the members with wrong clocks must remain a minority.
+    /// Returns true if this member may be removed. Every group must keep a quorum, another voting member of
+    /// the cluster that is not drained must remain, and the members with wrong clocks must remain a minority.
     fn can_shrink(&self, id: u64) -> bool {
         let voters = self.view().members.voters().filter(|voter| *voter != id).count();
         self.is_faulty

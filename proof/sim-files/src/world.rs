@@ -27,7 +27,7 @@ use crate::plant::Plant;
 
 pub use quorate_sim_base::settings::files::LATE_MS;
 
-/// The true time at which a run begins, in milliseconds since 1970.
+/// The true time (as opposed to a member's clock) at which a run begins, in milliseconds since 1970.
 const BEGIN_MS: u64 = 1_800_000_000_000;
 
 /// Adds a note to the trace: `note!(world, "member {id} crashes")`.
@@ -101,7 +101,7 @@ pub struct Waiting {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Moment {
-    /// See [`World::stamp`].
+    /// The logical timestamp; see [`World::stamp`].
     pub stamp: u64,
     /// The virtual time.
     pub ms: u64,
@@ -130,7 +130,8 @@ pub struct ShardGroup {
     pub partitions: BTreeSet<PartitionId>,
     /// The blocks of the shard's segments, each with the moment at which the shard first referred to it.
     pub named: BTreeMap<BlockId, Moment>,
-    /// Like [`BucketGroup::hidden_sweeps`], under [`Plant::FencedBlobListed`].
+    /// Under [`Plant::FencedBlobListed`], the number of `Sweep` commands that were never proposed; compare
+    /// [`BucketGroup::hidden_sweeps`].
     pub hidden_sweeps: u32,
 }
 
@@ -210,7 +211,8 @@ pub struct World {
     /// The logical timestamp at which a member last refused a block of one of its own volumes. This happens
     /// if a volume moves away and back while the member is still handing it over.
     pub refused_at: u64,
-    /// The total of all forward jumps of the true time. The jumps let days pass in a short run.
+    /// The total of all forward jumps of the true time, from which all members' clocks are derived. The jumps
+    /// let days pass in a short run.
     pub leapt_ms: u64,
     /// Members whose clocks have been wrong at some time.
     pub wrong_clocks: BTreeSet<u64>,
@@ -328,7 +330,7 @@ pub fn complete<T>(waiting: &mut BTreeMap<u64, End<T>>, number: u64, result: T) 
     }
 }
 
-/// Returns true if the store must mask this fault: no request is allowed to fail because of it.
+/// Returns true if the object store must mask this fault: no request is allowed to fail because of it.
 pub fn is_masked(fault: Fault) -> bool {
     use Fault::{BlockFlip, Drain, Duplicate, Grow, Move, Reorder, WrongClock};
     matches!(fault, Duplicate | Reorder | BlockFlip | Move | Drain | Grow | WrongClock)

@@ -98,8 +98,8 @@ impl<R: Rules + Clone> ChordWorld<R> {
         world
     }
 
-    /// Checks Zave's invariant of the ring if this node has changed its pointers or has sent them to another
-    /// node.
+    /// Checks Zave's invariant of the ring if this node has changed its predecessor or successors, or has
+    /// sent them to another node.
     fn check_ring(&mut self, node: usize) {
         let Base { env, nodes } = &mut self.base;
         if nodes[node].take_changed() && env.swarm.ring.gentle {

@@ -79,7 +79,8 @@ pub struct Node<C: Consensus> {
 }
 
 impl<C: Consensus> Node<C> {
-    /// Creates a node of the site `group`, with an empty log and `checkpoint` as its state.
+    /// Creates a node of the site `group` (0 unless the run tests atomic commit), with an empty log and
+    /// `checkpoint` as its state.
     pub fn new(place: usize, group: usize, checkpoint: MemoryStorage, env: &mut Env) -> Self {
         env.checks.add_node(group);
         let permille = if env.swarm.skew { env.swarm.draw_rate(&mut env.random.host) } else { 1000 };
@@ -359,7 +360,7 @@ impl<C: Consensus> SimNode for Node<C> {
     }
 }
 
-/// A message whose tag this version does not know.
+/// A message whose tag this release does not know.
 struct UnknownMessage {
     term: u64,
 }

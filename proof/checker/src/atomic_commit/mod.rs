@@ -33,7 +33,8 @@ use core::fmt;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Txn {
-    /// The coarse time at which the transaction started, or 0 if the host's transaction ids contain no time.
+    /// The coarse time at which the transaction started, or 0 if the transaction ids of the checked system
+    /// contain no time.
     pub epoch: u64,
     /// The site that coordinates the transaction.
     pub coordinator: u64,

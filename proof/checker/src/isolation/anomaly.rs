@@ -63,7 +63,7 @@ impl Kind {
 pub enum Time {
     /// The cycle has only data dependencies: no serial order at all explains the reads.
     None,
-    /// The cycle exists only if the order of each process's own transactions is included.
+    /// The cycle exists only if the order of each client process's own transactions is included.
     Process,
     /// The cycle exists only if real-time order is included: a transaction that started after another had
     /// ended must be ordered after it.

@@ -26,10 +26,11 @@ use super::anomaly::{Kind, Time};
 use super::graph::{Edge, Graph, Mask, Why};
 use super::index::number;
 
-/// The maximum number of node visits that are spent on classifying the cycles of one component.
+/// The maximum number of node visits that are spent on classifying the cycles of one strongly connected
+/// component.
 const WORK: usize = 3_000_000;
 
-/// The maximum number of start nodes that are tried in the search for a short cycle.
+/// The maximum number of start nodes in the dependency graph that are tried in the search for a short cycle.
 const BEGINNINGS: usize = 64;
 
 /// A cycle: its nodes, each with the edge to the next one. The last edge leads back to the first node.
@@ -76,7 +77,7 @@ struct Search<'g> {
 
 type Steps = Vec<(u32, Edge)>;
 
-/// A node, and whether it was reached by a read-write (rw) edge.
+/// A node of the dependency graph, and whether it was reached by a read-write (rw) edge.
 type State = (u32, bool);
 
 impl Search<'_> {

@@ -158,8 +158,8 @@ impl KeyEdges<'_, '_> {
     }
 }
 
-/// Adds the edges that order each process's own transactions. No such edge leaves a transaction of unknown
-/// outcome, because that transaction may take effect after later ones of its process.
+/// Adds the edges that order each client process's own transactions. No such edge leaves a transaction of
+/// unknown outcome, because that transaction may take effect after later ones of its process.
 fn processes(index: &Index, graph: &mut Graph) {
     let mut of: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for at in (0..index.history.len()).filter(|at| index.happened[*at]) {

@@ -63,7 +63,7 @@ pub(super) struct Key<'h> {
     numbered: Vec<(u64, u64)>,
 }
 
-/// The index of a history.
+/// Lookup tables for a history of transactions: who wrote and who read each version of each key.
 pub(super) struct Index<'h> {
     pub history: &'h [Transaction],
     /// For each transaction, whether it *happened*. A committed transaction has happened. A transaction of

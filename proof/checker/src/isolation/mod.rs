@@ -53,7 +53,7 @@ use graph::Mask;
 pub enum Level {
     /// A serial order exists.
     Serializable,
-    /// A serial order exists that preserves the order of each process.
+    /// A serial order exists that preserves the order of each client's own transactions.
     Session,
     /// A serial order exists that preserves real time.
     Strict,
@@ -79,7 +79,7 @@ pub fn anomalies(history: &[Transaction], level: Level) -> Vec<Anomaly> {
     found
 }
 
-/// Checks that the history satisfies a level.
+/// Checks that the history satisfies an isolation level.
 pub fn check(history: &[Transaction], level: Level) -> Result<(), Violation> {
     let found = anomalies(history, level);
     let Some(worst) = found.first() else { return Ok(()) };

@@ -43,7 +43,7 @@ pub(super) struct Live {
     pub version: u64,
 }
 
-/// A record that a response has shown, with its value replaced by a number.
+/// A key's value, revisions and version as a response has shown them, with the value replaced by a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shown {
     pub value: usize,
@@ -52,7 +52,7 @@ pub(super) struct Shown {
     pub version: u64,
 }
 
-/// What an operation writes to the register, or what its response shows of the register.
+/// What an operation writes to its key, or what its response shows of that key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Action {
     Put { value: usize },
@@ -68,7 +68,7 @@ impl Action {
     }
 }
 
-/// The register, and a lower bound of the store's revision.
+/// The modelled state of one key (the *register*), and a lower bound of the store's revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct State {
     pub floor: u64,
@@ -88,8 +88,8 @@ impl State {
         Self { floor: revision, live: Some(live) }
     }
 
-    /// Returns the state after an answered action at header revision `revision`; `None` if the response is
-    /// impossible.
+    /// Returns the key's state after an answered action at header revision `revision`; `None` if the response
+    /// is impossible.
     pub fn answered(self, action: Action, revision: u64) -> Option<Self> {
         if revision < self.floor || (action.writes() && revision == self.floor) {
             return None;

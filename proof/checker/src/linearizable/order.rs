@@ -14,7 +14,7 @@ pub(super) struct Step<'a> {
     pub operation: &'a Operation,
     pub revision: u64,
     pub action: Action,
-    /// An operation that was invoked after this time cannot be ordered before this step.
+    /// An operation that was invoked after this time cannot be ordered before this answered operation.
     pub deadline: u64,
     /// The index of the next step whose answer reveals the key's record or its absence. That may be this
     /// step. If there is no such step, this is the number of steps.

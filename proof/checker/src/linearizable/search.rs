@@ -48,8 +48,8 @@ struct Class {
     free: bool,
 }
 
-/// One node on the search path: the index of the next answered operation, and the register's state before
-/// that operation.
+/// One node on the search path: the index of the next answered operation, and the key's state before that
+/// operation.
 struct Frame {
     at: usize,
     state: State,
@@ -148,7 +148,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Searches for an explanation of the steps `from..to`, starting with the register in `state`.
+    /// Searches for an explanation of the answered operations `from..to`, starting with the key in `state`.
     fn explore(&mut self, from: usize, state: State, to: usize) -> Result<(), Violation> {
         self.used.fill(0);
         self.failed.clear();
@@ -253,8 +253,8 @@ impl<'a> Search<'a> {
         is_shown || (free && (wanted || needed))
     }
 
-    /// Returns the record that the next read shows, searching from the step `at` on. Returns `None` if that
-    /// read finds no key, or if there is no further read.
+    /// Returns the key's state that the next read shows, searching from the answered operation `at` on.
+    /// Returns `None` if that read finds no key, or if there is no further read.
     fn shown_next(&self, at: usize) -> Option<Shown> {
         let next = self.order.steps.get(at)?.next_shown;
         match self.order.steps.get(next)?.action {
@@ -291,7 +291,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Returns true if `state` can no longer lead to `target`, the next record that a response returns.
+/// Returns true if `state` can no longer lead to `target`, the next state of the key that a response returns.
 fn doomed(state: &State, target: Option<Shown>) -> bool {
     let Some(shown) = target else { return false };
     let Some(live) = state.live else { return state.floor >= shown.create };

@@ -32,7 +32,8 @@ pub enum Ending {
 pub(super) enum Verdict {
     Aborted,
     Unknown,
-    /// The commit is not acknowledged, but a committed read has found a part of the transaction.
+    /// The commit is not acknowledged, but a `read_committed` fetch or a read of a consumer group's offset
+    /// has found a part of the transaction.
     Seen,
     /// The commit is acknowledged. A record outside of any transaction also gets this verdict.
     Acknowledged,
@@ -44,7 +45,8 @@ pub(super) struct Verdicts<'a> {
 }
 
 impl<'a> Verdicts<'a> {
-    /// Finds the transactions that committed reads have seen. Fails if NoAbortedRead is violated.
+    /// Finds the transactions that were seen by `read_committed` fetches or by reads of a consumer group's
+    /// offset. Fails if NoAbortedRead is violated.
     pub(super) fn of(history: &'a History) -> Result<Self, Violation> {
         let transactions = &history.transactions;
         let mut seen = BTreeSet::new();

@@ -30,8 +30,8 @@ fn read(id: Option<u64>) -> Step {
     Step::ReadCommit { group: 0, found: id.map(|id| Commit { id, offset: 1 }) }
 }
 
-/// Runs the steps one after the other, after two records have been stored and fetched. Returns the property
-/// that is violated.
+/// Runs the requests in `steps` one after the other, after two records have been stored and fetched. Returns
+/// the property that is violated.
 fn violated_under(retention: Retention, steps: &[Step]) -> Option<&'static str> {
     let first = [produce(0, Produced::At(0)), produce(1, Produced::At(1)), fetch(0, &[(0, 0), (1, 1)])];
     verdict(retention, Transaction::default(), &[&first, steps].concat())

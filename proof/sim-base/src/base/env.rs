@@ -82,13 +82,13 @@ pub struct Env {
     pub max_events: Option<u64>,
     /// The number of nodes that have ever existed in the run.
     pub node_count: usize,
-    /// For each group, the nodes to which its clients connect.
+    /// For each site (without atomic commit there is only one), the nodes to which its clients connect.
     pub endpoints: Vec<Vec<usize>>,
     /// The copy of the directory from which clients learn which keyspaces exist.
     pub directory: Arc<Directory>,
-    /// The current incarnation of each node that is up. Nodes of Chord are not included.
+    /// The current incarnation (restart count) of each node that is up. Nodes of Chord are not included.
     pub lives: BTreeMap<usize, u64>,
-    /// Nodes with a damaged disk, each with the incarnation in which it was damaged.
+    /// Nodes with a damaged disk, each with the incarnation (restart count) in which it was damaged.
     pub damaged: BTreeMap<usize, u64>,
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
@@ -111,7 +111,7 @@ impl Env {
             watchers: random.fork(),
         };
         let (groups, size) = (swarm.groups, swarm.nodes / swarm.groups);
-        // If clocks jump, leases may end early, so their expiry is not checked.
+        // If clocks jump, the leases of keys may end early, so their expiry is not checked.
         let clock_us = (!swarm.faults.has_clock_jumps()).then_some(swarm.tick_us);
         let three_phases = options.protocol == Protocol::ThreePhase;
         let commit_checks =
@@ -148,7 +148,7 @@ impl Env {
         self.queue.push(Scheduled { at: self.now + delay_us, number: self.scheduled, event });
     }
 
-    /// Schedules an event for one incarnation of a node.
+    /// Schedules an event for one incarnation of a node. The event is dropped if the node restarts first.
     pub fn schedule_node(&mut self, delay_us: u64, node: usize, life: u64, event: NodeEvent) {
         self.schedule(delay_us, Event::Node { node, life: Some(life), event });
     }

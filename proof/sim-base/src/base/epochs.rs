@@ -5,7 +5,8 @@ use quorate_commit::{Protocol, Termination};
 use super::env::Env;
 use crate::plant::Plant;
 
-/// Clients stop using a transaction's id after this many epochs; sites forget the id one epoch later.
+/// Clients stop using a transaction's id after this many epochs (coarse periods of time); sites forget the id
+/// one epoch later.
 pub const NAME_EPOCHS: u64 = 2;
 
 impl Env {
@@ -26,7 +27,7 @@ impl Env {
         self.now / self.epoch_us()
     }
 
-    /// Returns the oldest epoch whose transactions sites must still remember.
+    /// Returns the oldest epoch (a coarse period of time) whose transactions sites must still remember.
     pub fn oldest_epoch(&self) -> u64 {
         self.epoch().saturating_sub(NAME_EPOCHS + 1)
     }

@@ -18,7 +18,8 @@ use super::network::{Link, PacketState};
 pub enum Event {
     Node {
         node: usize,
-        /// If given, the event is dropped unless the node is still in this incarnation.
+        /// If given, the event is dropped unless the node is still in this incarnation, that is, has not
+        /// restarted.
         life: Option<u64>,
         event: NodeEvent,
     },

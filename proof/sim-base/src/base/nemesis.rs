@@ -21,8 +21,8 @@ use crate::faults::{Fault, FaultClass, with_fault_classes};
 use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 
-/// Decides whether a triggered action happens, with a probability of `permille` / 1000. Returns the action's
-/// source of randomness if it does.
+/// Decides whether an event at a node triggers an action of the fault injector, with a probability of
+/// `permille` / 1000. Returns the action's source of randomness if it does.
 fn trigger(env: &mut Env, permille: u64) -> Option<Random> {
     if permille == 0 {
         return None;
@@ -36,7 +36,7 @@ fn trigger(env: &mut Env, permille: u64) -> Option<Random> {
     happens.then_some(random)
 }
 
-/// Methods by which nodes report the events that can trigger an action of the nemesis.
+/// Methods by which nodes report the events that can trigger an action of the nemesis (the fault injector).
 impl Env {
     pub fn leader_elected(&mut self, node: usize, life: u64) {
         if let Some(mut random) = trigger(self, 10 * self.swarm.faults.level(FaultClass::Strike)) {
@@ -109,8 +109,8 @@ macro_rules! inject {
 with_fault_classes!(inject);
 
 impl<N: SimNode> Base<N> {
-    /// Performs an action that is due, if it applies to every kind of node. Otherwise returns the action for
-    /// the world to perform.
+    /// Performs an action of the fault injector that is due, if it applies to every kind of node. Otherwise
+    /// returns the action for the world to perform.
     pub fn perform(&mut self, action: FaultAction) -> Option<FaultAction> {
         match action {
             FaultAction::RepairLinks { cuts } if cuts == self.env.network.cuts => {
@@ -144,8 +144,9 @@ impl<N: SimNode> Base<N> {
         }
     }
 
-    /// Chooses the fault class and the node of the next periodic action, and returns them with the action's
-    /// source of randomness. Returns `None` if there is no class to choose, or if this action is disabled.
+    /// Chooses the fault class and the node of the fault injector's next periodic action, and returns them
+    /// with the action's source of randomness. Returns `None` if there is no class to choose, or if this
+    /// action is disabled.
     pub fn choose_fault(&mut self) -> Option<(FaultClass, usize, Random)> {
         let id = self.env.actions.next_periodic();
         let mut random = self.env.actions.random(id);

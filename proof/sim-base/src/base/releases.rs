@@ -20,7 +20,7 @@ const NEW: Levels = Levels::OWN;
 pub struct Releases {
     random: Random,
     levels: BTreeMap<usize, Levels>,
-    /// True once a leader has proposed to raise the level.
+    /// True once a leader has proposed to raise the cluster's level.
     is_raising: bool,
 }
 
@@ -45,7 +45,7 @@ impl Releases {
         self.levels.remove(&place);
     }
 
-    /// Returns the highest level that a node supports.
+    /// Returns the highest cluster level that a node supports.
     pub fn max_level(&self, place: usize) -> u32 {
         self.levels.get(&place).map_or(NEW.max, |levels| levels.max)
     }

@@ -44,12 +44,12 @@ impl FromStr for ActionId {
     }
 }
 
-/// Numbers the actions of a run.
+/// Numbers the actions that the nemesis (the fault injector) takes in a run.
 pub struct Actions {
     base: u64,
     periodic: u64,
     triggered: u64,
-    /// If set, only these actions happen.
+    /// If set, only these actions of the fault injector happen.
     enabled: Option<BTreeSet<ActionId>>,
 }
 
@@ -72,7 +72,7 @@ impl Actions {
         self.enabled.as_ref().is_none_or(|enabled| enabled.contains(&id))
     }
 
-    /// Returns the source of randomness for an action's choices.
+    /// Returns the source of randomness for the choices within one action of the fault injector.
     pub fn random(&self, id: ActionId) -> Random {
         let stream = match id {
             ActionId::Periodic(number) => number << 2,
@@ -81,7 +81,7 @@ impl Actions {
         Random::new(self.base ^ Random::new(stream).next_u64())
     }
 
-    /// Returns the source of randomness for the time until the next periodic action.
+    /// Returns the source of randomness for the time until the fault injector's next periodic action.
     pub fn delay_random(&self) -> Random {
         Random::new(self.base ^ Random::new(self.periodic << 2 | 2).next_u64())
     }

@@ -115,7 +115,8 @@ impl Faults {
         }
         self.set(FaultClass::Depose, 0);
         if leases {
-            // Leases are at risk when a leader is cut off without noticing, or transfers its leadership.
+            // Reads under a leader's lease are at risk when a leader is cut off without noticing, or
+            // transfers its leadership.
             self.set(FaultClass::Isolate, self.level(FaultClass::Isolate) + 6);
             self.set(FaultClass::Depose, random.between(1, 8));
             self.set(FaultClass::Transfer, self.level(FaultClass::Transfer) + 2);
@@ -138,7 +139,7 @@ impl Faults {
         self.level(FaultClass::Jump) + self.level(FaultClass::Freeze) > 0
     }
 
-    /// Chooses an action by weight. `below` draws a number below its argument.
+    /// Chooses the class of the next fault to inject, by weight. `below` draws a number below its argument.
     pub fn choose(&self, below: impl FnOnce(u64) -> u64) -> Option<FaultClass> {
         let total: u64 = FaultClass::ACTIONS.iter().map(|class| self.level(*class)).sum();
         if total == 0 {

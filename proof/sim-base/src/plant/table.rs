@@ -78,11 +78,12 @@ bugs! {
     PromiseWithoutReport: "promise-without-report", PAXOS,
         "Lamport 2001 §2.2, phase 1b",
         "a chosen value is overwritten";
-    /// The leader proposes the largest reported value instead of the one with the highest ballot.
+    /// The leader proposes the largest value in the acceptors' promises instead of the one with the highest
+    /// ballot.
     LargestValue: "largest-value", PAXOS,
         "a textbook version of Lamport 2001 §2.2, phase 2a",
         "a chosen value is overwritten";
-    /// A slot without a reported value gets the value of the next slot.
+    /// A slot without a value in any acceptor's promise gets the value of the next slot.
     GapsClosed: "gaps-closed", PAXOS,
         "Lamport 2001 §3: gaps are filled with no-ops",
         "a chosen value in another slot";
@@ -194,7 +195,7 @@ bugs! {
     RevokeOnOneNode: "revoke-keeps-keys", ANY,
         "etcd's lease guarantee",
         "members that differ";
-    /// A new leader does not restart the time to live of leases at its election.
+    /// A new leader does not restart the time to live of clients' leases at its election.
     LeaseCutShort: "lease-cut-short", ANY,
         "etcd's lease guarantee",
         "a lease that expires early";
@@ -269,11 +270,11 @@ bugs! {
     RestsThroughCampaign: "rests-through-campaign", ANY,
         "docs/etcd/keyspaces.md: quiescence",
         "a member stays without a leader";
-    /// The guards of an operator's commands consider only the first group.
+    /// The guards (safety checks) of an operator's commands consider only the first group.
     GuardSeesDefaultOnly: "guard-sees-default-only", ANY,
         "docs/operate/members.md: guards",
         "a command that was not forced stops a keyspace";
-    /// If a member does not answer, its last report is treated as current.
+    /// If a member does not answer, its last status report is treated as current.
     UnknownTakenForHealthy: "unknown-taken-for-healthy", ANY,
         "docs/operate/monitoring.md: the whole cluster",
         "the status is better than the truth";
@@ -335,11 +336,12 @@ bugs! {
     ThirdRoundRollsBack: "third-round-rolls-back", THREE_PHASE,
         "a textbook version of Skeen 1981 §5",
         "a transaction that others committed is aborted";
-    /// A participant joins a termination attempt although it has already joined a later one.
+    /// A participant joins an attempt of three-phase commit's termination protocol although it has already
+    /// joined a later one.
     AttemptJoinedLate: "attempt-joined-late", THREE_PHASE,
         "Keidar and Dolev 1998 §4",
         "two attempts decide differently";
-    /// A termination attempt ignores the results of earlier ones.
+    /// An attempt of three-phase commit's termination protocol ignores the results of earlier ones.
     AttemptForgets: "attempt-forgets", THREE_PHASE,
         "Keidar and Dolev 1998 §4, the decision rule",
         "two attempts decide differently";
@@ -455,7 +457,7 @@ impl Plant {
         self.row().1
     }
 
-    /// Returns the source of the rule that the bug breaks.
+    /// Returns the source, such as a paper, of the rule that the bug breaks.
     pub fn origin(self) -> &'static str {
         self.row().2
     }

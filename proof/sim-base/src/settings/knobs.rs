@@ -58,7 +58,7 @@ macro_rules! knob {
     };
 }
 
-/// The knob `faults.NAME` of a fault class.
+/// Defines the setting `faults.NAME` of `--set`: the strength of a fault class.
 macro_rules! level {
     ($class:ident $name:literal $most:literal) => {
         Knob {
@@ -78,7 +78,7 @@ macro_rules! knobs {
             $action_text:literal $action_counters:tt;)* }
         settings $settings:tt
     ) => {
-        /// All knobs, in the order in which they are listed.
+        /// All knobs (the settings that `--set` can change), in the order in which they are listed.
         pub static KNOBS: &[Knob] = &[
             knob!("chaos_us" in 0..=604_800_000_000: chaos_us),
             knob!("tick_us" in 1_000..=1_000_000: tick_us),

@@ -32,7 +32,7 @@ pub struct Plan {
 /// The name of [`Plan::roll`] in `--set`.
 const ROLL: &str = "roll";
 
-/// The longest range of actions that `--actions` accepts. No run has that many actions.
+/// The longest range of the fault injector's actions that `--actions` accepts. No run has that many actions.
 const MAX_RANGE: u64 = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub enum PlanError {
     UnknownNumber(String),
     OutOfBounds {
         name: &'static str,
-        /// The least and the greatest value.
+        /// The least and the greatest value that the setting accepts.
         bounds: (u64, u64),
     },
     InvalidAction(String),
@@ -179,7 +179,7 @@ fn is_excluded(setting: &str) -> bool {
     EXCLUDED.iter().any(|class| class.name() == setting.trim_start_matches("faults."))
 }
 
-/// Formats actions in the form that [`Plan::enable_only`] reads.
+/// Formats the ids of the fault injector's actions in the form that [`Plan::enable_only`] reads.
 fn ranges(actions: &BTreeSet<ActionId>) -> String {
     let mut ranges: Vec<(ActionId, u64)> = Vec::new();
     for action in actions {

@@ -26,9 +26,10 @@ use crate::faults::Faults;
 /// The settings of one run, as drawn from its seed. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// The number of replicas, in all groups together.
+    /// The number of nodes at the start of the run, in all sites together.
     pub nodes: usize,
-    /// The number of groups of replicas, each with its own log.
+    /// The number of sites: separate sets of nodes, each with its own replicated log. Only runs of atomic
+    /// commit have more than one.
     pub groups: usize,
     /// The number of keyspaces besides the default one. Their replicas are on the same nodes.
     pub keyspaces: usize,
@@ -71,7 +72,7 @@ pub struct Swarm {
     pub timing: Timing,
     pub faults: Faults,
     pub load: Load,
-    /// The settings of the ring. They are drawn from the seed only in runs of Chord.
+    /// The settings of the Chord ring. They are drawn from the seed only in runs of Chord.
     pub ring: Ring,
     /// The settings of atomic commit. They are drawn from the seed only in runs of atomic commit, and are
     /// otherwise 0.
@@ -83,7 +84,7 @@ pub struct Swarm {
 
 #[derive(Clone, Debug, Default)]
 pub struct Ring {
-    /// The length of a successor list.
+    /// The length of a Chord node's successor list.
     pub successors: usize,
     /// Whether the run's failures stay within the assumptions of Zave's correctness proof for Chord.
     pub gentle: bool,
@@ -96,7 +97,7 @@ pub struct Commit {
     pub retry_ticks: u64,
     pub doubt_ticks: u64,
     pub close_ticks: u64,
-    /// The maximum number of records that are proposed and not yet committed.
+    /// The maximum number of log records of atomic commit that a site has proposed and not yet committed.
     pub max_proposed: usize,
 }
 
@@ -145,9 +146,9 @@ pub struct Load {
     /// The percentage of requests that are reads.
     pub read_percent: u64,
     pub watchers: usize,
-    /// Whether clients compact the history.
+    /// Whether clients compact the key-value store's old revisions.
     pub compact: bool,
-    /// Whether clients use leases.
+    /// Whether clients attach keys to leases.
     pub leases: bool,
     /// In runs of atomic commit, the maximum number of sites in one transaction on the keys that hold lists
     /// or registers.
@@ -284,7 +285,7 @@ impl Swarm {
     /// Returns the least and the greatest length of a tick, in thousandths of an accurate tick.
     fn rates(&self) -> (u64, u64) {
         match self.lease_drift {
-            // Two clocks differ by no more than the bound that leases are configured with.
+            // Two clocks differ by no more than the bound that leaders' read leases are configured with.
             Some(percent) => (1000, 1000 + 10 * u64::from(percent)),
             // Up to 15 % too fast or too slow: far more than a quartz clock ever is.
             None => (FASTEST_PERMILLE, 1150),

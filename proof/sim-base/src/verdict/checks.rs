@@ -48,7 +48,7 @@ pub struct ReplicaId {
 pub struct Checks {
     sparse: bool,
     groups: BTreeMap<usize, Group>,
-    /// The group of each node.
+    /// The site of each node, by node index. It is 0 unless the run tests atomic commit.
     group_of: Vec<usize>,
     last_timestamp: u64,
     /// The number of log indexes that were skipped when groups were rebuilt; see `Checks::rebuilt`.
@@ -153,7 +153,7 @@ impl Checks {
         }
     }
 
-    /// Registers a new node, which gets the next index, as a member of `group`.
+    /// Registers a new node, which gets the next index, as a member of the site numbered `group`.
     pub fn add_node(&mut self, group: usize) {
         self.group_of.push(group);
     }

@@ -166,7 +166,7 @@ impl CommitChecks {
         self.non_triviality.voted(site as u64, txn, vote)
     }
 
-    /// Records that a site has voted Yes and decided in the same record, so it was never in doubt.
+    /// Records that a site has voted Yes and decided in the same log record, so it was never in doubt.
     pub fn voted_and_decided(&mut self, site: usize, txn: Txn) -> Result<(), Violation> {
         self.validity.voted(site as u64, txn, Vote::Yes)?;
         self.non_triviality.voted(site as u64, txn, Vote::Yes)

@@ -73,7 +73,7 @@ pub struct Doubts {
     /// The longest time that a site stayed in doubt after the faults had ended. Only sites that were already
     /// in doubt when the faults ended are counted.
     pub healed_us: u64,
-    /// Sites still in doubt at the end.
+    /// Sites that had voted Yes and still did not know the decision at the end of the run.
     pub open: u64,
 }
 

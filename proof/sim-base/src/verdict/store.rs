@@ -45,7 +45,7 @@ pub struct Transaction {
     pub groups: Vec<GroupId>,
     pub key: Bytes,
     pub value: Bytes,
-    /// The timestamp at which the client was told that the transaction had committed its puts.
+    /// The logical timestamp at which the client was told that the transaction had committed its puts.
     pub told: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ pub fn recorded_event(event: &quorate_kv::Event) -> Event {
 }
 
 impl History {
-    /// Returns the newest revision.
+    /// Returns the keyspace's newest revision.
     pub fn revision(&self) -> u64 {
         self.events.last().map_or(1, |event| event.revision)
     }

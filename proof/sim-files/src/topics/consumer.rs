@@ -20,7 +20,7 @@ const ALL_BYTES: u32 = 1 << 20;
 
 pub struct Consumer {
     client: Client,
-    /// An index into `GROUPS`.
+    /// The consumer group, as an index into `GROUPS`.
     group: u64,
     is_committed: bool,
     /// The offset of the next fetch, by the number of the partition.
@@ -48,7 +48,7 @@ impl Consumer {
         }
     }
 
-    /// Reads every partition from its start to its end, and the offsets of all groups.
+    /// Reads every partition from its start to its end, and the committed offsets of all consumer groups.
     pub async fn read_everything(self) -> Option<()> {
         let client = &self.client;
         for &partition in client.partitions.iter() {
@@ -78,7 +78,7 @@ impl Consumer {
         Some(())
     }
 
-    /// Takes one random step in a partition. Returns the new position.
+    /// Takes one random step in a partition. Returns the offset of the consumer's next fetch.
     async fn act(&self, partition: Partition) -> Result<u64, Error> {
         let client = &self.client;
         let max_bytes = one_of(&mut client.sim.world().random, &[1, 300, ALL_BYTES]);

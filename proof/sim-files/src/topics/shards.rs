@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// Checks a shard's segments after it has applied a command.
+    /// Checks the segments of a shard's partitions after the shard has applied a command.
     fn check_segments(&mut self, id: u32, command: &Command, state: &ShardState<MemoryStorage>) {
         note!(self, "shard {id}: {command:?}");
         let shard = self.topics.shards.entry(id).or_default();

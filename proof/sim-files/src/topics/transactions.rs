@@ -185,7 +185,8 @@ impl Application {
         change(self.client.sim.world().topics.history.transactions.entry(open.id).or_default());
     }
 
-    /// Runs one transaction. Returns `None` if the producer needs a new epoch before its next transaction.
+    /// Runs one transaction. Returns `None` if the producer needs a new producer epoch before its next
+    /// transaction.
     async fn transact(&mut self, open: &mut Open) -> Option<()> {
         let sim = self.client.sim.clone();
         let is_written = self.write(open).await.is_ok();

@@ -15,7 +15,7 @@ use quorate_protocol::NodeId;
 
 use super::message::HostMessage;
 
-/// Ticks between two attempts to send an offer.
+/// Ticks between two attempts to send an offer of keys to another node.
 const RETRY_TICKS: u64 = 12;
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -62,8 +62,8 @@ impl Keys {
         self.offers.values().any(|offer| offer.to == to && offer.keys.contains(&key))
     }
 
-    /// Returns the messages of the offers that are due to be sent or repeated, and abandons offers that have
-    /// used all their attempts.
+    /// Returns the messages of the offers (transfers of keys to other nodes) that are due to be sent or
+    /// repeated, and abandons offers that have used all their attempts.
     pub fn due(&mut self, now: u64) -> Vec<(NodeId, HostMessage)> {
         let mut due = Vec::new();
         for (number, offer) in self.offers.iter_mut().filter(|(_, offer)| offer.next_attempt <= now) {
@@ -94,8 +94,8 @@ impl Keys {
         }
     }
 
-    /// Deletes the keys of every offer that has been sent, without waiting for an acknowledgement. Only a
-    /// planted bug does this.
+    /// Deletes the keys of every transfer that has been offered to another node, without waiting for an
+    /// acknowledgement. Only a planted bug does this.
     pub fn delete_offered(&mut self) {
         for offer in self.offers.values().filter(|offer| offer.attempts > 0) {
             for key in &offer.keys {

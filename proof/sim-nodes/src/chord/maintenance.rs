@@ -63,7 +63,7 @@ impl<R: Rules + Clone> Member<R> {
         }
     }
 
-    /// Looks up the owner of a key that the node holds but is not responsible for.
+    /// Looks up the right node for a key that this node holds but is not responsible for.
     fn sweep_keys(&mut self, env: &mut Env) {
         let Some(process) = &mut self.up else { return };
         let own = process.view.own.id;

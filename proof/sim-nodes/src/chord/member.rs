@@ -35,7 +35,7 @@ const MAX_REPLIES: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub struct LookupResult {
     pub key: Id,
-    /// The key's owner, or `None` if the lookup failed.
+    /// The node that is responsible for the key, or `None` if the lookup failed.
     pub owner: Option<Peer>,
 }
 
@@ -47,7 +47,7 @@ pub struct Process<R: Rules> {
     /// The pending lookups, both those of the simulated load and those for misplaced keys, each with its key.
     pub lookups: BTreeMap<LookupId, Id>,
     pub results: Vec<LookupResult>,
-    /// Pending lookups for other nodes: the node that asked, and the identifier.
+    /// Pending lookups for other nodes: the node that asked, and the ring position that it asked for.
     finds: BTreeMap<LookupId, (NodeId, Id)>,
     last_lookup: u64,
     pub(super) ticks: u64,
@@ -77,7 +77,7 @@ pub fn place_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }
 
-/// Draws the identifier of a new process.
+/// Draws the identifier (the position on the ring) of a new process.
 pub fn new_peer(place: usize, env: &mut Env) -> Peer {
     Peer { id: Id(env.random.host.next_u64()), node: node_id(place) }
 }
@@ -143,7 +143,8 @@ impl<R: Rules + Clone> Member<R> {
         process.keys.held.iter().copied().filter(|key| !process.keys.is_offered_to(*key, to)).collect()
     }
 
-    /// Returns true if, since the last call, the node has changed its pointers or sent them to another node.
+    /// Returns true if, since the last call, the node has changed its pointers (predecessor and successors)
+    /// or sent them to another node.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
@@ -434,7 +435,7 @@ impl<R: Rules + Clone> SimNode for Member<R> {
     }
 }
 
-/// A message whose tag this version does not know.
+/// A message whose tag this release does not know.
 struct UnknownMessage;
 
 impl Encode for UnknownMessage {

@@ -15,7 +15,7 @@ pub enum HostMessage {
     KeysReceived {
         number: u64,
     },
-    /// Asks for the node that is responsible for an identifier.
+    /// Asks for the node that is responsible for a position on the ring.
     Find {
         id: Id,
     },

@@ -106,7 +106,7 @@ impl<R: Rules + Clone> ChordWorld<R> {
             && chord_ring::ideal(&nodes, self.base.env.swarm.ring.successors)
     }
 
-    /// Returns the member that is responsible for a key.
+    /// Returns the member of the ring that is responsible for a key.
     fn owner(&self, key: Id) -> Option<Peer> {
         let members = self.base.nodes.iter().filter_map(|node| {
             let view = &node.process()?.view;

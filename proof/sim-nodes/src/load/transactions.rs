@@ -123,7 +123,7 @@ impl TransactionClients {
         }
     }
 
-    /// Draws the next task and sends its first request.
+    /// Draws a client's next task (a transaction or a snapshot read) and sends its first request.
     fn begin(&mut self, at: usize, env: &mut Env) {
         let client = &mut self.clients[at];
         let snapshot = client.probe.is_none() && env.random.clients.percent(15);
@@ -141,7 +141,7 @@ impl TransactionClients {
         self.send(at, env);
     }
 
-    /// Sends the requests of the task that have no reply yet.
+    /// Sends those requests of a client's transaction or snapshot read that have no reply yet.
     fn send(&mut self, at: usize, env: &mut Env) {
         let client = &mut self.clients[at];
         let Some(pending) = &mut client.pending else { return };
@@ -205,10 +205,10 @@ impl TransactionClients {
     }
 }
 
-/// The effect of a reply on the task.
+/// The effect of a reply on a client's pending transaction or snapshot read.
 enum Progress {
     Done,
-    /// The task still waits for the replies of other sites.
+    /// The client still waits for the replies of other sites.
     MoreReplies,
     Retry,
 }

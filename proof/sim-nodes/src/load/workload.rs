@@ -13,7 +13,7 @@ use bytes::Bytes;
 use crate::base::env::Env;
 use crate::node::ledger::data::{Op, account};
 
-/// The operations at each site.
+/// A transaction's operations at each site.
 pub type Work = BTreeMap<usize, Vec<Op>>;
 
 /// After this many transactions a client uses new lists, so that no list becomes long.
@@ -100,7 +100,7 @@ impl Generator {
         sites.into_iter().map(|site| (site, Self::draw_ops(site, window, env))).collect()
     }
 
-    /// Draws the operations at one site. If there is a scan, it comes last.
+    /// Draws a transaction's operations at one site. If there is a scan, it comes last.
     fn draw_ops(site: usize, window: u64, env: &mut Env) -> Vec<Op> {
         let (keys, reads) = (env.swarm.load.keys, env.swarm.load.read_percent);
         let random = &mut env.random.clients;

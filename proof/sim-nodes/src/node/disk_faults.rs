@@ -132,18 +132,18 @@ impl DiskFaults {
         (state.armed, state.full) = (None, false);
     }
 
-    /// Forgets the failures of the previous incarnation.
+    /// Forgets the disk failures from before the node's restart.
     pub fn begin_life(&self) {
         let mut state = self.lock();
         (state.failed, state.halted, state.silent, state.unconfirmed) = (false, false, None, false);
     }
 
-    /// Returns true if an operation of this incarnation has failed.
+    /// Returns true if a disk operation has failed since the node's last start.
     pub fn has_failed(&self) -> bool {
         self.lock().failed
     }
 
-    /// Returns true if the power has failed during an operation.
+    /// Returns true if the power has failed during a disk operation.
     pub fn has_halted(&self) -> bool {
         self.lock().halted
     }

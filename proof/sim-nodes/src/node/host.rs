@@ -32,7 +32,7 @@ use crate::base::notice::Notice;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// A leader checks which levels the other nodes support once in this many ticks.
+/// A leader checks which cluster levels the other nodes support once in this many ticks.
 const LEVEL_TICKS: u64 = 20;
 
 /// The process on a simulated node, with its replicas. See the [module](self).

@@ -91,7 +91,7 @@ impl Outgoing {
     }
 }
 
-/// The chunks that a node has received, by sender and stream.
+/// The snapshot chunks that a node has received, by sender and by the number of the transfer.
 #[derive(Default)]
 pub struct Incoming(BTreeMap<(usize, u64), Vec<Bytes>>);
 

@@ -37,7 +37,8 @@ use kind::Ledger;
 pub struct LedgerService {
     pub site: usize,
     running: Running<Ledger>,
-    /// Whether this replica is the site's driver, as last reported to the checks.
+    /// Whether this replica is the site's driver (the leader that runs the commit protocol), as last reported
+    /// to the checks.
     is_driver: bool,
     transactions: BTreeMap<TxnId, Vec<Waiter>>,
     reads: BTreeMap<ReadId, Waiter>,

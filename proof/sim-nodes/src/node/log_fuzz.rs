@@ -38,7 +38,7 @@ use writes::{commit, meta};
 
 const SECTOR: u64 = 512;
 
-/// The first id of the groups that the fuzzer adds to a copy.
+/// The first id of the groups that the fuzzer adds to a copy of a node's log.
 const EXTRA_GROUPS: GroupId = 100;
 
 pub struct LogCopy<'a> {
@@ -60,7 +60,8 @@ pub struct LogCopy<'a> {
 
 type Problem = String;
 
-/// Damages a copy and checks the result. Returns a name for what was done, which goes into the trace hash.
+/// Damages a copy of a node's log and checks the result. Returns a name for what was done, which goes into
+/// the trace hash.
 type Attack<'a> = fn(&LogCopy<'a>, &MemoryDisk, &mut Random) -> Result<&'static str, Problem>;
 
 /// An open log, and what was recovered for each group.
@@ -80,7 +81,7 @@ fn overwrite(disk: &MemoryDisk, file: &str, bytes: Vec<u8>, offset: u64) {
 }
 
 impl<'a> LogCopy<'a> {
-    /// Damages a copy in one way and checks the result.
+    /// Damages a copy of the node's log in one way and checks the result.
     pub fn fuzz(mut self, random: &mut Random) -> Result<&'static str, Problem> {
         let copy = self.disk.duplicate();
         if self.last_frame.0 == 0 {
@@ -115,8 +116,8 @@ impl<'a> LogCopy<'a> {
         Wal::open_at(copy.clone(), self.options, self.identity, &applied)
     }
 
-    /// Opens the copy and checks the result. If the log opens, it must have all durable data or report the
-    /// loss. If it fails to open, it must stay unchanged.
+    /// Opens the copy of the log and checks the result. If the log opens, it must have all durable data or
+    /// report the loss. If it fails to open, it must stay unchanged.
     fn check(&self, copy: &MemoryDisk) -> Result<Result<Opened, WalError>, Problem> {
         let before = contents(copy);
         match self.open(copy) {
@@ -136,7 +137,7 @@ impl<'a> LogCopy<'a> {
         }
     }
 
-    /// Draws a file and an offset before the last frame.
+    /// Draws a file of the log, and an offset in it that lies before the log's last frame.
     fn draw_offset(&self, copy: &MemoryDisk, random: &mut Random) -> Option<(String, u64)> {
         let (newest, bytes) = self.last_frame;
         let before_last_frame = |(file, size): (String, u64)| match file == segment(newest) {

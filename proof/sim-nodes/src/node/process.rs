@@ -198,7 +198,7 @@ impl Process {
         journal.pending.written(seq, ops);
     }
 
-    /// Returns true while a frame is being synced.
+    /// Returns true while a frame of the log is being synced.
     pub fn is_writing(&self) -> bool {
         self.in_flight.is_some()
     }
@@ -265,8 +265,8 @@ impl Process {
         }
     }
 
-    /// Writes the records appended so far to the log as one frame, unless an earlier frame is still being
-    /// synced.
+    /// Writes everything that the replicas have appended to the log so far as one frame, unless an earlier
+    /// frame is still being synced.
     pub fn write(&mut self, env: &mut Env) {
         if self.failed || self.is_writing() || self.wal.buffered_bytes() == 0 {
             return;
@@ -296,7 +296,7 @@ impl Process {
         result
     }
 
-    /// Writes the entries of an idle group again, so that it no longer keeps old segments from being
+    /// Writes the entries of an idle group again, so that it no longer keeps old log segments from being
     /// recycled.
     pub fn rewrite(&mut self, group: GroupId, entries: Vec<Entry>, env: &mut Env) {
         let before = self.wal.position();

@@ -94,7 +94,7 @@ impl<C: Consensus> Replica<C> {
         self.service.store().meta()
     }
 
-    /// Returns the service, if it has the type `S`.
+    /// Returns the replica's `Service` (its state machine and client handling), if it has the type `S`.
     pub fn service<S: Service>(&self) -> Option<&S> {
         (&*self.service as &dyn Any).downcast_ref()
     }
@@ -103,7 +103,7 @@ impl<C: Consensus> Replica<C> {
         (&mut *self.service as &mut dyn Any).downcast_mut()
     }
 
-    /// Compares the state with that of the other replicas at the same index.
+    /// Compares this replica's state with that of the group's other replicas at the same applied index.
     pub fn compare_state(&mut self, cx: &mut Cx<'_>) {
         let store = self.service.saved();
         let digest = store.digest() ^ quorate_checker::digest(&store.meta().transactions);

@@ -82,7 +82,7 @@ pub trait Service: Any {
 
 pub type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
 
-/// A machine with its state.
+/// A replica's `Machine`, with the state to which it applies entries.
 pub struct Running<K: Kind> {
     pub machine: Machine<K>,
     pub state: K::State,
@@ -129,7 +129,7 @@ impl<K: Kind<State: Replicated<Storage = MemoryStorage>>> Running<K> {
     }
 }
 
-/// Carries out an output that means the same for every kind.
+/// Carries out a state machine's output that means the same for every kind of group.
 pub fn pass_on<O>(output: Output<O>, cx: &mut Cx<'_>) {
     match output {
         Output::LeaderCommands { round, commands } => cx.post(Mail::LeaderCommands { round, commands }),

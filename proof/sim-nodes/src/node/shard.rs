@@ -17,7 +17,7 @@ use crate::plant;
 
 type Kind = ShardKind<MemoryStorage>;
 
-/// A request to a member's own replica.
+/// A request to a member's own replica of a shard or of the catalog.
 pub enum ShardRequest {
     Query { query: Query, is_linearizable: bool },
     Execute { command: Command, time_ms: u64 },
@@ -69,7 +69,8 @@ impl Service for ShardService {
             Work::ReadFailed(id) => self.end_read(id.0, false, cx),
             Work::Dropped(proposals) => {
                 let decoded = proposals.iter().cloned().flat_map(Reader::whole::<Proposal>);
-                // Skip the group coordinator's commands (origin 0): they belong to no request.
+                // Skip the commands of the consumer groups' coordinator (origin 0): they belong to no
+                // request.
                 for proposal in decoded.filter(|proposal| proposal.origin != 0) {
                     self.decide(proposal.request, Err(Error::Unavailable), cx);
                 }

@@ -24,7 +24,7 @@ use crate::story::trace::Trace;
 /// The simulated nodes that hold replicas, and their operators. See the [module](self).
 pub struct Cluster<C: Consensus> {
     pub base: Base<Node<C>>,
-    /// The operator of each site.
+    /// The simulated operator of each site. Without atomic commit, all nodes form one site.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
     /// The first group's applied index at the time when the operator last read the directory.

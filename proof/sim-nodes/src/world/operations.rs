@@ -57,9 +57,11 @@ pub struct OperationsWorld<C: Consensus> {
     steps: usize,
     next: Next,
     wait_rounds: u64,
-    /// The groups that accepted writes at the last probe. The set is cleared when a member fails.
+    /// The groups that accepted writes at the last probe (a period of test writes). The set is cleared when a
+    /// member fails.
     must_serve: BTreeSet<GroupId>,
-    /// The groups that accepted writes according to the cluster's status, at the start of the probe.
+    /// The groups that accepted writes according to the cluster's status, at the start of the probe (the test
+    /// of which groups really do).
     said_to_serve: BTreeSet<GroupId>,
     /// The groups that had a replica on a lost disk. `given_up` has the groups that a recovery plan has
     /// declared lost.

@@ -23,10 +23,10 @@ use crate::node::ids::{node_id, place_of};
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 
-/// The maximum number of members of a group at a time.
+/// The maximum number of members that a cluster (in atomic commit, a site) has at a time.
 const MAX_MEMBERS: usize = 7;
 
-/// The maximum number of nodes that a group has over a whole run.
+/// The maximum number of nodes that a cluster (in atomic commit, a site) has over a whole run.
 const MAX_NODES_PER_GROUP: usize = 20;
 
 /// The maximum number of nodes over a whole run.
@@ -50,7 +50,8 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Creates the operator of a group whose founding members are the nodes with these indexes.
+    /// Creates the operator of a cluster (in atomic commit, a site) whose founding members are the nodes with
+    /// these indexes.
     pub fn new(founders: Range<usize>) -> Self {
         Operator { founders, ..Operator::default() }
     }
@@ -71,7 +72,7 @@ impl Operator {
         State::found(MemoryStorage::new(), members, membership).into_storage()
     }
 
-    /// Returns true if all changes have been made.
+    /// Returns true if all membership changes that the operator wants have been made.
     pub(super) fn is_done(&self) -> bool {
         self.wanted.is_empty() && self.exchange.is_none()
     }
@@ -103,13 +104,14 @@ impl<C: Consensus> Cluster<C> {
             .map_or_else(Members::default, |host| Members::clone(&host.first().meta().members))
     }
 
-    /// Returns the node indexes of the members.
+    /// Returns the node indexes of the members of the site `group` (0 without atomic commit).
     pub(super) fn members(&self, group: usize) -> Vec<usize> {
         self.members_table(group).iter().map(|member| place_of(NodeId(member.id))).collect()
     }
 
-    /// Returns the membership in force. Returns `None` if the group has no leader, if the leader has
-    /// uncommitted entries, or if the membership does not match the members table.
+    /// Returns the consensus membership in force at the site `group`. Returns `None` if its first group has
+    /// no leader, if the leader has uncommitted entries, or if the membership does not match the members
+    /// table.
     pub(super) fn settled_membership(&self, group: usize) -> Option<Membership> {
         let leader = self.hosts(group).find(|host| self.base.is_leader(host.process.place))?;
         let status = leader.first().status();
@@ -127,7 +129,7 @@ impl<C: Consensus> Cluster<C> {
         self.operators[0].wanted.contains(&MemberChange::Remove { id, strict: false })
     }
 
-    /// Picks one of the nodes of a group that believe that they are the leader.
+    /// Picks one of the nodes of the site `group` that believe that they lead its first group.
     pub(super) fn any_leader_of(&self, group: usize, random: &mut Random) -> Option<usize> {
         let places = self.hosts(group).map(|host| host.process.place);
         let leaders: Vec<usize> = places.filter(|&place| self.base.is_leader(place)).collect();
@@ -135,7 +137,8 @@ impl<C: Consensus> Cluster<C> {
         leaders.get(drawn).copied()
     }
 
-    /// Returns true if the group has the membership that the operator wants, and none of its members is lost.
+    /// Returns true if the site `group` has the membership that the operator wants, and none of its members
+    /// is lost.
     pub(super) fn has_wanted_membership(&self, group: usize) -> bool {
         let members = self.members_table(group);
         let usable = |id: u64| self.base.nodes.get(place_of(NodeId(id))).is_some_and(|node| !node.is_lost());

@@ -165,7 +165,7 @@ impl<C: Consensus> Cluster<C> {
         (0..self.operators.len()).all(|group| holds(self, group))
     }
 
-    /// Returns true if all members of a group, except lost ones, are up and follow the same leader.
+    /// Returns true if all members of the site `group`, except lost ones, are up and follow the same leader.
     fn has_leader(&self, group: usize) -> bool {
         let members = self.members(group);
         let mut usable = members.iter().map(|at| &self.base.nodes[*at]).filter(|node| !node.is_lost());
@@ -173,7 +173,7 @@ impl<C: Consensus> Cluster<C> {
         leader.is_some() && usable.all(|node| node.host().is_some_and(|host| host.first().leader == leader))
     }
 
-    /// Stops the nodes that are no longer members.
+    /// Stops the nodes that are no longer members of the site `group`.
     pub(super) fn stop_removed(&mut self, group: usize) {
         let members = self.members_table(group);
         for node in &mut self.base.nodes {

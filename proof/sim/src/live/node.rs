@@ -131,7 +131,7 @@ fn text_of(entry: Entry) -> String {
     }
 }
 
-/// Returns the kind of a record in lower case, such as `prepare`.
+/// Returns the kind of a log record of atomic commit in lower case, such as `prepare`.
 fn name_of(record: &Record) -> String {
     let text = format!("{record:?}");
     text.split(' ').next().unwrap_or_default().to_lowercase()

@@ -17,7 +17,7 @@ use crate::story::trace::record;
 /// The client number of the visitor: the user who acts on the world from the browser.
 pub const VISITOR: usize = 1000;
 
-/// The downtime of a crashed node: in effect, it stays down until the visitor starts it.
+/// The downtime of a crashed node: in effect, it stays down until the user in the browser starts it.
 const FOREVER_US: u64 = 1 << 50;
 
 /// The interface of an interactive world. As a trait object, it hides the type of the world's nodes.

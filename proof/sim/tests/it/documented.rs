@@ -3,7 +3,7 @@
 
 use quorate_sim::FaultClass;
 
-/// Returns the row that documents a class.
+/// Returns the table row that documents a fault class.
 fn row(class: FaultClass) -> String {
     let counters: Vec<&str> = class.counters().iter().map(|counter| counter.name().trim()).collect();
     let (name, group, text) = (class.name(), class.group().name(), class.description());

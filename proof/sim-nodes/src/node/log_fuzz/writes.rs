@@ -133,7 +133,8 @@ impl LogCopy<'_> {
             let ready = if random.percent(20) { wal.prepare_next() } else { Ok(()) };
             failed = failed.or(done.err());
             if let Some(error) = &failed {
-                // After a failed commit, every further commit must fail with the same error.
+                // After a failed commit (write and fsync) of the log, every further commit must fail with the
+                // same error.
                 let again = wal.commit().err().map(|error| error.to_string());
                 if again != Some(error.to_string()) || !matches!(error, WalError::NoSpace { .. }) {
                     return Err(format!("a full disk: {error}, then {again:?}"));

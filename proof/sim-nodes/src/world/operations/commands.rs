@@ -59,8 +59,8 @@ impl<C: Consensus> OperationsWorld<C> {
         }
     }
 
-    /// Takes the next step. Returns true if another step may follow without a probe (a test of which groups
-    /// accept writes) in between.
+    /// Takes the next step: a fault of a member, or an operator's command. Returns true if another step may
+    /// follow without a probe (a test of which groups accept writes) in between.
     pub(super) fn step(&mut self) -> bool {
         let survey = self.survey();
         let operations = self.cluster.base.env.swarm.operations;
@@ -73,8 +73,8 @@ impl<C: Consensus> OperationsWorld<C> {
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
-                // Always probe after a removal (roll 7 or 8), because the removed member keeps running until
-                // the probe.
+                // Always test which groups accept writes after a removal (`roll` 7 or 8), because the removed
+                // member keeps running until that test.
                 return !(7..9).contains(&roll) && self.steps < operations && self.random.percent(35);
             }
         }
@@ -130,7 +130,8 @@ impl<C: Consensus> OperationsWorld<C> {
         self.cluster.propose(0, FIRST_GROUP, &Command::Keyspace(change));
     }
 
-    /// Returns true if a command passes its guard. `against` lists the groups that the command would harm.
+    /// Returns true if an operator's command passes its guard (safety check). `against` lists the groups that
+    /// the command would harm.
     fn passes(&mut self, mut against: Vec<Health>) -> bool {
         let env = &mut self.cluster.base.env;
         against.retain(|group| group.id == FIRST_GROUP || env.plant != Some(Plant::GuardSeesDefaultOnly));

@@ -11,7 +11,8 @@ use crate::world::cluster::Cluster;
 #[derive(Default)]
 pub struct Writer {
     rounds: u64,
-    /// For each group, the rounds whose writes count as acknowledged, because some replica has applied them.
+    /// For each group, the numbers of the test writes that count as acknowledged, because some replica has
+    /// applied them.
     acknowledged: BTreeMap<GroupId, Vec<u64>>,
     /// The groups that have acknowledged a write since this set was last cleared.
     pub served: BTreeSet<GroupId>,
@@ -22,7 +23,7 @@ fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, round: u64) -> bo
 }
 
 impl Writer {
-    /// Records which writes of the previous round have been applied, and proposes this round's writes.
+    /// Records which groups have applied the previous test write, and proposes the next one to every group.
     pub fn round<C: Consensus>(&mut self, cluster: &mut Cluster<C>) {
         let last = self.rounds;
         self.rounds += 1;

@@ -17,7 +17,7 @@ use crate::world::cluster::Cluster;
 
 const PARTITION: PartitionId = PartitionId { topic: TopicId(1), index: 0 };
 
-/// Proposes the write of a round at the group's leader, if it has one.
+/// Proposes the test write with the number `round` at the group's leader, if it has one.
 pub fn propose<C: Consensus>(cluster: &mut Cluster<C>, group: GroupId, round: u64) {
     let Some((leader, replica)) = cluster.replicas(0, group).find(|(_, it)| it.role == Role::Leader) else {
         return;
@@ -43,7 +43,7 @@ pub fn propose<C: Consensus>(cluster: &mut Cluster<C>, group: GroupId, round: u6
         .operate(&mut cluster.base.env, |host, env| host.step(group, input, env));
 }
 
-/// Returns true if the replica has applied the write of a round.
+/// Returns true if the replica has applied the test write with the number `round`.
 pub fn has<C: Consensus>(replica: &Replica<C>, round: u64) -> bool {
     let store = replica.service.store();
     let key = round.to_string();
@@ -58,7 +58,7 @@ pub fn has<C: Consensus>(replica: &Replica<C>, round: u64) -> bool {
 
 fn has_record(shard: &ShardService, timestamp: i64) -> bool {
     let mut seek = Seek { partition: PARTITION, offset: 0, timestamp: Some(timestamp) };
-    // A seek finds the first record with at least this timestamp, which may be a record of a later round.
+    // A seek finds the first record with at least this timestamp, which may be that of a later test write.
     while let streams::Answer::Data(found) = shard.query_local(&streams::Query::Seek(seek))
         && let [Ok(Found { data: Data::Batches(batches), .. })] = &found[..]
         && let Some(header) = batches.first().and_then(|first| batch::Header::parse(first))
