@@ -23,7 +23,7 @@ use crate::layer::Layer;
 use crate::layout;
 use crate::tally::{Kind, Tally};
 
-/// Changes to be committed.
+/// A store's changes since the previous checkpoint, to be written to the checkpoint file.
 #[must_use = "a checkpoint that is not committed keeps its changes in memory only"]
 pub struct Checkpoint {
     pub(crate) db: Arc<Db>,
@@ -83,9 +83,9 @@ impl Checkpoint {
 
     fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
         let mut table = txn.open_table(database::RECORDS)?;
-        // First delete the removed records, and any record that a new one replaces. A record is replaced only
-        // if an unfinished load of a snapshot was discarded: new records then reuse the revisions of the
-        // discarded records.
+        // First delete the removed key-value records, and any record that a new one replaces. A record is
+        // replaced only if an unfinished load of a snapshot was discarded: new records then reuse the
+        // revisions of the discarded records.
         let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
         let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
             record.is_none() || last.is_some_and(|last| **revision <= last)

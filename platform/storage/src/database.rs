@@ -107,8 +107,8 @@ impl Db {
             .create_with_backend(backend)
             .map_err(failed)?;
         let db = Db { engine, path: path.to_owned(), portion: Portion::default() };
-        // Test for missing tables, not for an empty file: a crash may have come after the engine set up a new
-        // file, but before the tables were created.
+        // Test for missing tables, not for an empty file: a crash may have come after redb set up a new file,
+        // but before the tables were created.
         match db.is_blank()? {
             true => db.initialise()?,
             false => db.check_format()?,

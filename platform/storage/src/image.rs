@@ -54,7 +54,7 @@ pub enum ImageError {
     Version { found: u8 },
     #[error("block {sequence} fails its checksum")]
     Checksum { sequence: u32 },
-    /// A block is missing, duplicated or out of order.
+    /// A block of the image is missing, duplicated or out of order.
     #[error("block {found} follows where block {expected} should: blocks are missing or out of order")]
     Sequence { expected: u32, found: u32 },
     /// The stream ends too early, or continues after its end.
@@ -105,12 +105,13 @@ impl Encoder {
         self.block(BEGIN)
     }
 
-    /// Returns true if the current block should be closed before `more` bytes are added.
+    /// Returns true if the image's current block should be closed before `more` bytes are added.
     fn is_full(&self, more: usize) -> bool {
         !self.payload.is_empty() && self.payload.len() + more > BLOCK_BYTES
     }
 
-    /// Adds a record. If it does not fit into the current block, returns that block and starts a new one.
+    /// Adds a record. If it does not fit into the image's current block, returns that block and starts a new
+    /// one.
     pub(crate) fn record(&mut self, revision: Revision, body: &[u8]) -> Option<Bytes> {
         let full = self.is_full(20 + body.len()).then(|| self.block(RECORDS));
         self.payload.extend_from_slice(&revision.main.to_le_bytes());
@@ -122,7 +123,7 @@ impl Encoder {
         full
     }
 
-    /// Closes the last block of records; leases follow.
+    /// Closes the image's last block of records; leases follow.
     pub(crate) fn records_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(RECORDS))
     }
@@ -135,7 +136,7 @@ impl Encoder {
         full
     }
 
-    /// Closes the last block of leases. Only the end block may follow.
+    /// Closes the image's last block of leases. Only the end block may follow.
     pub(crate) fn leases_done(&mut self) -> Option<Bytes> {
         (!self.payload.is_empty()).then(|| self.block(LEASES))
     }
@@ -148,7 +149,7 @@ impl Encoder {
     }
 }
 
-/// Reads blocks from bytes that may arrive in pieces of any size.
+/// Reads an image's blocks from bytes that may arrive in pieces of any size.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     buffer: BytesMut,
@@ -166,7 +167,7 @@ impl Decoder {
         self.buffer.put_slice(bytes);
     }
 
-    /// Returns the next complete block, or `None` until more bytes arrive.
+    /// Returns the image's next complete block, or `None` until more bytes arrive.
     pub(crate) fn next_block(&mut self) -> Result<Option<Block>, ImageError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
         let word = |at: usize| u32::from_le_bytes(core::array::from_fn(|i| header[at + i]));
@@ -244,7 +245,7 @@ impl Decoder {
         }
     }
 
-    /// Checks that the end block has arrived, and that no bytes follow it.
+    /// Checks that the image's end block has arrived, and that no bytes follow it.
     pub(crate) fn finish(&self) -> Result<(), ImageError> {
         match self.ended && self.buffer.is_empty() {
             true => Ok(()),
@@ -304,7 +305,7 @@ pub fn decode<'a>(
 
 fn insert(storage: &mut dyn Storage, records: Vec<(Revision, Bytes)>) -> Result<(), ImageError> {
     for (revision, body) in records {
-        // Copy the body: a slice would keep the whole block in memory.
+        // Copy the body: a slice would keep the whole block of the image in memory.
         let record: Record = layout::take_body(Bytes::copy_from_slice(&body))?;
         storage.insert(revision, record);
     }

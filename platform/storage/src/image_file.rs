@@ -18,7 +18,7 @@ use crate::image::{Block, Decoder, Encoder, ImageError};
 use crate::layout;
 use crate::tally::{Kind, Tally};
 
-/// The next part to send.
+/// The next part of the image to send.
 enum Stage {
     Begin,
     Records(Box<Range<'static, u128, &'static [u8]>>),
@@ -106,7 +106,7 @@ impl ImageReader {
     }
 }
 
-/// Adds records until a block is full, or there are no more.
+/// Adds records until a block of the image is full, or there are no more.
 fn next_records(
     db: &Db,
     range: &mut Range<'static, u128, &'static [u8]>,
@@ -175,7 +175,7 @@ impl ImageWriter {
         Ok(ImageWriter { dir, generation, staging, db, decoder, meta: None, tally: Tally::default() })
     }
 
-    /// Returns the metadata, once the first block has arrived.
+    /// Returns the metadata, once the image's first block has arrived.
     pub fn meta(&self) -> Option<&Meta> {
         self.meta.as_ref()
     }

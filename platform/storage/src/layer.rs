@@ -1,4 +1,4 @@
-//! Changes that are not in the file yet.
+//! A store's changes that are not in the checkpoint file yet.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(crate) struct Layer {
     /// The state's metadata for the checkpoint that saves this layer. It is set when the layer is frozen
     /// (stops taking changes).
     pub(crate) meta: Meta,
-    /// The size of the added records.
+    /// The size of the key-value records added to this layer.
     pub(crate) bytes: u64,
 }
 

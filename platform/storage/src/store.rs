@@ -27,7 +27,8 @@ pub struct Store {
     reading: Reading,
     db: Arc<Db>,
     meta: Meta,
-    /// The greatest revision that may be in `frozen` or the file; later revisions are in `pending` only.
+    /// The greatest revision that may be in `frozen` or the checkpoint file; later revisions are in `pending`
+    /// only.
     below: Option<Revision>,
     options: Options,
 }
@@ -164,7 +165,8 @@ impl Store {
         self.pending.bytes
     }
 
-    /// Returns the size of the records that are not in the file yet, including those being written.
+    /// Returns the size of the records that are not in the checkpoint file yet, including those being
+    /// written.
     pub fn unsaved_bytes(&self) -> u64 {
         self.layers().map(|layer| layer.bytes).sum()
     }

@@ -1,4 +1,4 @@
-//! The cluster's time, as one member computes it from the clocks of the voters.
+//! The cluster's time, as one member computes it from the clocks of the cluster's voting members (*voters*).
 //!
 //! An object's age is the current time minus the timestamp of its write. The object expires prematurely if
 //! the current time is overestimated, or if the timestamp is underestimated. So each of the two is computed
@@ -22,12 +22,12 @@ use alloc::vec::Vec;
 
 use quorate_group::Now;
 
-/// Two clocks agree if they differ by at most this much. The tolerance exceeds the timeout for reading a
-/// voter's clock, so that a slow answer alone does not make a clock look wrong.
+/// Two clocks agree if they differ by at most this much. The tolerance exceeds the timeout for reading
+/// another member's clock, so that a slow answer alone does not make a clock look wrong.
 const TOLERANCE_MS: u64 = 5_000;
 
-/// If more than this time has passed since the voters' clocks were read, a write waits until the clocks are
-/// read again.
+/// If more than this time has passed since the clocks of the cluster's voting members were read, a write
+/// waits until the clocks are read again.
 const MAX_AGE_MS: u64 = 60_000;
 
 /// The clock of each member, stored as a *base*: the Unix time in ms that the clock showed when this member's
@@ -42,8 +42,8 @@ pub fn own_base(now: Now) -> i64 {
     base(now.wall_us / 1000, now.monotonic_ms)
 }
 
-/// Returns true if this member was paused, or its clock jumped, while it read the voters' clocks with a
-/// timeout of `timeout_ms`. It is then unknown how old the readings are.
+/// Returns true if this member was paused, or its clock jumped, while it read the clocks of the cluster's
+/// voting members with a timeout of `timeout_ms`. It is then unknown how old the readings are.
 pub fn is_interrupted(began: Now, ended: Now, timeout_ms: u64) -> bool {
     ended.monotonic_ms.abs_diff(began.monotonic_ms) > timeout_ms + TOLERANCE_MS
         || own_base(ended).abs_diff(own_base(began)) > TOLERANCE_MS
@@ -66,28 +66,30 @@ pub fn is_decided(bases: &Bases, voters: usize) -> bool {
     ascending(bases).windows(majority(voters)).any(agree)
 }
 
-/// Returns the latest time that the clocks of a majority of `voters` have reached, expressed as a base (see
-/// `Bases`). Returns `None` if fewer than a majority of the clocks were read.
+/// Returns the latest time that the clocks of a majority of the cluster's `voters` voting members have
+/// reached, expressed as a base (see `Bases`). Returns `None` if fewer than a majority of the clocks were
+/// read.
 pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
     ascending(bases).into_iter().nth_back(majority(voters) - 1)
 }
 
-/// One attempt to read the clocks of all voters.
+/// One attempt to read the clocks of all voting members of the cluster.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     ended: Now,
     has_majority: bool,
 }
 
-/// A member's knowledge of the voters' clocks.
+/// A member's knowledge of the clocks of the cluster's voting members.
 #[derive(Debug, Default)]
 pub struct Clocks {
-    /// The last reading of each voter's clock. A reading is kept while its voter is down, because it can
-    /// still break the tie between two other clocks that disagree.
+    /// The last reading of the clock of each voting member of the cluster. A reading is kept while its member
+    /// is down, because it can still break the tie between two other clocks that disagree.
     bases: Bases,
     voters: usize,
     last: Option<Round>,
-    /// The voters whose clocks differed from the cluster's time by more than `TOLERANCE_MS` when last read.
+    /// The voting members whose clocks differed from the cluster's time by more than `TOLERANCE_MS` when last
+    /// read.
     far_off: BTreeSet<u64>,
 }
 
@@ -108,8 +110,8 @@ pub enum Finding {
 }
 
 impl Clocks {
-    /// Records the result of one attempt to read the voters' clocks, which ends at `now`, and returns the
-    /// changes worth logging.
+    /// Records the result of one attempt to read the clocks of the cluster's voting members, which ends at
+    /// `now`, and returns the changes worth logging.
     pub fn record(&mut self, voters: &[u64], read: &Bases, now: Now) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
         self.bases.extend(read);
@@ -141,9 +143,9 @@ impl Clocks {
         Some(own_base(now).saturating_sub(self.not_passed()?))
     }
 
-    /// Returns the timestamp for a write, or `None` if the voters' clocks must be read first. That is so if
-    /// the readings are missing or too old, or if this member's clock has jumped since: the other clocks may
-    /// have jumped too, or this machine may have been suspended.
+    /// Returns the timestamp for a write, or `None` if the clocks of the cluster's voting members must be
+    /// read first. That is so if the readings are missing or too old, or if this member's clock has jumped
+    /// since: the other clocks may have jumped too, or this machine may have been suspended.
     pub fn stamp_ms(&self, now: Now) -> Option<u64> {
         let is_recent = |last: &Round| now.monotonic_ms.abs_diff(last.ended.monotonic_ms) <= MAX_AGE_MS;
         let last = self.last.filter(|last| is_recent(last) && self.jump_ms(now).is_none())?;

@@ -74,7 +74,7 @@ pub enum Origin {
 /// The operator's overrides of the folder check, which are given as flags for this start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
-    /// The member's folder is lost, and the member may start with an empty one.
+    /// The member's folder of blocks is lost, and the member may start with an empty one.
     pub replace_lost: bool,
     /// The member adopts the blocks in the folder, regardless of the label.
     pub adopt: bool,
@@ -97,19 +97,19 @@ pub struct Facts<'a> {
     pub removed: &'a BTreeSet<u64>,
     /// Whether `store` and `removed` were read linearizably.
     pub is_confirmed: bool,
-    /// A random number, for a folder that needs an id.
+    /// A random number, for a folder of blocks that needs an id.
     pub nonce: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The folder belongs to this member. The host must write this label to it.
+    /// The folder of blocks belongs to this member. The host must write this label to it.
     Own(Label),
     /// The folder has no blocks, and none are expected: the member has never had any, or the operator has
     /// declared them lost. The folder gets this label once the cluster has an object store.
     Unused(Label),
-    /// Nothing in the folder may be used or changed until the store's id and the former members have been
-    /// read linearizably (`Facts::is_confirmed`).
+    /// Nothing in the folder may be used or changed until the object store's id and the former members have
+    /// been read linearizably (`Facts::is_confirmed`).
     Wait,
     Refuse(Refusal),
 }
@@ -122,7 +122,7 @@ pub enum Refusal {
     Unproven,
     OtherStore,
     OtherMember(u64),
-    /// The folder has been written more recently than the data directory.
+    /// The folder of blocks has been written more recently than the data directory.
     Newer,
     /// The folder is fine, but an override flag ([`Consent`]) is set. The member refuses to start, because a
     /// flag that is left in the configuration would disable the folder check when it is next needed.
@@ -151,8 +151,8 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
             return Verdict::Refuse(Refusal::Missing);
         }
         _ if !facts.has_packs => Verdict::Unused(new),
-        // After a crash, the recovered state may not have the store's id yet. Fall back to the id in the data
-        // directory's copy of the label.
+        // After a crash, the recovered state may not have the object store's id yet. Fall back to the id in
+        // the data directory's copy of the label.
         (Some(copy), Some(label)) => Verdict::Refuse(stranger(&label, member, store.or(copy.store))),
         (Some(_), None) => Verdict::Refuse(Refusal::Unproven),
         (None, Some(label)) => judge_inherited(facts, &label, kept),
@@ -169,7 +169,7 @@ pub fn judge(facts: &Facts<'_>) -> Verdict {
     }
 }
 
-/// Returns true if the label's store id and `store` are both known, and differ.
+/// Returns true if the label's object store id and `store` are both known, and differ.
 pub fn is_of_other_store(label: &Label, store: Option<u64>) -> bool {
     label.store.zip(store).is_some_and(|(theirs, ours)| theirs != ours)
 }
@@ -183,9 +183,9 @@ fn judge_inherited(facts: &Facts<'_>, label: &Label, kept: Label) -> Verdict {
             Verdict::Refuse(Refusal::OtherStore)
         }
         _ if label.member == facts.member => Verdict::Refuse(Refusal::Newer),
-        // The label names a removed member, but has no store id to compare. So trust the operator's claim
-        // that this member replaces the removed one. `Restarted` covers a replacement that was made under
-        // release 0.3, which kept no copy of the label.
+        // The label names a removed member, but has no object store id to compare. So trust the operator's
+        // claim that this member replaces the removed one. `Restarted` covers a replacement that was made
+        // under release 0.3, which kept no copy of the label.
         None if is_former
             && matches!(facts.origin, Origin::Replaced | Origin::Restarted { has_volumes: true }) =>
         {

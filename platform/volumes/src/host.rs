@@ -138,7 +138,7 @@ pub trait Host: Send + Sync {
 
     fn save_scrub_position(&self, position: ScrubPosition) -> Task<'_, ()>;
 
-    /// Writes a line to the member's log.
+    /// Writes a line to the member's diagnostic log.
     fn log(&self, severity: Severity, message: fmt::Arguments<'_>);
 
     /// Returns a task that completes `ms` milliseconds after this call.

@@ -465,7 +465,7 @@ impl BallotStarts {
         self.firsts.truncate(self.firsts.partition_point(|first| first.index < index));
     }
 
-    /// Returns the ballot of the entry at `index`, which must be in the log or be the base.
+    /// Returns the ballot of the entry at `index`, which must be in the log or be `base`.
     pub fn at(&self, index: Index, base: LogId) -> Option<Ballot> {
         if index <= base.index {
             return Some(base.ballot);

@@ -103,8 +103,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Asks the hook for the outcome of an operation. Returns `Err` if the operation fails outright.
-    /// Otherwise returns the `Injection`, which the caller must carry out.
+    /// Asks the fault-injection hook for the outcome of an operation. Returns `Err` if the operation fails
+    /// outright. Otherwise returns the `Injection`, which the caller must carry out.
     pub(crate) fn judge(&mut self, operation: Operation, file: &str, offset: u64) -> io::Result<Injection> {
         if self.halted {
             return Err(io::Error::other("the power is off"));
@@ -219,7 +219,7 @@ impl MemoryDisk {
         self.lock().hook = Some(Box::new(hook));
     }
 
-    /// Removes the hook: every operation succeeds again.
+    /// Removes the fault-injection hook: every operation succeeds again.
     pub fn clear_hook(&self) {
         self.lock().hook = None;
     }
@@ -258,7 +258,7 @@ impl MemoryDisk {
     }
 
     /// Cuts the power and switches it on again. `pick` makes the random choices of what survives: `pick(n)`
-    /// must return a number below `n`. The hook and the capacity limit stay in force.
+    /// must return a number below `n`. The fault-injection hook and the capacity limit stay in force.
     pub fn crash(&self, mut pick: impl FnMut(u64) -> u64) {
         let mut state = self.lock();
         state.life += 1;
@@ -280,8 +280,8 @@ impl MemoryDisk {
         }
     }
 
-    /// Flips one bit of a file directly, bypassing the hook and without a sync. Returns false if there is no
-    /// such bit.
+    /// Flips one bit of a file directly, bypassing the fault-injection hook and without a sync. Returns false
+    /// if there is no such bit.
     pub fn flip(&self, file: &str, byte: u64, bit: u8) -> bool {
         let mut state = self.lock();
         let Ok(id) = state.find(file) else { return false };
@@ -297,7 +297,7 @@ impl MemoryDisk {
     }
 
     /// Returns the name and the length in bytes of each file, sorted by name, so that a test can choose a
-    /// place to damage. Does not call the hook.
+    /// place to damage. Does not call the fault-injection hook.
     pub fn sizes(&self) -> Vec<(String, u64)> {
         let state = self.lock();
         let size = |id| state.inodes.get(id).map_or(0, Inode::size);
@@ -310,8 +310,8 @@ impl MemoryDisk {
         state.inodes.get(&id).map(|inode| inode.bytes().to_vec())
     }
 
-    /// Returns an independent copy of the disk, in which everything is durable. The copy has no hook and no
-    /// limit on its capacity.
+    /// Returns an independent copy of the disk, in which everything is durable. The copy has no
+    /// fault-injection hook and no limit on its capacity.
     pub fn duplicate(&self) -> MemoryDisk {
         let copy = MemoryDisk::new();
         let state = self.lock();

@@ -53,11 +53,12 @@ impl fmt::Display for Missing {
 /// A gap in the sequence of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The number of the segment where the gap begins; 0 if it begins before the oldest segment.
+    /// The number of the segment where the run of lost frames begins; 0 if it begins before the oldest
+    /// segment.
     pub segment: u64,
     /// The sequence number of the first missing frame.
     pub from: u64,
-    /// The sequence number of the first frame after the gap.
+    /// The sequence number of the first frame after the lost frames.
     pub to: u64,
     /// True if `GroupLog::lowest_truncated`, as stored in the first frame after the gap, accounts for the
     /// truncations in all lost frames. That field describes only one segment, so the whole gap must lie in
@@ -68,9 +69,10 @@ pub struct Gap {
 /// Describes the entries of a [`Form::Put`] log that may have been in lost frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PossibleLoss {
-    /// The greatest ballot and index of these entries; zero if there are none.
+    /// The greatest ballot and index of the entries that may have been in lost frames; zero if there are
+    /// none.
     held: LogId,
-    /// The lowest index of these entries.
+    /// The lowest index of the entries that may have been in lost frames.
     first: Index,
 }
 
@@ -83,7 +85,7 @@ impl PossibleLoss {
 
 #[derive(Debug, Default)]
 pub struct Replay {
-    /// The state after all operations so far.
+    /// The state of the group's log after all operations replayed so far.
     pub log: GroupLog,
     entries: BTreeMap<Index, Entry>,
     possible_loss: PossibleLoss,
@@ -202,8 +204,8 @@ impl Replay {
     }
 
     /// Returns the recovered log, and what is missing from it. Entries up to `applied`, the position of the
-    /// state machine, are not needed. `gap` is the sequence number of the first frame of the last gap.
-    /// `sequence` is the number of the next frame to be written.
+    /// state machine, are not needed. `gap` is the sequence number of the first frame of the last gap (run of
+    /// lost frames). `sequence` is the number of the next frame to be written.
     pub fn finish(
         mut self,
         group: GroupId,

@@ -60,7 +60,7 @@ impl Cursor {
     fn missing(&self, sequence: u64) -> Option<Bad> {
         let (segment, offset) = self.gap?;
         match self.sequence {
-            // The gap begins at the oldest segment's start frame, whose sequence number is unknown.
+            // The lost frames begin at the oldest segment's start frame, whose sequence number is unknown.
             0 => Some(Bad { segment, offset, sequence: 0, frames: 0 }),
             expected => {
                 let frames = sequence.checked_sub(expected).filter(|frames| *frames > 0)?;

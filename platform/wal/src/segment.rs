@@ -47,7 +47,7 @@ impl Segment {
         Segment { number, size, needs_previous: false, highest: BTreeMap::new() }
     }
 
-    /// Returns the groups that need this segment, because it has entries beyond the base of their log.
+    /// Returns the groups that need this segment, because it has entries that they have not purged yet.
     pub fn needed_by(&self, groups: &GroupLogs) -> impl Iterator<Item = GroupId> {
         let base = |group| groups.get(group).map_or(0, |log| log.base.index.0);
         self.highest.iter().filter(move |(group, highest)| **highest > base(*group)).map(|(group, _)| *group)
@@ -184,7 +184,8 @@ impl<F: DiskFile> Window<F> {
         Ok(self.bytes.get(from..from + len as usize))
     }
 
-    /// Reads the window again after a read error, sector by sector, to find the unreadable sectors.
+    /// Reads the buffered range of the segment again after a read error, sector by sector, to find the
+    /// unreadable sectors.
     fn by_sectors(&mut self) -> Result<(), WalError> {
         let mut at = 0;
         while at < self.bytes.len() {

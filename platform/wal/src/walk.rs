@@ -149,7 +149,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         let next = Some((self.tip.offset + header.span(), seen.sum)).filter(|_| header.kind != Kind::Seal);
         match seen.summary {
             Some(summary) => self.apply_summary(summary)?,
-            // No frame before this one is lost, so the replay does not need this frame's damaged summary.
+            // No frame before this one is lost, so its damaged summary of the groups' logs is not needed.
             None if self.gap.is_none() && header.kind != Kind::Seal && seen.payload.is_some() => {
                 self.add_damage(
                     "the summary does not match its checksum; the rest of the frame does".into(),
@@ -310,7 +310,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         }
     }
 
-    /// Records the frames between the tip and `to` as lost, and returns the position of `to`. `starts` lists
+    /// Records the frames between `tip` and `to` as lost, and returns the position of `to`. `starts` lists
     /// the segments on the way that lack a valid start frame, as (number, whether a read error is the cause).
     fn skip_lost(
         &mut self,

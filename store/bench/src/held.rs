@@ -22,7 +22,7 @@ pub(crate) struct IdleConnections {
 }
 
 impl IdleConnections {
-    /// Opens the idle and the slow connections, round-robin over the targets.
+    /// Opens the idle and the slow connections, round-robin over the servers.
     pub(crate) async fn open(targets: &[Target], idle: u32, slow: u32) -> io::Result<IdleConnections> {
         let mut opened = Vec::new();
         for target in targets.iter().cycle().take((idle + slow) as usize) {

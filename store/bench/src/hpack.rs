@@ -14,7 +14,7 @@
 /// The request headers of one method at one server.
 pub(crate) struct RequestHeaders {
     /// The header block of the first request. It adds all headers but the method and the scheme to the
-    /// peer's dynamic table.
+    /// server's HPACK dynamic table.
     pub(crate) first: Vec<u8>,
     /// The header block of all later requests. It refers by index to the entries of the peer's dynamic table.
     pub(crate) later: Vec<u8>,
@@ -105,7 +105,7 @@ pub(crate) struct Trailers {
     pub(crate) message: String,
 }
 
-/// Decodes a block. Returns `None` if it is malformed or refers to a dynamic table.
+/// Decodes an HPACK header block. Returns `None` if it is malformed or refers to a dynamic table.
 pub(crate) fn read(mut block: &[u8]) -> Option<Trailers> {
     let mut found = Trailers::default();
     while let Some(&first) = block.first() {

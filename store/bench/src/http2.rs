@@ -63,7 +63,7 @@ pub(crate) enum CallResult {
 
 #[derive(Debug)]
 pub(crate) struct Done {
-    /// The client that made the call.
+    /// The number of the benchmark client that made the call.
     pub(crate) slot: u32,
     pub(crate) started: Instant,
     /// How the call ended.
@@ -377,7 +377,7 @@ impl Http2 {
         Ok(())
     }
 
-    /// Sends waiting requests as far as the windows allow, oldest first.
+    /// Sends waiting requests as far as HTTP/2's flow-control windows allow, oldest first.
     fn unblock(&mut self) {
         for _ in 0..self.blocked.len() {
             let Some(id) = self.blocked.pop_front() else { break };

@@ -37,7 +37,7 @@ use target::Targets;
 use quorate_api::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, Endpoint, Options};
 
-/// The number of clients that fill the store before a run of reads.
+/// The number of clients that put all keys before a benchmark of reads.
 const FILL_CLIENTS: u32 = 256;
 
 /// Runs `quorate bench`. Returns the exit code.
@@ -166,7 +166,7 @@ async fn fill(common: &Common, keys: KeySpace, targets: &Targets) -> Result<(), 
     Ok(())
 }
 
-/// Counts how many keys of the key space exist in the store.
+/// Counts how many of the benchmark's keys exist in the cluster.
 async fn count(client: &Client, keys: KeySpace) -> Result<u64, BenchError> {
     let (key, range_end) = keys.interval();
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };

@@ -27,7 +27,8 @@ pub(crate) struct KeySpace {
 }
 
 impl KeySpace {
-    /// Creates a key space. Returns `None` if the largest key does not fit into `width` digits.
+    /// Creates the set of `count` keys that a benchmark uses. Returns `None` if the largest key does not fit
+    /// into `width` digits.
     pub(crate) fn new(count: u64, width: usize) -> Option<KeySpace> {
         let digits = count.checked_sub(1)?.to_string().len();
         (digits <= width).then_some(KeySpace { count, width })

@@ -11,9 +11,9 @@ use super::servers::Usage;
 
 /// For a benchmark of reads: how many of the keys exist, and how many reads found their key.
 pub(super) struct Hits {
-    /// Keys of the key space that existed before the run.
+    /// How many of the benchmark's keys existed before the benchmark began.
     pub(super) keys: u64,
-    /// Size of the key space.
+    /// The number of distinct keys that the benchmark may read.
     pub(super) of: u64,
     /// The number of reads that found their key.
     pub(super) answers: u64,
@@ -56,7 +56,7 @@ impl Report {
         (!seconds.is_empty()).then(|| seconds.iter().sum())
     }
 
-    /// Returns true if the run was completed and at least one call succeeded.
+    /// Returns true if the benchmark was completed and at least one call succeeded.
     pub(super) fn complete(&self) -> bool {
         self.cut_short.is_none() && self.succeeded() > 0
     }

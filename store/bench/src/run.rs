@@ -28,7 +28,7 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The results of a phase.
+/// The results of one phase of a benchmark, such as the warm-up.
 pub(crate) struct Tally {
     /// Latencies of successful calls, in microseconds.
     pub(crate) latency: Histogram<u64>,
@@ -38,7 +38,8 @@ pub(crate) struct Tally {
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
-/// One phase of a run: the fill, the warm-up, or the counted calls. All connections share this state.
+/// One phase of a benchmark: the initial put of all keys, the warm-up, or the counted calls. All connections
+/// share this state.
 pub(crate) struct Phase {
     load: RefCell<Load>,
     /// The pause between an answer and the next calls on its connection.
@@ -61,7 +62,7 @@ impl Phase {
         })
     }
 
-    /// Reserves one more call. Returns false if the phase has none left.
+    /// Reserves one more call. Returns false if this phase of the benchmark has none left.
     fn take(&self) -> bool {
         let left = self.remaining.get();
         self.remaining.set(left.saturating_sub(1));
@@ -94,7 +95,7 @@ impl Phase {
 
 pub(crate) struct Connection {
     targets: Targets,
-    /// The index of the current target.
+    /// The index of the server in `targets` that this connection uses.
     at: usize,
     clients: u32,
     path: &'static str,
@@ -228,7 +229,7 @@ impl Link {
         if self.http2.exhausted() && phase.remaining.get() > 0 {
             return Err(io::Error::other("all stream numbers are used up"));
         }
-        // Bytes that the socket does not accept now are sent in the next phase.
+        // Bytes that the socket does not accept now are sent in the benchmark's next phase.
         poll_fn(|context| match self.poll_send(context) {
             Poll::Pending => Poll::Ready(Ok(())),
             sent => sent,
@@ -270,8 +271,8 @@ impl Link {
     }
 }
 
-/// Runs a phase on all connections. Returns the connections, the results so far, and an error if the run
-/// cannot continue.
+/// Runs one phase of the benchmark on all connections. Returns the connections, the results so far, and an
+/// error if the run cannot continue.
 pub(crate) async fn run_phase(
     connections: Vec<Connection>,
     phase: Rc<Phase>,

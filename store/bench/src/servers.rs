@@ -14,7 +14,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 /// Processor time is counted in hundredths of a second on every Linux this runs on (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A server process, and its processor time at the start of the run.
+/// A server process, and its processor time at the start of the benchmark.
 pub(crate) struct Server {
     pid: u32,
     cpu_before: f64,
@@ -23,7 +23,7 @@ pub(crate) struct Server {
 /// The resources that a server process used.
 pub(crate) struct Usage {
     pub(crate) pid: u32,
-    /// Processor seconds during the run, or `None` if the process has ended.
+    /// Processor seconds during the benchmark, or `None` if the process has ended.
     pub(crate) cpu_seconds: Option<f64>,
     /// Peak memory since the process started, in bytes.
     pub(crate) peak_bytes: Option<u64>,

@@ -25,7 +25,8 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
-/// Returns a target for each endpoint. If the client has a user, logs in first to get the token.
+/// Returns the connection settings for each endpoint. If the client has a user, logs in first to get the
+/// token.
 ///
 /// # Errors
 /// Fails if the login is refused, or if a TLS file cannot be used.

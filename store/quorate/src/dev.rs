@@ -216,7 +216,7 @@ impl Dev {
             initial_cluster_token: "quorate-dev".into(),
             protocol: self.protocol,
             write_quorum: self.write_quorum,
-            // Several members share a disk here and write little, so small segments are enough.
+            // Several members share a disk here and write little, so small log segments are enough.
             wal_segment_bytes: 16 << 20,
             nodes_in_process: nodes.len(),
             first_client_port: Some(self.client_port),

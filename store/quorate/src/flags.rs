@@ -44,7 +44,7 @@ pub(crate) enum Parsed {
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     set: BTreeMap<&'static str, String>,
-    /// Warnings, logged once the log is set up.
+    /// Warnings, logged once logging is set up.
     pub(crate) warnings: Vec<String>,
 }
 

@@ -24,13 +24,13 @@ mod json;
 mod queue;
 mod rotation;
 
-/// The name of the threads that write the log.
+/// The name of the threads that write log messages.
 pub(crate) const THREAD_NAME: &str = "log";
 
 /// The log outputs of this process, each behind its own queue.
 static OUTPUTS: OnceLock<Vec<Queue>> = OnceLock::new();
 
-/// Sets up the log of this process. Call once.
+/// Sets up the diagnostic log of this process. Call once.
 ///
 /// # Errors
 /// Fails if a file cannot be opened or a thread cannot be started. The error says which.
@@ -85,13 +85,13 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
     queue.map_err(|error| format!("cannot start a thread for the log: {error}"))
 }
 
-/// Waits until the log is written, or its outputs have stalled.
+/// Waits until all queued log messages are written, or its outputs have stalled.
 pub(crate) fn flush() {
     OUTPUTS.get().into_iter().flatten().for_each(Queue::flush);
 }
 
-/// Flushes the log, and then prints the reason for exiting to standard error. Does not block for ever if the
-/// output is not read.
+/// Flushes the diagnostic log, and then prints the reason for exiting to standard error. Does not block for
+/// ever if the output is not read.
 pub(crate) fn last_words(text: &str) {
     flush();
     if let Ok(mut stderr) = Queue::start(io::stderr()) {

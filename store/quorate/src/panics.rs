@@ -9,7 +9,7 @@ use std::{panic, process, thread};
 use crate::logging;
 
 /// Makes a panic end the process, except in the storage engine or in the parser of an S3 request, where it is
-/// caught. Call this in a process that runs members, once its log is set up.
+/// caught. Call this in a process that runs members, once logging is set up.
 pub(crate) fn end_process() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

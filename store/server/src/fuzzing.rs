@@ -32,8 +32,8 @@ mod tokens;
 /// A decoder to be fuzzed.
 pub struct Target {
     pub name: &'static str,
-    /// Runs the target. Panics if the decoder panics or violates a guarantee. A small input takes far less
-    /// than a second.
+    /// Runs the fuzz target. Panics if the decoder panics or violates a guarantee. A small input takes far
+    /// less than a second.
     pub run: fn(&[u8]),
     /// Valid inputs, from which the fuzzer starts.
     pub seeds: fn() -> Vec<Vec<u8>>,

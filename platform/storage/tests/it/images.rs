@@ -97,7 +97,7 @@ proptest! {
     }
 }
 
-/// Returns a state that is large enough for several blocks.
+/// Returns a state that is large enough for an image of several blocks.
 fn large() -> Model {
     let mut model = Model::default();
     for main in 2..5000 {

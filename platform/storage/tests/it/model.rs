@@ -182,7 +182,7 @@ impl World {
         assert_eq!(take(self.store.as_ref().unwrap()), take(&self.model));
     }
 
-    /// Checks the size, which is exact after a finished checkpoint when nothing is pending.
+    /// Checks the store's reported size, which is exact after a finished checkpoint when nothing is pending.
     fn check_size(&mut self) {
         if self.frozen == self.model {
             assert_eq!(self.store().size().in_use, in_use(&self.model));

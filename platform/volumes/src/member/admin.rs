@@ -12,7 +12,8 @@ use crate::tasks::within;
 const POLL_MS: u64 = 100;
 
 impl Volumes {
-    /// Returns each voter's id with its report, or with `None` if the voter does not answer.
+    /// Returns the id of each voting member of the cluster with its report, or with `None` if the member does
+    /// not answer.
     pub async fn reports(&self) -> Vec<(u64, Option<Report>)> {
         self.ask_all(&Request::Report).await
     }
@@ -23,8 +24,8 @@ impl Volumes {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Returns each voter's id with its `Report` and its `Health`. Below cluster level 6, other members send
-    /// no `Health`. If `limit_ms` is given, it limits the wait for each member.
+    /// Returns the id of each voting member of the cluster, with its `Report` and its `Health`. Below cluster
+    /// level 6, other members send no `Health`. If `limit_ms` is given, it limits the wait for each member.
     ///
     /// If a member has missed blocks of an upload and has not received a hint about them yet, it reports too
     /// few missing blocks. The uploading member reports this, and the method then sets the affected member's
@@ -64,7 +65,8 @@ impl Volumes {
         answers.into_iter().map(|(member, answer)| (member, report_in(answer))).collect()
     }
 
-    /// Sends a request to all voters at once, and returns each voter's id with its answer.
+    /// Sends a request to all voting members of the cluster at once, and returns each member's id with its
+    /// answer.
     async fn answers(&self, request: &Request, limit_ms: Option<u64>) -> Vec<(u64, Result<Response, Error>)> {
         let call = |member| (self.host.call(member, request.clone()), limit_ms.map(|ms| self.host.sleep(ms)));
         let ask = |member| (member, self.is_alive(member).then(|| call(member)));

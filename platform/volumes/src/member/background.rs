@@ -62,7 +62,7 @@ impl Volumes {
         }
     }
 
-    /// Tells the replicas of each moved volume to check for missing blocks, for all owners. Until this member
+    /// Tells the replicas of each moved volume to check for missing blocks of any owner. Until this member
     /// learned of a move, it sent its uploads to the former replicas only. If such an upload was committed
     /// after the new replicas had fetched the volume, the new replicas lack the upload's blocks.
     /// `generations` has each volume's generation as of the last call.

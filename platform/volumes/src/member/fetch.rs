@@ -99,7 +99,7 @@ impl Volumes {
         }
     }
 
-    /// Publishes the number of missing blocks in the report, and returns it.
+    /// Publishes the number of missing blocks in this member's `Report`, and returns it.
     fn publish_count(&self, rounds: &Rounds) -> u64 {
         let missing = rounds.owners.values().map(|known| known.missing).sum();
         let (silent, volumes) = (self.silent_owners(rounds), rounds.volumes.clone());

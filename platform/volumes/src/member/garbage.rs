@@ -62,7 +62,7 @@ impl Volumes {
                     Some(owner) => match garbage_in(owner, blocks, &before, unlisted).await {
                         Ok(found) => garbage.extend(found),
                         Err(error) => {
-                            // Skip this owner for the rest of the round, to avoid another timeout.
+                            // Skip this owner for the rest of this round of repair, to avoid another timeout.
                             owners.remove(&id);
                             unlisted.extend(before.extract_if(.., |(of, _), _| *of == id));
                             result = Err(format!("a group does not say what it lists: {error}"));

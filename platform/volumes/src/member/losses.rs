@@ -11,7 +11,7 @@ use super::volumes::Volumes;
 use crate::blob::{Blob, BlobId, BlockId};
 use crate::message::{Request, Response};
 
-/// The maximum number of blocks in one request.
+/// The maximum number of blocks in one `Request::Lacks`.
 const BATCH_BLOCKS: usize = 4096;
 
 impl Volumes {

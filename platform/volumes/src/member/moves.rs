@@ -27,7 +27,7 @@ use crate::host::Severity;
 use crate::message::{Request, Response};
 use crate::tasks::for_each_concurrent;
 
-/// The number of blocks that are confirmed and removed at a time.
+/// The number of blocks that a leaving member hands over to a volume's replicas, and then removes, at a time.
 const PAGE_BLOCKS: usize = 256;
 
 /// The number of blocks that are sent concurrently.

@@ -35,7 +35,7 @@ const TIMEOUT_MS: u64 = 3_000;
 /// earlier. This is much longer than a membership change may take.
 const PAUSE_MS: u64 = 60_000;
 
-/// The number of blocks that are confirmed at a time.
+/// The number of blocks whose copies on other replicas are confirmed at a time.
 const PAGE_BLOCKS: usize = 4096;
 
 /// The result of `secure_blocks_of`: the member may now be removed. If the removal is then known to have

@@ -27,11 +27,11 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::tasks::for_each_concurrent;
 
-/// The delay after a round that has left work undone. It doubles with each further such round.
+/// The delay after a round of repair that has left work undone. It doubles with each further such round.
 const RETRY_MS: u64 = 500;
 
-/// The pause between two rounds is as long as the last round took, within these bounds. Every hint and every
-/// damaged block triggers a round, so without a pause the owners could be queried constantly.
+/// The pause between two rounds of repair is as long as the last round took, within these bounds. Every hint
+/// and every damaged block triggers a round, so without a pause the owners could be queried constantly.
 const MIN_PAUSE_MS: u64 = 100;
 const MAX_PAUSE_MS: u64 = 2_000;
 
@@ -58,17 +58,18 @@ pub(super) struct Known {
     pub silent_since_ms: Option<u64>,
 }
 
-/// The state that repair keeps from round to round.
+/// The state that a member keeps from one round of repair to the next.
 #[derive(Default)]
 pub(super) struct Rounds {
     pub owners: BTreeMap<u32, Known>,
-    /// This member's volumes, with their generations, when the last round began.
+    /// This member's volumes, with their generations, when the last round of repair began.
     pub volumes: BTreeMap<u32, u64>,
-    /// The number of blocks that were still missing after the last round.
+    /// The number of blocks that were still missing after the last round of repair.
     pub fetch_failed: u64,
     unlisted: Unlisted,
     next_survey_ms: u64,
-    /// The failure last logged for each step of a round, so that a persistent failure is logged only once.
+    /// The failure last logged for each step of a round of repair, so that a persistent failure is logged
+    /// only once.
     failures: BTreeMap<&'static str, String>,
 }
 
@@ -100,7 +101,7 @@ impl Volumes {
         }
     }
 
-    /// Runs one round. Returns true if nothing is left to do.
+    /// Runs one round of repair. Returns true if nothing is left to do.
     async fn repair(&self, rounds: &mut Rounds) -> bool {
         let confirmed = self.host.confirm_directory().await;
         if !self.note(rounds, "comparison", confirmed.map_err(|error| alloc::format!("{error}"))) {
@@ -126,8 +127,9 @@ impl Volumes {
         self.note(rounds, "move", handed_over) && is_filled && is_clean
     }
 
-    /// Returns the owners that this round must ask about their changes. Also takes and clears `state.stale`,
-    /// which holds the requests since the last round to compare an owner's blobs with the disk.
+    /// Returns the owners that this round of repair must ask about their changes. Also takes and clears
+    /// `state.stale`, which holds the requests since the last round to compare an owner's blobs with the
+    /// disk.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
         let (volumes, now) = (self.own_volumes(), self.now_ms());
         let (mut stale, written) = self.state(|state| {
@@ -162,7 +164,7 @@ impl Volumes {
         asked
     }
 
-    /// Asks owners whether they have changed. Returns those that answer.
+    /// Asks owners whether their lists of blobs may have changed. Returns those that answer.
     async fn survey(&self, rounds: &mut Rounds, asked: Vec<OwnerHandle>) -> Vec<OwnerHandle> {
         let ask = |mut owner: OwnerHandle| async move { (owner.changes(self.host.level()).await, owner) };
         let mut answering = Vec::new();
@@ -197,8 +199,8 @@ impl Volumes {
         silent.map(name).take(MAX_NAMED).collect()
     }
 
-    /// Logs the failure of a step, unless the step failed in the same way in the last round. Returns true if
-    /// the step has succeeded.
+    /// Logs the failure of a step, unless the step failed in the same way in the last round of repair.
+    /// Returns true if the step has succeeded.
     fn note(&self, rounds: &mut Rounds, step: &'static str, result: Result<(), String>) -> bool {
         match &result {
             Err(why) if rounds.failures.insert(step, why.clone()).as_ref() != Some(why) => {
@@ -214,9 +216,9 @@ impl Volumes {
 }
 
 impl Known {
-    /// Returns true if this round need not ask the owner whether it has changed. That is so if the owner has
-    /// no garbage on this disk, and this member's replica of the owner shows no change since the last round.
-    /// Asking would wake a quiescent group.
+    /// Returns true if this round of repair need not ask the owner whether it has changed. That is so if the
+    /// owner has no garbage on this disk, and this member's replica of the owner shows no change since the
+    /// last round. Asking would wake a quiescent group.
     fn is_idle(&self, owner: &OwnerHandle) -> bool {
         let changes = self.changes.map(|(changes, _)| changes);
         self.is_clean && changes.is_some() && owner.local_changes() == changes

@@ -38,8 +38,8 @@ impl Volumes {
             let (turn, into_ms) = (self.wall_ms() / turn_ms, self.wall_ms() % turn_ms);
             let mut position = resume(saved, turn, volumes.len() as u64);
             if position.turn <= turn && !volumes.is_empty() && !self.is_scrub_asked() {
-                // Add the member's id, so that the replicas of a volume tend to scrub it in different turns.
-                // That spreads the checks of the volume's copies over time.
+                // Add the member's id, so that the replicas of a volume tend to scrub it in different time
+                // slots. That spreads the checks of the volume's copies over time.
                 let at = position.turn.wrapping_add(self.host.member()) % volumes.len() as u64;
                 self.scrub_slowly(volumes[at as usize], &mut position).await;
                 saved = Some(position);

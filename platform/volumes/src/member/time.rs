@@ -1,5 +1,5 @@
-//! Reads the voters' clocks to determine the [cluster's time](crate::clocks), and warns of clocks that are
-//! far off.
+//! Reads the clocks of the cluster's voting members to determine the [cluster's time](crate::clocks), and
+//! warns of clocks that are far off.
 //!
 //! The clocks are read in the background, so a write normally gets its timestamp at once. It has to wait for
 //! the clocks to be read only after this member has started or been paused, or after the member's clock has
@@ -39,8 +39,8 @@ enum Wait {
 
 impl Volumes {
     /// Returns how far this member's clock is ahead of the cluster's time; negative if it is behind. Returns
-    /// `None` until the member has read the clocks of a majority of the voters. It starts to read them once a
-    /// group that owns blobs exists and the cluster is at level 6.
+    /// `None` until the member has read the clocks of a majority of the cluster's voting members. It starts
+    /// to read them once a group that owns blobs exists and the cluster is at level 6.
     pub fn clock_offset_ms(&self) -> Option<i64> {
         let now = self.host.now();
         self.state(|state| state.clocks.offset_ms(now))
@@ -49,7 +49,8 @@ impl Volumes {
     /// Returns the timestamp for a write, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// Returns [`Error::Unavailable`] if this member has never heard from a majority of the voters.
+    /// Returns [`Error::Unavailable`] if this member has never heard from a majority of the cluster's voting
+    /// members.
     pub async fn stamp_ms(&self) -> Result<u64, Error> {
         if self.host.level() < LEVEL {
             return Ok(self.wall_ms());
@@ -65,8 +66,8 @@ impl Volumes {
         known().ok_or(Error::Unavailable)
     }
 
-    /// Returns a Unix time that a majority of the voters have already reached by their own clocks. Each call
-    /// queries the voters, and so needs cluster level 6.
+    /// Returns a Unix time that a majority of the cluster's voting members have already reached by their own
+    /// clocks. Each call queries these members, and so needs cluster level 6.
     ///
     /// # Errors
     /// Returns [`Error::Unavailable`] if no majority answers.
@@ -89,7 +90,8 @@ impl Volumes {
         }
     }
 
-    /// Reads the voters' clocks once. Returns the readings, and the number of voters.
+    /// Reads the clocks of the cluster's voting members once. Returns the readings, and the number of these
+    /// members.
     async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
         let (own, began) = (self.host.member(), self.host.now());
         let voters: Vec<u64> = self.host.members().voters().collect();

@@ -75,8 +75,8 @@ struct Sent {
     generation: u64,
 }
 
-/// How long a commit with an unknown outcome is expected to stay in flight. If it takes effect even later,
-/// the periodic repair finds the missing blocks.
+/// How long a blob's commit with an unknown outcome is expected to stay in flight. If it takes effect even
+/// later, the periodic repair finds the missing blocks.
 const IN_DOUBT_MS: u64 = 10_000;
 
 /// The data needed to send hints after a blob has been committed: see [`Volumes::send_hints`].
@@ -169,7 +169,7 @@ impl<O: Owner> Writer<O> {
         self.id.is_none() && self.buffer.len() <= bytes
     }
 
-    /// Abandons the upload. Returns the owner, and the bytes that have not been sent.
+    /// Abandons the upload. Returns the handle of the blob's owner, and the bytes that have not been sent.
     pub fn into_buffer(self) -> (O, Bytes) {
         (self.owner, self.buffer.freeze())
     }

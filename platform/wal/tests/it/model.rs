@@ -38,7 +38,7 @@ impl World {
         world
     }
 
-    /// Returns a random operation that a core could request.
+    /// Returns a random operation that a consensus core could request.
     fn operation(&mut self, group: u32) -> WriteOp {
         let state = self.ahead.entry(group).or_default();
         let base = state.base.index.0;

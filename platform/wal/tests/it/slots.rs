@@ -106,8 +106,8 @@ fn held_covers_lost_puts_permanently() {
         "of entries 1 to 9 of group 1000 some cannot be read, or only as they were before, and must come from its peers"
     );
     drop(wal);
-    // Every later start returns the same `held`. That is so even after the lost slots are put again, and
-    // several segments are filled with entries of higher ballots and indexes.
+    // Every later start returns the same high-water mark `held`. That is so even after the lost slots are put
+    // again, and several segments are filled with entries of higher ballots and indexes.
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!((&found[&PUT], wal.missing()), (&state, &[][..]));
     for round in 6..40 {
@@ -119,11 +119,11 @@ fn held_covers_lost_puts_permanently() {
     drop(wal);
     let again = crate::common::found(&disk).unwrap();
     assert_eq!((again[&PUT].held, again[&PUT].entries.len()), (id(5, 9), 39));
-    // `held` stays the same even if the damaged sector can be read again.
+    // The recovered high-water mark `held` stays the same even if the damaged sector can be read again.
     assert!(disk.flip(FIRST, 2 * 512 + 200, 0));
     let (mut wal, healed) = open(&disk).unwrap();
     assert_eq!((wal.damage().len(), healed), (0, again));
-    // The recovered `held` also stays the same after a purge has removed the damaged segment.
+    // The recovered high-water mark `held` also stays the same after a purge has removed the damaged segment.
     commit(&mut wal, PUT, &[purge(39, 20)]);
     commit(&mut wal, PUT, &[purge(40, 60)]);
     assert_eq!(wal.segment_count(), 1);

@@ -54,7 +54,7 @@ pub struct Follow {
     switch: bool,
 }
 
-/// The interval between checks of the source's revision.
+/// The interval between checks of the source cluster's revision.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The interval between progress lines if there is no terminal.
@@ -63,14 +63,14 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before an unreachable server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// `--switch` closes the source to writes only when the target lags by at most this many revisions.
+/// `--switch` closes the source cluster to writes only when the target lags by at most this many revisions.
 const MAX_BEHIND: i64 = 64;
 
-/// The maximum number of retries of a revision while the target is full. A compaction needs a moment to free
-/// space.
+/// The maximum number of retries of a revision while the target cluster's quota is used up. A compaction
+/// needs a moment to free space.
 const MAX_FULL_RETRIES: u32 = 10;
 
-/// The maximum number of changes that are read ahead.
+/// The maximum number of revisions that are read ahead from the source cluster.
 const MAX_READ: usize = 256;
 
 type Changes = Receiver<Result<Change, ClientError>>;
@@ -117,7 +117,7 @@ fn endpoints(client: &Client) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,
-    /// The source may already have been closed to writes.
+    /// The source cluster may already have been closed to writes.
     Begun,
     Done,
 }
@@ -139,7 +139,7 @@ impl Follow {
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
             fill::load(&source, &target).await?;
         }
-        // From now on this command renews the target's leases, so that none of them expires there.
+        // From now on this command renews the target cluster's leases, so that none of them expires there.
         let leases = Leases::take_over(&source, &target).await?;
         if switch::open(&target).await? {
             say("the target was closed by an earlier move, and is open again");
@@ -210,8 +210,8 @@ impl Following {
         }
     }
 
-    /// Compacts the target as far as the source is compacted. Errors are ignored: the code that copies
-    /// revisions reports an unreachable server, and the next call of this function tries again.
+    /// Compacts the target cluster as far as the source cluster is compacted. Errors are ignored: the code
+    /// that copies revisions reports an unreachable server, and the next call of this function tries again.
     async fn compact(&self, applied: i64) {
         let _ = self.compaction.follow(&self.source, &self.target, applied).await;
     }
@@ -229,7 +229,7 @@ impl Following {
         }
     }
 
-    /// Copies revisions until the clients have moved, or an error occurs.
+    /// Copies revisions until the clients have switched to the target cluster, or an error occurs.
     async fn session(&self, applied: &watch::Sender<i64>) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
@@ -253,8 +253,8 @@ impl Following {
     async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         let (mut was_level, mut progress) = (false, Progress::default());
-        // The target counts as caught up once it reaches this revision. It is set to the source's revision
-        // when the lag first falls to `MAX_BEHIND` or less.
+        // The target cluster counts as caught up once it reaches this revision. It is set to the source's
+        // revision when the lag first falls to `MAX_BEHIND` or less.
         let mut goal = None;
         loop {
             tokio::select! {
@@ -291,7 +291,7 @@ fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientErr
     change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
 }
 
-/// Watches the source from `start_revision` on, and sends its changes to `changes_to`.
+/// Watches the source cluster from `start_revision` on, and sends its changes to `changes_to`.
 async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Result<Change, ClientError>>) {
     let request = pb::WatchCreateRequest { key: ZERO, range_end: ZERO, start_revision, ..Default::default() };
     let mut watcher = Watcher::new(&source, request);

@@ -145,7 +145,7 @@ fn line(out: &mut Vec<u8>, bytes: &[u8], hex: bool) {
     out.push(b'\n');
 }
 
-/// Appends a record as etcdctl does: the key on a line, the value on the next.
+/// Appends a key-value pair as etcdctl does: the key on a line, the value on the next.
 pub(super) fn append(out: &mut Vec<u8>, record: &KeyValue, output: Output) {
     line(out, &record.key, output.hex);
     line(out, &record.value, output.hex);

@@ -43,8 +43,8 @@ impl Names {
         Ok(answer.members.into_iter().map(|member| (member.id, member.name)).collect())
     }
 
-    /// Reads the names if the output is a table. For the other formats it returns no names, because scripts
-    /// read those formats and expect ids.
+    /// Reads the members' names if the output is a table. For the other formats it returns no names, because
+    /// scripts read those formats and expect ids.
     pub(super) async fn for_table(context: &Context) -> Result<Names, ClientError> {
         if context.output.is_table() { Names::read(context).await } else { Ok(Names::default()) }
     }

@@ -56,8 +56,8 @@ impl Session {
         }
     }
 
-    /// Waits until this session has the lock. Returns a response with the session's key. Its header has the
-    /// revision at which the lock was acquired.
+    /// Waits until this session (a lease) has the lock. Returns a response with the session's key. Its header
+    /// has the revision at which the lock was acquired.
     pub(super) async fn acquire(
         &mut self,
         name: &str,

@@ -12,8 +12,8 @@ use std::ffi::{OsStr, OsString};
 use clap::{ArgAction, Command};
 use quorate_client::truth;
 
-/// Adapts clap's `command` and the command line, so that clap accepts the etcdctl syntax in the table above.
-/// Returns both, ready for parsing.
+/// Adapts clap's `command` and the command line, so that clap accepts the etcdctl syntax in this module's
+/// documentation. Returns both, ready for parsing.
 pub(super) fn apply(command: Command, line: Vec<OsString>) -> (Command, Vec<OsString>) {
     let mut flags = Flags::default();
     flags.collect(&command);

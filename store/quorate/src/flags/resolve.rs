@@ -27,7 +27,7 @@ pub(crate) struct Serve {
     /// The validated configuration.
     pub(crate) config: Config,
     pub(crate) log: Vec<LogTarget>,
-    /// Warnings, logged once the log is set up.
+    /// Warnings, logged once logging is set up.
     pub(crate) warnings: Vec<String>,
 }
 

@@ -107,7 +107,7 @@ const DISCOVERY: &str = "list the members in --initial-cluster instead";
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
 use quorate_api::duration::parse_duration;
 
-/// All flags: the honoured ones first, and each group in etcd's order.
+/// All flags: the honoured ones first, and each category in etcd's order.
 pub(super) const FLAGS: &[Flag] = &[
     honoured("name", Text, "default", "name of this member, as in --initial-cluster"),
     honoured(

@@ -23,7 +23,7 @@ pub(super) struct Queue {
     counts: Arc<Counts>,
 }
 
-/// Counters of lines.
+/// Counters of the log lines that were queued, written and dropped.
 #[derive(Default)]
 struct Counts {
     accepted: AtomicU64,

@@ -116,7 +116,8 @@ pub fn with_progress(
             () = progress.group.replica.shutdown.draining() => Err(ApiError::Stopped.into()),
             () = progress.answers.closed() => Ok(()),
         };
-        // Release the group before sending the error: a slow client must not keep it alive.
+        // Release the handle of the keyspace's replica before sending the error: a slow client must not keep
+        // it alive.
         let Progress { answers, group, files } = progress;
         drop((group, files));
         if let Err(status) = result {

@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, async_trait};
 pub use transactions::TRANSACTIONS;
 
-/// How long a report waits for one shard.
+/// How long a call that reports on topics or consumer groups waits for one shard.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 pub const STREAMS: AdminService = (pb::streams_server::NAME, |keyspace, call| {

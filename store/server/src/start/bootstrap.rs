@@ -184,8 +184,8 @@ impl<'a> Others<'a> {
                 Err(error) => errors.push(error),
             }
         }
-        // Put the most recent list first. That is the list with the most removed members; in a tie, the one
-        // with the most members.
+        // Put the most recent list of members first. That is the list with the most removed members; in a
+        // tie, the one with the most members.
         rosters.sort_by_key(|roster| std::cmp::Reverse((roster.removed.len(), roster.members.len())));
         (rosters, errors)
     }

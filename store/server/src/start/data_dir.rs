@@ -59,8 +59,8 @@ use quorate_node::replica::{Replica, StateFiles};
 /// How long to wait before exiting, so that the last log message gets written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The size of the storage engine's cache for a shard. Most of a shard's values are read only once, when
-/// they move into a segment, so a larger cache would not help.
+/// The size of the storage engine's cache for a shard. Most of a shard's values are read only once, when they
+/// move into a partition's segment, so a larger cache would not help.
 const SHARD_CACHE_BYTES: usize = 1 << 20;
 
 pub struct Opened {
@@ -472,7 +472,8 @@ fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
     }
 }
 
-/// Exits the process because a record is unreadable: without it, the state machine cannot answer correctly.
+/// Exits the process because a stored key-value record is unreadable: without it, the state machine cannot
+/// answer correctly.
 fn exit_unreadable(error: StorageError) -> ! {
     tracing::error!("this node must stop: {error}");
     // Log messages may be written by another thread; give it time.

@@ -27,7 +27,8 @@ use quorate_node::volumes::{Folder, Known};
 /// Fails if a new cluster would be founded while the folder has old blocks.
 pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), StartError> {
     match found {
-        // Skip the check if a state exists. A state without a log is refused later, with a better error.
+        // Skip the check if the first group's state exists. A state without a log is refused later, with a
+        // better error.
         Bootstrap::NewCluster(initial) if !exists(&data_dir::files(config, FIRST_GROUP).directory)? => {
             let known = Known { directory: Arc::default(), members: Arc::default(), is_confirmed: false };
             Ok(Folder::new(config, initial.identity, Origin::Founded, 0).preview(&known)?)
@@ -66,8 +67,8 @@ fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {
         // The log shows that the member has run, but its state is lost. Whether there were volumes is
         // unknown, so assume that there were.
         0 => Origin::Restarted { has_volumes: true },
-        // After a crash the state may lag behind the log. So also search the log for an entry that
-        // creates volumes.
+        // After a crash the first group's state may lag behind the log. So also search the log for an entry
+        // that creates volumes.
         _ => {
             Origin::Restarted { has_volumes: known.has_volumes() || log.entries.iter().any(creates_volumes) }
         }

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
-/// The permission bits of the group and of all others.
+/// The permission bits of a file's Unix group and of all other users.
 const OTHERS: u32 = 0o077;
 
 /// The sticky bit, which marks a directory that is shared, such as `/tmp`.
@@ -20,8 +20,8 @@ pub fn create(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Makes the directories of the log and of the groups' states accessible to their owner only. This includes a
-/// log in `--wal-dir`.
+/// Makes the directories of the log and of the groups' states accessible to their Unix owner only. This
+/// includes a log in `--wal-dir`.
 pub fn close_data(data_dir: &Path) {
     close(&data_dir.join("wal"));
     if data_dir.metadata().is_ok_and(|found| found.permissions().mode() & OTHERS != 0) {

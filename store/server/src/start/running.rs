@@ -136,9 +136,9 @@ impl Node {
                 let is_leader = group.leadership.is_leader();
                 *has_led |= is_leader;
                 // The leader's periodic quorum check marks all followers as inactive, so `successor` is
-                // `None` until one answers again. Meanwhile, keep transferring to the previous target.
-                // Otherwise this leader could resume accepting writes, which would be lost if the target is
-                // already campaigning.
+                // `None` until one answers again. Meanwhile, keep transferring to the previously chosen
+                // successor. Otherwise this leader could resume accepting writes, which would be lost if that
+                // successor is already campaigning.
                 if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!(

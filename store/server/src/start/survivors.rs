@@ -36,7 +36,7 @@ pub struct Own<'a> {
 }
 
 impl<'a> Own<'a> {
-    /// Computes this member's progress from `log`, the log of the first group.
+    /// Computes how far this member has advanced in `log`, the log of the first group.
     pub fn new(
         config: &'a Config,
         identity: Identity,
@@ -49,7 +49,8 @@ impl<'a> Own<'a> {
         Own { config, identity, progress: Progress::new(chosen, last), groups }
     }
 
-    /// Returns a member's progress, and whether it knows a leader. Returns `None` if it does not answer.
+    /// Returns how far a member's log of the first group has advanced, and whether the member knows a leader.
+    /// Returns `None` if it does not answer.
     fn ask(&self, tls: &PeerTls, asked: &Member) -> Option<(Progress, bool)> {
         let protocol = protocols::name(self.config.protocol);
         asked.peer_urls.iter().filter_map(|url| url.parse::<Url>().ok()).find_map(|url| {

@@ -137,7 +137,7 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
     match op {
         _ if is_put(group) => {}
         WriteOp::Append(entries) => entries.iter().for_each(|entry| hold(entry.id)),
-        // After a reset to an index before the log's end, `held` still covers the log's old base.
+        // After a reset to before the log's end, the high-water mark `held` still covers the old base.
         WriteOp::Reset { id } if id.index < end => {
             hold(base);
             if held_some {
@@ -167,8 +167,8 @@ pub fn apply(model: &mut Model, group: GroupId, op: &WriteOp) {
         WriteOp::Truncate(index) => {
             let (all, end) = (state.entries.len(), state.entries.last().map_or(state.base, |entry| entry.id));
             state.entries.retain(|entry| entry.id.index <= *index);
-            // `held` also covers entries that the disk has lost. If there are any, a truncation does not
-            // lower it.
+            // The high-water mark `held` also covers entries that the disk has lost. If there are any, a
+            // truncation does not lower it.
             let lacks = rank(end) < rank(state.held);
             if state.entries.len() < all && !lacks {
                 state.held = state.entries.last().map_or(state.base, |entry| entry.id);
@@ -218,7 +218,7 @@ pub fn contents(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Completeness {
     Whole,
-    /// The recovery returned only the promises, the `held` field, and a prefix of the entries.
+    /// The recovery returned only the promises, the high-water mark `held`, and a prefix of the entries.
     Less,
 }
 

@@ -64,7 +64,7 @@ impl Name {
         Bytes::copy_from_slice(&self.0.to_be_bytes())
     }
 
-    /// Returns the file's shard: the number `XX` of its folder `blobs/XX/`.
+    /// Returns the number `XX` of the file's folder `blobs/XX/`. It is unrelated to the shards of topics.
     pub fn shard(self) -> u8 {
         self.0.to_be_bytes()[0]
     }
@@ -143,7 +143,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Returns the next part, or `None` at the end. The last part is returned only if the checksum is right.
+    /// Returns the next part of the file's content, or `None` at the end. The last part is returned only if
+    /// the checksum is right.
     pub fn read_part(&mut self) -> Result<Option<Bytes>> {
         if self.left == 0 {
             return Ok(None);
@@ -174,8 +175,8 @@ pub struct Adder {
     pool: Pool,
     staging: PathBuf,
     batch: Mutex<Batch>,
-    /// The error of a batch that could not be moved to the pool. It fails the whole run, because the batch
-    /// may have files of groups that were already counted as saved.
+    /// The error of a batch of new files that could not be moved to the pool. It fails the whole run, because
+    /// the batch may have files of groups that were already counted as saved.
     failure: Mutex<Option<String>>,
 }
 

@@ -23,7 +23,7 @@ use crate::commands::files::{bytes, counted};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// The approximate limit on the number of file names in memory. A pool with more files is swept in several
-/// passes over the records.
+/// passes over the backups' record files.
 const NAMES_PER_PASS: u64 = 1_500_000;
 
 /// Delete old runs (backups), and the objects that no remaining run needs
@@ -43,8 +43,8 @@ pub struct Prune {
 }
 
 impl Prune {
-    /// Returns the positions of the runs that are to be deleted. The limits apply to each cluster separately,
-    /// so that the runs of a newly founded cluster do not displace the backups of a lost one.
+    /// Returns the indexes in `runs` of the backups that are to be deleted. The limits apply to each cluster
+    /// separately, so that the runs of a newly founded cluster do not displace the backups of a lost one.
     fn choose(&self, runs: &[pb::BackupManifest], now_ms: u64) -> BTreeSet<usize> {
         let mut by_cluster: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, run) in runs.iter().enumerate() {
@@ -134,8 +134,8 @@ fn checked_records(
     Ok(records)
 }
 
-/// Checks that the pool has a file of the right size for every object in these records. The files' contents
-/// are not read.
+/// Checks that the pool has a file of the right size for every object in the file `records`, which is part of
+/// a backup. The files' contents are not read.
 fn check_pool(pool: &Pool, records: &Path) -> Result<()> {
     let check = |content: &pb::SavedContent| {
         let name = Name::of(content)?;

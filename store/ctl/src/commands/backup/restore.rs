@@ -56,14 +56,14 @@ pub struct Restore {
     skip_damaged: bool,
 }
 
-/// The restore of one group.
+/// The restore of one keyspace, bucket or topic.
 struct Task<'a> {
     session: &'a Session,
     options: &'a Restore,
     pool: &'a Pool,
     entry: &'a pb::BackupEntry,
     group: Group<'a>,
-    /// The group's name in the cluster.
+    /// The name under which the keyspace, bucket or topic is restored.
     name: &'a str,
     file: PathBuf,
 }
@@ -117,7 +117,7 @@ impl Restore {
         }
     }
 
-    /// Returns the entries that are to be restored, in the manifest's order.
+    /// Returns the backup manifest's entries for the keyspaces, buckets and topics to be restored, in order.
     fn select<'a>(
         &self,
         run: &str,
@@ -183,7 +183,8 @@ fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<
 }
 
 impl Task<'_> {
-    /// Restores the group. `existing` lists the groups that the cluster had when the command began.
+    /// Restores the keyspace, bucket or topic. `existing` lists the groups that the cluster had when the
+    /// command began.
     fn run(&self, existing: &[pb::SavedGroup]) -> Result<()> {
         if self.entry.sha256.is_empty() {
             let failure = &self.entry.failure;

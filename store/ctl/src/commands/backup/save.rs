@@ -35,8 +35,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 /// run.
 const CLOCK_SLACK_MS: u64 = 60_000;
 
-/// How long a run waits, after saving all other groups, for groups to regain their majority. The time is
-/// enough for a member to restart.
+/// How long a backup run waits, after saving all other groups, for groups to regain their majority. The time
+/// is enough for a member to restart.
 const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 const NO_MAJORITY: &str = "no majority of its replicas is left (see `quorate status`)";
@@ -49,7 +49,7 @@ struct Run<'a> {
     copied: AtomicU64,
     /// The number of shards, which hold topics and consumer groups.
     shards: u32,
-    /// The shards that the run skips, because they have no majority.
+    /// The shards that this backup run skips, because they have no majority.
     lost_shards: Mutex<BTreeSet<u32>>,
     topics: Vec<pb::SavedTopic>,
     /// The committed offsets of all topics. They are read before the first topic is saved.
@@ -141,7 +141,7 @@ fn show(session: &Session, name: &str, manifest: &pb::BackupManifest, copied: u6
     session.output.show(&json, format!("Run {name} has {groups}, {size}; {} were copied\n", bytes(copied)))
 }
 
-/// The groups of a run, and their entries for the manifest so far.
+/// The groups of a backup run, and their entries for the manifest so far.
 struct Progress<'a> {
     run: &'a Run<'a>,
     groups: Vec<Group<'a>>,

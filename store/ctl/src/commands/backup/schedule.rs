@@ -30,8 +30,9 @@ pub(super) fn save_all(saver: &mut impl Saver, count: usize, grace: Duration) ->
         // Check the deadline before reading the status. Saving can take long, and a group must not be skipped
         // because of a status from before the deadline.
         let is_last_pass = deadline.is_some_and(|deadline| Instant::now() > deadline);
-        // Without a status, the first pass tries all groups. A later pass tries none: if the cluster has
-        // become unreachable, the attempt would abort the run and discard everything saved so far.
+        // Without the cluster's status, the first pass tries all groups. A later pass tries none: if the
+        // cluster has become unreachable, the attempt would abort the run and discard everything saved so
+        // far.
         let unknown = || pending.iter().copied().filter(|_| deadline.is_some()).collect();
         let stuck = saver.without_majority().unwrap_or_else(unknown);
         for group in mem::take(&mut pending) {

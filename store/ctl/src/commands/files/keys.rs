@@ -102,7 +102,7 @@ async fn list(context: &Context) -> Result<Vec<pb::AccessKey>, ClientError> {
     Ok(context.client.read(&pb::AccessKeyListRequest {}).await?.keys)
 }
 
-/// Returns the id of the key with this id or name.
+/// Returns the id of the S3 access key with this id or name.
 fn find(keys: &[pb::AccessKey], which: &str) -> Result<String, ClientError> {
     if keys.iter().any(|key| key.id == which) {
         return Ok(which.to_owned());

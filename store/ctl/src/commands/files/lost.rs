@@ -72,8 +72,8 @@ impl Losses {
         json!({ "objects": self.versions.iter().map(one).collect::<Value>(), "failures": self.failures })
     }
 
-    /// Returns a line for each lost version and for each failure, or a single line that says that nothing is
-    /// lost.
+    /// Returns a line for each lost object version and for each failure, or a single line that says that
+    /// nothing is lost.
     pub(in crate::commands) fn sentences(&self) -> Vec<String> {
         let one = |(bucket, lost): &(String, pb::LostVersion)| {
             let version = match lost.version_id.as_str() {

@@ -20,14 +20,14 @@ use super::{bytes, counted, total};
 use crate::commands::progress::Progress;
 use crate::commands::{Context, incomplete};
 
-/// Longest wait for the next report.
+/// Longest wait for the next progress report of a scrub or sweep.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the progress reports of one scrub or sweep have shown.
 struct Run {
     first: pb::FilesStatusResponse,
     last: pb::FilesStatusResponse,
-    /// The members that failed to answer at least once during the run, or have restarted.
+    /// The members that failed to answer at least once during the scrub or sweep, or have restarted.
     absent: BTreeSet<String>,
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn sweep(context: &Context) -> Result<(), ClientError> {
     run.finish(context, json, &text)
 }
 
-/// Begins the work, and shows its progress until it is done.
+/// Begins the scrub or sweep, and shows its progress until it is done.
 async fn follow<Q: Rpc<ServerStreaming, Response = pb::FilesProgress>>(
     context: &Context,
     request: &Q,

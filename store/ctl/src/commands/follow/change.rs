@@ -133,8 +133,8 @@ impl Change {
         Some(compare(deleted, CompareResult::Greater, CompareTarget::Version, TargetUnion::Version(0)))
     }
 
-    /// Returns the transaction that creates this revision. `before` is the guard that holds once the previous
-    /// revision is applied.
+    /// Returns the transaction that creates this revision. `before` is the comparison that holds once the
+    /// previous revision is applied.
     pub(super) fn transaction(&self, before: Option<pb::Compare>) -> pb::TxnRequest {
         let operations = self.operations.iter().map(Operation::request).collect();
         let compare = before.into_iter().chain(self.pending()).collect();
@@ -208,8 +208,8 @@ mod tests {
         }
     }
 
-    /// A model of the target: keys with the revision of their last change. The model executes a transaction
-    /// only if its guards hold.
+    /// A model of the target cluster: keys with the revision of their last change. The model executes a
+    /// transaction only if its comparisons hold.
     #[derive(Clone, Default, Debug, PartialEq)]
     struct Target {
         revision: i64,
@@ -288,8 +288,9 @@ mod tests {
                 for (reached, state) in states.iter().enumerate() {
                     let guards = change.transaction(Some(mark.clone())).compare;
                     let applied = state.clone().apply(change, &guards);
-                    // Skip the states after `at + 1`. The guards may be true again in those states, but that
-                    // is harmless: the transaction is never sent again once its revision is applied.
+                    // Skip the target cluster's states after `at + 1`. The transaction's comparisons may be
+                    // true again in those states, but that is harmless: the transaction is never sent again
+                    // once its revision is applied.
                     assert!(
                         reached > at + 1 || applied == (reached == at),
                         "{changes:?} {change:?} in state {reached}"

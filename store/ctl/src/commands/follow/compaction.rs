@@ -18,7 +18,7 @@ const COMPACTED: &str = "has been compacted";
 pub(super) const FULL: &str = "database space exceeded";
 
 pub(super) struct Compaction {
-    /// The revision up to which the target has been told to compact.
+    /// The revision up to which the target cluster has been told to compact.
     done: Cell<i64>,
 }
 
@@ -29,8 +29,8 @@ impl Default for Compaction {
 }
 
 impl Compaction {
-    /// Compacts the target if the source has been compacted further. `applied` is the target's current
-    /// revision.
+    /// Compacts the target cluster if the source cluster has been compacted further. `applied` is the
+    /// target's current revision.
     pub(super) async fn follow(
         &self,
         source: &Client,
@@ -66,7 +66,8 @@ async fn is_compacted(client: &Client, revision: i64) -> Result<bool, ClientErro
     }
 }
 
-/// Returns the error for a target that stays full. The usual remedy of deleting keys would break the copy.
+/// Returns the error for a target cluster whose quota stays used up. The usual remedy of deleting keys would
+/// give the target revisions that the source cluster does not have.
 pub(super) fn full(target: &Client) -> ClientError {
     ClientError::Input(format!(
         "the quota of the target {} is used up ({FULL}), although it is compacted like the source. Delete no keys \

@@ -21,7 +21,7 @@ use super::change::{Change, Operation};
 use super::leases::Leases;
 use super::revision_of;
 
-/// The maximum number of revisions in flight.
+/// The maximum number of revisions in flight to the target cluster.
 const WINDOW: usize = 64;
 
 /// The writer tries to replace consecutive deletions by one range deletion only if there are at least this
@@ -32,12 +32,12 @@ const MANY: usize = 100;
 /// the order of revisions, because they might make the request too large for a server.
 const LARGE_BYTES: usize = 512 << 10;
 
-/// Writes changes to the target, in order.
+/// Writes the source cluster's revisions to the target cluster, in order.
 pub(super) struct Copier {
     changes: Sender<Change>,
     writing: JoinHandle<Result<(), ClientError>>,
     applied: watch::Receiver<i64>,
-    /// The last revision that was submitted.
+    /// The last revision that was queued for the target cluster.
     last: i64,
 }
 
@@ -46,12 +46,13 @@ struct Writer {
     leases: Arc<Leases>,
     applied: watch::Sender<i64>,
     changes: Receiver<Change>,
-    /// The changes that were received but are not applied yet.
+    /// The source cluster's revisions that were received but are not applied at the target cluster yet.
     waiting: VecDeque<Change>,
 }
 
 impl Copier {
-    /// Creates a copier for a target at revision `at`. The target's progress is published to `applied`.
+    /// Creates a copier for a target cluster at revision `at`. The target's progress is published to
+    /// `applied`.
     pub(super) fn new(
         connection: Connection,
         leases: Arc<Leases>,
@@ -65,7 +66,7 @@ impl Copier {
         Copier { changes: sender, writing: tokio::spawn(writer.run()), applied: receiver, last: at }
     }
 
-    /// Returns the last revision that the target has for certain.
+    /// Returns the last revision that the target cluster has for certain.
     pub(super) fn applied(&self) -> i64 {
         *self.applied.borrow()
     }
@@ -75,8 +76,8 @@ impl Copier {
         self.last
     }
 
-    /// Queues the next revision for the writer, and waits while the queue is full. If the writer has stopped,
-    /// this fails, and [`Copier::end`] says why.
+    /// Queues the next revision for the task that writes to the target cluster, and waits while the queue is
+    /// full. If that task has stopped, this fails, and [`Copier::end`] says why.
     pub(super) async fn copy(&mut self, change: Change) -> Result<(), ClientError> {
         if change.revision != self.last + 1 {
             return Err(ClientError::Input(format!(
@@ -88,19 +89,19 @@ impl Copier {
         self.changes.send(change).await.map_err(|_| stopped())
     }
 
-    /// Returns an error if the writer has stopped.
+    /// Returns an error if the task that writes to the target cluster has stopped.
     pub(super) fn check(&self) -> Result<(), ClientError> {
         if self.writing.is_finished() { Err(stopped()) } else { Ok(()) }
     }
 
-    /// Waits until the target has every submitted change.
+    /// Waits until the target cluster has applied every queued revision.
     pub(super) async fn settle(&mut self) -> Result<(), ClientError> {
         let last = self.last;
         self.applied.wait_for(|at| *at >= last).await.map(drop).map_err(|_| stopped())
     }
 
     /// Waits until every request has an answer, so that none is carried out later. Returns the error that
-    /// stopped the writer, if any.
+    /// stopped the task that writes to the target cluster, if any.
     pub(super) async fn end(self) -> Result<(), ClientError> {
         drop(self.changes);
         self.writing.await.unwrap_or_else(|error| Err(ClientError::Input(error.to_string())))
@@ -153,7 +154,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the next batch of waiting changes to the target.
+    /// Writes the next batch of waiting changes to the target cluster.
     async fn write(&mut self) -> Result<(), ClientError> {
         let answers = match self.waiting.front() {
             Some(change) if is_large(change) && change.operations.len() == 1 => {
@@ -212,9 +213,9 @@ impl Writer {
         Ok(Some(revision_of(header.as_ref())))
     }
 
-    /// Drops the waiting revisions that the target already has. Called when the transaction of the first
-    /// waiting revision has had no effect, although all earlier revisions are applied. The target must then
-    /// have that revision already, for example from a request whose answer was lost.
+    /// Drops the waiting revisions that the target cluster already has. Called when the transaction of the
+    /// first waiting revision has had no effect, although all earlier revisions are applied. The target must
+    /// then have that revision already, for example from a request whose answer was lost.
     async fn skip(&mut self) -> Result<(), ClientError> {
         let request = pb::RangeRequest { key: super::ZERO, limit: 1, keys_only: true, ..Default::default() };
         let answer = self.connection.call(&request).await;
@@ -229,8 +230,8 @@ impl Writer {
         }
     }
 
-    /// Replaces deletions of neighbouring keys by range deletions, where the target has no other keys between
-    /// them. Call it only after the target has applied all earlier changes.
+    /// Replaces deletions of neighbouring keys by range deletions, where the target cluster has no other keys
+    /// between them. Call it only after the target has applied all earlier changes.
     async fn condensed(&self, operations: Vec<Operation>) -> Result<Vec<Operation>, ClientError> {
         let follows = |one: &Operation, next: &Operation| matches!((one, next), (Operation::Delete { key, .. }, Operation::Delete { key: next, .. }) if key < next);
         let mut condensed = Vec::new();

@@ -11,10 +11,10 @@ use crate::commands::load::Load;
 /// The revision of a store that has never been written.
 pub(super) const EMPTY: i64 = 1;
 
-/// The number of keys that are compared at a time.
+/// The number of keys that are compared between the source and target clusters at a time.
 const PAGE: i64 = 5000;
 
-/// Waits until the target answers. So the operator can start this command first, and an etcd target
+/// Waits until the target cluster answers. So the operator can start this command first, and an etcd target
 /// afterwards. The command then renews the target's leases as soon as the target is up, before they can
 /// expire.
 pub(super) async fn wait_for(target: &Client) -> Result<(), ClientError> {
@@ -50,8 +50,8 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
     Ok(())
 }
 
-/// If the target is an etcd, replaces the error with instructions for restoring a snapshot by hand. An etcd
-/// cannot load a snapshot through its API.
+/// If the target cluster is an etcd, replaces the error with instructions for restoring a snapshot by hand.
+/// An etcd cannot load a snapshot through its API.
 fn restored(error: ClientError, source: &Client) -> ClientError {
     match error {
         ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {
@@ -67,7 +67,7 @@ fn restored(error: ClientError, source: &Client) -> ClientError {
     }
 }
 
-/// Adds a remedy to the error if the source has compacted changes that the target lacks.
+/// Adds a remedy to the error if the source cluster has compacted changes that the target lacks.
 pub(super) fn explain(error: ClientError, source: &Client) -> ClientError {
     if !error.says("compacted") {
         return error;
@@ -91,8 +91,8 @@ async fn page(
     Ok((answer.kvs, answer.more))
 }
 
-/// Checks that at the target's revision `at`, source and target have the same keys, with the same create and
-/// mod revisions.
+/// Checks that at the target cluster's revision `at`, source and target have the same keys, with the same
+/// create and mod revisions.
 pub(super) async fn check_history(source: &Client, target: &Client, at: i64) -> Result<(), ClientError> {
     let other = |why: &str| {
         Err(ClientError::Input(format!(

@@ -17,14 +17,14 @@ use tokio::sync::{Mutex, watch};
 
 use super::{may_pass, revision_of};
 
-/// The interval between listings of the source's leases.
+/// The interval between listings of the source cluster's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between checks for leases that are due for renewal. The shortest time to live is about two
 /// seconds.
 const RENEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Longest wait for a renewal.
+/// Longest wait for the target cluster to answer the renewal of a lease.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time to live, in seconds, for a lease that ended at the source before this command could look it up.
@@ -34,7 +34,7 @@ const UNKNOWN_TTL: i64 = 600;
 pub(super) struct Leases {
     source: Client,
     target: Client,
-    /// The target's leases by id, with the time of their next renewal.
+    /// The target cluster's leases by id, with the time of their next renewal.
     known: Mutex<BTreeMap<i64, Renewal>>,
 }
 
@@ -72,7 +72,8 @@ async fn look(
 }
 
 impl Leases {
-    /// Starts tracking the leases that the target already has, and renews them at once, so that none expires.
+    /// Starts tracking the leases that the target cluster already has, and renews them at once, so that none
+    /// expires.
     pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
         let leases = Leases { source: source.clone(), target: target.clone(), known: Mutex::default() };
         let mut known = leases.known.lock().await;
@@ -90,7 +91,7 @@ impl Leases {
         Ok(Arc::new(leases))
     }
 
-    /// Grants the lease `id` at the target, unless the target already has it.
+    /// Grants the lease `id` at the target cluster, unless the target already has it.
     pub(super) async fn ensure(&self, id: i64) -> Result<(), ClientError> {
         let mut known = self.known.lock().await;
         if known.contains_key(&id) {
@@ -104,8 +105,8 @@ impl Leases {
         Ok(())
     }
 
-    /// Makes sure that the target has all leases of the source, and revokes those that have ended at the
-    /// source. `applied` is the revision up to which changes have been copied to the target.
+    /// Makes sure that the target cluster has all leases of the source cluster, and revokes those that have
+    /// ended at the source. `applied` is the revision up to which changes have been copied to the target.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
         let (ids, revision) = list(&self.source).await?;
         for id in &ids {
@@ -117,7 +118,8 @@ impl Leases {
         let mut known = self.known.lock().await;
         let gone: Vec<i64> = known.keys().filter(|id| !ids.contains(id)).copied().collect();
         for id in gone {
-            // Look the lease up again: the list may have come from a lagging member.
+            // Look the lease up again: the source cluster's list of leases may have come from a lagging
+            // member.
             let is_there = look(&self.source, id, false).await?.is_some();
             if is_there || look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
                 continue;
@@ -130,7 +132,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Renews the target's leases that are due, or all of them if `all` is true.
+    /// Renews the target cluster's leases that are due, or all of them if `all` is true.
     pub(super) async fn renew(&self, all: bool) -> Result<(), ClientError> {
         let mut known = self.known.lock().await;
         let now = Instant::now();
@@ -158,8 +160,8 @@ impl Leases {
         Ok(())
     }
 
-    /// Periodically renews the target's leases, and [aligns](Self::align) them with those of the source. Runs
-    /// until an error occurs that is not transient, and returns that error.
+    /// Periodically renews the target cluster's leases, and [aligns](Self::align) them with those of the
+    /// source. Runs until an error occurs that is not transient, and returns that error.
     pub(super) async fn keep(self: Arc<Self>, applied: watch::Receiver<i64>) -> ClientError {
         let mut listed = Instant::now();
         loop {
@@ -170,8 +172,8 @@ impl Leases {
                 result = self.align(at).await;
                 listed = Instant::now();
             }
-            // After a transient error, reconnect to any of the target's servers and continue, so that no
-            // lease expires.
+            // After a transient error, reconnect to any of the target cluster's servers and continue, so that
+            // no lease expires.
             match result {
                 Err(error) if may_pass(&error) => self.target.start_over(),
                 Err(error) => return error,

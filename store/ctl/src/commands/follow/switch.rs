@@ -20,18 +20,19 @@ use quorate_client::{Client, ClientError};
 use super::copy::Copier;
 use super::{Changes, Following, Move, endpoints, next, revision, say};
 
-/// The member id that the alarm carries. No member has this id: it is the word "moved" in ASCII.
+/// The member id in the alarm that closes the source cluster to writes. No member has this id: it is the word
+/// "moved" in ASCII.
 const MOVED: u64 = 0x6d_6f76_6564;
 
 /// The longest time that the source cluster may be closed to writes while its clients are moved to the
 /// target. After that, the attempt is abandoned, and the source accepts writes again.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest wait for the members to confirm the alarm. The limit is needed because a hung member never
-/// confirms it.
+/// The longest wait for the source cluster's members to confirm the alarm that blocks writes. The limit is
+/// needed because a hung member never confirms it.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long the source's revision must stay unchanged to count as final.
+/// How long the source cluster's revision must stay unchanged to count as final.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
 async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse, ClientError> {
@@ -67,7 +68,8 @@ pub(super) async fn reopen(source: &Client) -> String {
     }
 }
 
-/// Waits briefly until every reachable member has applied the alarm. Returns the source's final revision.
+/// Waits briefly until every reachable member has applied the alarm that blocks writes. Returns the source
+/// cluster's final revision.
 async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     let request = pb::MemberListRequest { linearizable: false };
     let members = source.read(&request).await?.members;
@@ -84,7 +86,8 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    // Ignore a timeout: a member that has not confirmed the alarm by then is not waited for.
+    // Ignore a timeout: a member that has not confirmed the alarm that blocks writes by then is not waited
+    // for.
     let _ = tokio::time::timeout(MEMBERS_TIMEOUT, told).await;
     let mut last = revision(source).await?;
     loop {
@@ -96,8 +99,8 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
     }
 }
 
-/// Checks that source and target agree on users and roles. Users and roles are copied only with the initial
-/// snapshot, because the API does not return passwords.
+/// Checks that the source and target clusters agree on users and roles. Users and roles are copied only with
+/// the initial snapshot, because the API does not return passwords.
 async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
     for client in [&following.source, &following.target] {

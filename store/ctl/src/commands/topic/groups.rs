@@ -58,7 +58,7 @@ pub(super) struct Rewind {
     apply: bool,
 }
 
-/// Returns the offsets that are past the end of their partitions, each with its group.
+/// Returns the committed offsets that are past the end of their partitions, each with its consumer group.
 fn past_end(groups: &[pb::ConsumerGroup]) -> Vec<(&pb::ConsumerGroup, &pb::CommittedOffset)> {
     let all = groups.iter().flat_map(|group| group.offsets.iter().map(move |offset| (group, offset)));
     all.filter(|(_, it)| it.answers && it.offset > it.end_offset).collect()

@@ -125,7 +125,7 @@ impl Read {
         last.or(self.from).unwrap_or(0).max(partition.start_offset).min(partition.end_offset)
     }
 
-    /// Prints the records of one response, and advances the positions.
+    /// Prints the records of one response, and advances the read offsets of their partitions.
     async fn print_next(
         &mut self,
         context: &Context,

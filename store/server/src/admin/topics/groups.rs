@@ -12,7 +12,7 @@ use tonic::Status;
 use super::records::resolve;
 use super::{Call, SHARD_TIMEOUT, invalid, status_of};
 
-/// The maximum number of groups in one page.
+/// The maximum number of consumer groups in one page.
 const PAGE_GROUPS: usize = 32;
 
 /// A consumer group with an empty `offsets` field, and the group's committed offsets as they are stored.
@@ -48,8 +48,8 @@ impl Call<'_> {
         pb::ConsumerGroupDeleteRequest { name }: pb::ConsumerGroupDeleteRequest,
     ) -> Result<pb::ConsumerGroupDeleteResponse, Status> {
         self.check_group(&name)?;
-        // Check that the shards exist, because a call to a coordinator would create them. Reading the catalog
-        // first brings this member's copy of the directory up to date.
+        // Check that the shards exist, because a call to a consumer group's coordinator would create them.
+        // Reading the catalog first brings this member's copy of the directory up to date.
         self.streams.catalog().await.map_err(status_of)?;
         if !self.streams.has_shards() {
             return Err(status_of(Error::NoSuchGroup));

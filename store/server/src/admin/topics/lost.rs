@@ -62,8 +62,8 @@ impl Call<'_> {
         Ok(page)
     }
 
-    /// Returns the plan of a reset, and the directory entries to remove. The catalog's entry comes last, so
-    /// that an interrupted reset can be repeated.
+    /// Returns the plan for replacing lost shards by empty ones, and the directory entries to remove. The
+    /// catalog's entry comes last, so that an interrupted reset can be repeated.
     async fn plan_reset(&self) -> Result<(pb::ShardsResetResponse, Vec<DirectoryEntry>), Status> {
         self.caller.confirm_read().await?;
         let survey = &self.caller.as_node().cluster.survey(Duration::ZERO).await.survey;
@@ -142,8 +142,8 @@ impl Call<'_> {
                  on its disk; --force resets them all the same",
             ));
         }
-        // Clear the offsets first. Once a shard's directory entry is gone, any request may create the new
-        // shard, and consumers would read it at their old offsets.
+        // Reset the consumer groups' committed offsets first. Once a shard's directory entry is gone, any
+        // request may create the new shard, and consumers would read it at their old offsets.
         if !plan.topics.is_empty() {
             self.clear_offsets(&plan.shards).await.map_err(|error| {
                 Status::failed_precondition(format!(
@@ -156,7 +156,7 @@ impl Call<'_> {
             let change = Command::Keyspace(DirectoryChange::Remove { id: entry.id });
             self.caller.propose(&change).await?.outcome.map_err(ApiError::from)?;
         }
-        // This runs even if nothing was removed, so that it completes a reset that was interrupted.
+        // Create the missing shards even if none was removed above, to complete a reset that was interrupted.
         let replace = |streams: Streams| async move {
             streams.volumes().host().confirm_directory().await?;
             if streams.has_shards() { streams.create_shards().await } else { Ok(()) }

@@ -150,7 +150,7 @@ impl Call<'_> {
         if is_empty(&batches) {
             return Ok(pb::TopicReadResponse::default());
         }
-        // Batches are decompressed one at a time, on another thread and within the member's budget.
+        // Batches are decompressed one at a time, on another thread and within the member's memory budget.
         let client = Client::default();
         client.set_standing(Standing::Known);
         let lease = self.caller.as_node().node.memory.blocks.acquire(&client, 2 * MAX_OPENED_BYTES).await;

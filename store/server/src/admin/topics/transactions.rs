@@ -28,7 +28,7 @@ type Place = (PartitionId, i64);
 
 type RecordKey<'r> = (PartitionId, &'r [u8]);
 
-/// The records of a transaction, grouped by shard.
+/// The records that a transaction appends to topics, grouped by shard.
 #[derive(Default)]
 struct Plan<'r> {
     time_ms: u64,
@@ -50,7 +50,8 @@ fn to_record(message: &pb::TransactionRecord, timestamp: i64) -> Record<'_> {
 }
 
 impl<'r> Plan<'r> {
-    /// Adds a part's `success_records` or `failure_records` to the plan, as one batch for each partition.
+    /// Adds the `success_records` or `failure_records` of one topic's part of a transaction to the plan, as
+    /// one batch for each partition.
     fn add(&mut self, topic: &Topic, part: &'r pb::TransactionPart, is_success: bool) -> Result<(), Status> {
         let now_ms = self.time_ms as i64;
         let keyless = quorate_node::entropy() as u32;
@@ -105,8 +106,8 @@ impl Call<'_> {
         Ok(plan)
     }
 
-    /// Waits until every shard has capacity for its part of the transaction. Returns each shard's site id and
-    /// work, and the guards that keep the capacity reserved.
+    /// Waits until every shard has capacity for its part of the transaction. Returns each shard's id as a
+    /// participant of the commit and its encoded operations, and the guards that keep the capacity reserved.
     async fn works(&self, plan: &Plan<'_>) -> Result<(Vec<(SiteId, Work)>, Vec<Counted<'_>>), Status> {
         let works = Vec::from_iter(plan.shards.values().map(|(part, keys)| part.work(keys.iter().copied())));
         let sizes = plan.shards.keys().zip(&works).map(|(number, work)| (*number, work.payload.len()));

@@ -180,8 +180,8 @@ impl ServiceBuilder for RecordsBuilder {
 struct RecordsService {
     cluster: Arc<Cluster>,
     connections: Arc<Connections>,
-    /// The number of records in the local replica at the worker's last count, or -1 if there is no local
-    /// replica.
+    /// The number of records in the local replica at the background task's last count, or -1 if there is no
+    /// local replica.
     counted: AtomicI64,
 }
 

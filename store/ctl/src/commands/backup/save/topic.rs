@@ -37,7 +37,7 @@ struct Attempt<'a> {
 struct Output {
     file: sealed::Writer,
     bytes: u64,
-    /// The number of segments that no member could deliver.
+    /// The number of the topic's segments that no member could deliver.
     unreadable: u64,
 }
 
@@ -71,7 +71,7 @@ impl Run<'_> {
         while let Some(from) = next {
             let mut page =
                 self.session.call(&pb::OffsetsSaveRequest { topic_id: topic.id.clone(), shard, from })?;
-            // Partitions that were added after the run began are not saved.
+            // Partitions that were added after this backup run began are not saved.
             page.offsets.retain(|offset| (offset.partition as usize) < topic.shards.len());
             pages.extend(Some(page.offsets).filter(|offsets| !offsets.is_empty()));
             next = Some(page.next).filter(|next| !next.is_empty());
@@ -151,7 +151,8 @@ impl Attempt<'_> {
 
     fn offsets(&self, shard: u32) -> Result<()> {
         let known = self.run.offsets.get().and_then(|all| all.get(&(self.topic.id.clone(), shard)));
-        // Only a deleted topic has no entry. Reading its offsets again returns the error that says so.
+        // Only a deleted topic is missing from the offsets that were read in advance. Reading its offsets
+        // again returns the error that says so.
         let pages =
             known.map_or_else(|| self.run.offsets_of(self.topic, shard), |pages| Ok(pages.clone()))?;
         pages.into_iter().try_for_each(|offsets| self.write(pb::SavedItem { offsets, ..Default::default() }))

@@ -16,7 +16,7 @@ use super::{Single, put};
 const NOT_KNOWN: &str = "InvalidArgument etcdserver: user name is empty";
 const DENIED: &str = "PermissionDenied etcdserver: permission denied";
 
-/// The answers that differ from the recording, as (request, answer, reason).
+/// The answers that differ from the recorded answers of etcd 3.5.1, as (request, answer, reason).
 const NEWER: [(&str, &str, &str); 23] = [
     ("grantperm bad range", "InvalidArgument etcdserver: invalid auth management", "3.6: it covers no key"),
     ("grantperm empty key", "InvalidArgument etcdserver: invalid auth management", "3.6: it covers no key"),
