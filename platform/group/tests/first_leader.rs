@@ -97,7 +97,8 @@ fn a_member_that_hangs_is_replaced_as_first_leader() {
     let members = (1..=3).map(|id| Member { id, ..Member::default() });
     let mut state = State::found(MemoryStorage::new(), members, bytes::Bytes::new());
     let create = |name: u8| {
-        let (name, settings) = (format!("k{name}"), GroupSettings::default());
+        let name = format!("k{name}");
+        let settings = GroupSettings::default();
         Command::Keyspace(DirectoryChange::Create {
             name,
             settings,
@@ -115,7 +116,8 @@ fn a_member_that_hangs_is_replaced_as_first_leader() {
         is_connected: &|_| true,
         leads: &|_| false,
     };
-    let (usual, first) = (cluster.leaders(), cluster.first_leaders(|member| member == NodeId(3)));
+    let usual = cluster.leaders();
+    let first = cluster.first_leaders(|member| member == NodeId(3));
     assert!(usual.values().any(|leader| *leader == NodeId(3)));
     for (group, leader) in usual {
         assert_eq!(first[&group] != leader, leader == NodeId(3), "only the groups of member 3 change");

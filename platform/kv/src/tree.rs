@@ -407,8 +407,8 @@ impl<V: Weigh> Inner<V> {
         self.bounds.partition_point(|bound| **bound <= *key)
     }
 
-    /// Inserts the new right half of the child at `at`, which has split, and subtracts that half's weight
-    /// from the left half's. If this node overflows, it splits too, and its right half is returned.
+    /// Handles a split of the child at `at`: inserts its right half at `at + 1`, and corrects the weights. If
+    /// this node overflows, it splits too, and its right half is returned.
     fn adopt(&mut self, at: usize, split: Split<V>) -> Option<Split<V>> {
         let weight = split.right.weight();
         self.weights[at].shift(weight, Weight::default());

@@ -124,7 +124,8 @@ impl Replay {
         self.log.apply(change, sequence);
     }
 
-    /// Notes that the next operation rewrites the whole log: earlier entries are neither needed nor missing.
+    /// Forgets the entries read so far, because the next operation replaces the whole log. A gap among those
+    /// entries no longer counts as a loss of data.
     pub fn rewrite(&mut self) {
         self.entries.clear();
         (self.possible_loss, self.new) = Default::default();

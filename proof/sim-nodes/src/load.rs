@@ -18,7 +18,7 @@ use crate::base::env::Env;
 use clients::Clients;
 use watchers::Watchers;
 
-/// The clients and watchers of a world, as seen by the recovery phase, which follows the end of all faults.
+/// Lets the simulator stop the clients and watchers once all faults have ended, and then check liveness.
 pub trait Load {
     /// Ends the load: clients complete the requests in flight and send no others.
     fn stop(&mut self);

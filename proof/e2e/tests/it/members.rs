@@ -166,10 +166,11 @@ async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_finds_a_leader_that_moved_while_it_was_down() {
     let mut cluster = start(3);
-    let (first, id, moved) = (cluster.id(0, 0), cluster.id(2, 2), cluster.spare_url(2));
+    let [first, id] = [0, 2].map(|at| cluster.id(at, at));
+    let moved = cluster.spare_url(2);
     cluster.kill(1);
     cluster.retry(&[0, 2], &["move-leader", &first], TIMEOUT);
-    cluster.ok(0, &["member", "update", &id, "--peer-urls", &moved]);
+    cluster.retry(&[0], &["member", "update", &id, "--peer-urls", &moved], TIMEOUT);
     cluster.kill(2);
     let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
     cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());

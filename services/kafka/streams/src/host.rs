@@ -51,7 +51,7 @@ pub trait ShardHost: Send + Sync {
 
     /// Returns a member's allowance in bytes, or `None` until the member has announced it. The allowance
     /// limits two sizes in each of the member's replicas: the tails, and the log since the last checkpoint.
-    /// The default is no limit.
+    /// By default they are unlimited.
     fn allowance(&self, _member: u64) -> Option<u64> {
         Some(u64::MAX)
     }

@@ -76,7 +76,7 @@ pub struct Link {
     announced: Mutex<Vec<String>>,
     /// When the link connected; `None` while it is disconnected.
     connected: Mutex<Option<Instant>>,
-    /// When the peer last answered a ping. Until its first answer, this is when the link first connected.
+    /// When the peer last answered a ping or a handshake.
     pub(super) answered: Mutex<Option<Instant>>,
     /// The link has been closed permanently, and its thread must end.
     closed: AtomicBool,
@@ -126,7 +126,8 @@ impl Link {
     /// The table is outdated if the peer moved while this member was down. If that peer is now the leader,
     /// this member must reach it in order to catch up. An announcement cannot turn TLS off.
     pub fn dial_addresses(&self) -> Vec<String> {
-        let (mut addresses, mut announced) = (self.addresses(), self.announced.lock().clone());
+        let mut addresses = self.addresses();
+        let mut announced = self.announced.lock().clone();
         let has_tls = |address: &String| split(address).1.is_some();
         let needs_tls = addresses.iter().all(has_tls);
         announced.retain(|address| !addresses.contains(address) && (has_tls(address) || !needs_tls));
@@ -190,7 +191,7 @@ impl Link {
     pub fn connect(&self, socket: &Arc<TcpStream>, seal: Seal) {
         *self.out.lock() = Out { socket: Some(Arc::clone(socket)), seal, ..Out::default() };
         *self.connected.lock() = Some(Instant::now());
-        self.answered.lock().get_or_insert_with(Instant::now);
+        *self.answered.lock() = Some(Instant::now());
     }
 
     /// Records that the connection is lost. Messages are dropped until the next [`connect`](Self::connect).

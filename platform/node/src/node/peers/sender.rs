@@ -262,9 +262,14 @@ mod tests {
         peers.follow(1, |_| [(NodeId(2), Vec::new())].into());
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let socket = TcpStream::connect(listener.local_addr().expect("an address")).expect("connected");
-        peers.link(NodeId(2)).expect("a link").connect(&Arc::new(socket), Seal::default());
+        let link = peers.link(NodeId(2)).expect("a link");
+        let socket = Arc::new(socket);
+        link.connect(&socket, Seal::default());
         std::thread::sleep((SILENT_PINGS + 1) * PING_INTERVAL);
         assert!(peers.is_silent(NodeId(2)));
+        let restarted = std::time::Instant::now();
+        link.connect(&socket, Seal::default());
+        assert!(*link.answered.lock() >= Some(restarted), "a new handshake ends the silence");
         peers.stop();
     }
 

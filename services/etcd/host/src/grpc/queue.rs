@@ -204,7 +204,8 @@ impl Caller<'_> {
     pub async fn find(&self, range: Range) -> Result<(i64, Option<mvccpb::KeyValue>), ApiError> {
         validate_range(&range)?;
         self.confirm_read().await?;
-        let (read, wait) = (Read::Range(range), LockWait::default());
+        let read = Read::Range(range);
+        let wait = LockWait::default();
         match read.answer_unlocked(self.principal()?, self.as_node(), wait, self.deadline()).await? {
             KvResponse::Range(found) => {
                 let revision = found.header.map_or(0, |header| header.revision);

@@ -42,11 +42,12 @@ impl Streams {
         }
     }
 
-    /// Returns the catalog, and true if it was read linearizably. If that read takes long, the
-    /// [known](Self::known_catalog) catalog is returned, so that shards with a majority stay in use.
+    /// Returns the catalog, and true if it was read linearizably. If that read fails or takes long, returns
+    /// this member's [local copy](Self::known_catalog). So the other shards stay usable while the catalog's
+    /// group has no majority.
     ///
     /// # Errors
-    /// Fails if the linearizable read fails and this member has no replica.
+    /// Fails if the linearizable read fails and this member has no replica of the catalog.
     pub async fn recent_catalog(&self) -> Result<(Arc<Catalog>, bool), Error> {
         if self.known_catalog().is_none() {
             return Ok((self.catalog().await?, true));

@@ -29,7 +29,7 @@ const MAX_HOLDS: usize = 64;
 /// A page of a backup ends before the record that would make it larger than this.
 const PAGE_BYTES: usize = 768 << 10;
 
-/// The bucket's tables (store keys with the same first byte) that a backup saves, in the order of their keys.
+/// The tables that a backup saves, in key order. A table consists of all keys with the same first byte.
 /// The settings are saved separately. All other tables are derived from these, or describe work in progress.
 const TABLES: [u8; 4] = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT];
 

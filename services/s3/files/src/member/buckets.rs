@@ -21,9 +21,10 @@ use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 use crate::query::{Answer, Entry, List, Page, Query};
 
-/// `TIMEOUT_MS` is how long a request keeps trying replicas. `RETRY_MS` is how long it pauses after it has
-/// tried all of them.
+/// How long a request keeps trying replicas.
 const TIMEOUT_MS: u64 = 5_000;
+
+/// How long a request pauses after it has tried all replicas.
 const RETRY_MS: u64 = 20;
 
 /// Before a request is sent to a member that seems to hang, the directory is refreshed. This is the timeout

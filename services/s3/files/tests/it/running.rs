@@ -276,7 +276,8 @@ impl Host for Process {
         }
         let late_ms = self.cluster.world().late_ms.take();
         if let Some(ms) = late_ms {
-            let (cluster, delay) = (self.cluster.clone(), self.cluster.sleep(ms));
+            let cluster = self.cluster.clone();
+            let delay = self.cluster.sleep(ms);
             let apply = async move {
                 delay.await;
                 bucket::apply(cluster.world().buckets.get_mut(&id).expect("a bucket"), 1, 1, command)

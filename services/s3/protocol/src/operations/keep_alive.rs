@@ -24,8 +24,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 type Answer = S3Result<S3Response<Body>>;
 
 /// Returns the answer of `work` unchanged if it ends before `delay`. Otherwise returns a response whose body
-/// sends spaces until `work` ends. `held` has the request's extensions, which hold the request's share of the
-/// memory budget. They are kept until `work` ends.
+/// sends spaces until `work` ends. The request's memory reservation, which is in `held`, is released only
+/// when `work` ends.
 pub async fn keep_alive(
     work: impl Future<Output = Answer> + Send + 'static,
     held: Extensions,
