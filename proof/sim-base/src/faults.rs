@@ -32,7 +32,7 @@ pub use levels::Faults;
 macro_rules! with_fault_classes {
     ($callback:ident) => {
         $callback! {
-            // Columns: class, name, affected part of the system, (percentage of runs that have the class,
+            // Columns: class, name, group (part of the system), (percentage of runs that have the class,
             // highest probability drawn, the value that means certainty), description, [counters].
             rates {
                 Loss "loss" Network (50, 200, 1_000)
@@ -62,7 +62,7 @@ macro_rules! with_fault_classes {
                 Stall "stall" Files (0, 0, 100)
                     "a client stops for several sweeps in the middle of a transfer" [Stall "transfers stalled"];
             }
-            // Columns: class, name, affected part of the system, (percentage of runs that have the class,
+            // Columns: class, name, group (part of the system), (percentage of runs that have the class,
             // highest weight drawn), the kind of node that it applies to, the function that injects it,
             // description, [counters].
             actions {
@@ -172,7 +172,7 @@ macro_rules! with_fault_classes {
                     "an operator sweeps, repairs or scrubs"
                     [Sweep "sweeps asked for"];
             }
-            // Columns: class, name, affected part of the system, (setting = its value when the class is off),
+            // Columns: class, name, group (part of the system), (setting = its value when the class is off),
             // description, [counters].
             settings {
                 Slow "slow" Network (timing.tail_percent = 0)

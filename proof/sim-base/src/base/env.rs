@@ -148,7 +148,7 @@ impl Env {
         self.queue.push(Scheduled { at: self.now + delay_us, number: self.scheduled, event });
     }
 
-    /// Schedules an event for one incarnation of a node. The event is dropped if the node restarts first.
+    /// Schedules an event for one incarnation of a node. The event is dropped if the node goes down first.
     pub fn schedule_node(&mut self, delay_us: u64, node: usize, life: u64, event: NodeEvent) {
         self.schedule(delay_us, Event::Node { node, life: Some(life), event });
     }

@@ -19,7 +19,7 @@ pub enum Event {
     Node {
         node: usize,
         /// If given, the event is dropped unless the node is still in this incarnation, that is, has not
-        /// restarted.
+        /// gone down since.
         life: Option<u64>,
         event: NodeEvent,
     },

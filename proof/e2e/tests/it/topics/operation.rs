@@ -35,7 +35,7 @@ fn topics_and_consumer_groups_are_measured_and_administered() {
     let cluster = &start(3);
     let kafka = &mut client(cluster, &[0]);
     // Topic `tN` gets N records in each of its two partitions. Consumer group `gN` commits offset 1 in
-    // partition 0.
+    // partition 0. `ODD_GROUP` takes the place of `g2`.
     for count in 1..=21 {
         let topic = format!("t{count}");
         kafka.create_topic(&topic, 2, &[]);

@@ -261,7 +261,7 @@ impl Codec {
     }
 }
 
-/// Returns the size in bytes of an integer type. For any other type, returns the size of its fixed-width
+/// Returns the size in bytes of an integer type. For a string or bytes, returns the size of the fixed-width
 /// length prefix. (Kafka's *flexible* versions use a varint as the prefix instead.)
 fn width(kind: &str) -> usize {
     match kind {
