@@ -52,8 +52,8 @@ pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 /// How long a transactional id is kept after its last use.
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
-/// The shorter expiry time that may apply once a shard holds more than three quarters of
-/// `MAX_TRANSACTIONAL_IDS`.
+/// The minimum time for which an unused transactional id is kept once a shard holds more than three quarters
+/// of `MAX_TRANSACTIONAL_IDS`.
 pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
 
 /// The range of timeouts that a transaction may have. The maximum is Kafka's default.

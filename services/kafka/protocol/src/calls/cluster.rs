@@ -146,8 +146,8 @@ impl Call<'_> {
         (response, brokers.is_cut_off)
     }
 
-    /// Creates each topic in `keys` that is missing, if the caller may create it. Returns true if any
-    /// creation was attempted.
+    /// Creates the missing topics in `keys` that the caller may create, up to `MAX_CREATED`. Returns true if
+    /// any creation was attempted.
     async fn create_missing(&self, known: &Topics<'_>, keys: Vec<Key<'_>>) -> bool {
         let new = |key| {
             let Key::Name(name) = key else { return None };
