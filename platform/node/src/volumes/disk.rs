@@ -49,7 +49,7 @@ impl Disk {
         FreeSpace { for_records, for_blocks: has_room(&self.directory) && self.has_room_for(1) }
     }
 
-    /// Returns true if this many full-size blocks fit without using [withheld](DiskLimits::withhold) space.
+    /// Returns false if this many full-size blocks would use [withheld](DiskLimits::withhold) space.
     fn has_room_for(&self, blocks: usize) -> bool {
         let withheld = self.limits.withheld_bytes();
         let needed = withheld.saturating_add((blocks * MAX_BLOCK_BYTES) as u64);

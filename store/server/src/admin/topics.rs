@@ -1,9 +1,9 @@
 //! The administration of topics and consumer groups. A caller needs the same [rights](Right) as over Kafka's
 //! protocol.
 //!
-//! Shards are created with the first topic, not by calls that only read. A call that reports on many shards
-//! waits briefly for each shard, and lists the shards that do not answer. So the call stays useful during an
-//! outage.
+//! Creating a topic creates any missing shards; the calls here that only read do not. A call that reports on
+//! many shards waits briefly for each shard, and lists the shards that do not answer. So the call stays
+//! useful during an outage.
 
 mod catalog;
 mod groups;
