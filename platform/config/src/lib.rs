@@ -120,6 +120,8 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
     pub kafka: KafkaSettings,
+    /// The bytes of memory that this member gives to all its caches. `None` for a quarter of its memory.
+    pub cache_memory: Option<u64>,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
     /// Separate URLs for plain HTTP (not gRPC). If any are given, the client URLs serve only gRPC. Otherwise
@@ -240,6 +242,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     wal_dir: None,
     files: FileSettings::default(),
     kafka: KafkaSettings::default(),
+    cache_memory: None,
     listen_client_urls: local(2379),
     advertise_client_urls: local(2379),
     listen_client_http_urls: Vec::new(),

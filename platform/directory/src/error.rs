@@ -14,6 +14,8 @@ pub enum Error {
     MemberNotFound,
     /// The change would leave no member that may hold replicas.
     LastReplica,
+    /// The caches of a member would have more memory than it gives to them.
+    NoCacheMemory,
 }
 
 impl fmt::Display for Error {
@@ -26,6 +28,7 @@ impl fmt::Display for Error {
             Error::TooManyEntries => "the directory has as many entries as allowed",
             Error::MemberNotFound => "the member is not a voter of the cluster",
             Error::LastReplica => "no other member may hold replicas",
+            Error::NoCacheMemory => "a member lacks the memory for the cache",
         })
     }
 }

@@ -17,11 +17,13 @@ pub enum GroupKind {
     Volume,
     /// A shard, which holds partitions and consumer groups, or the catalog of topics. Requires level 6.
     Shard,
+    /// A cache, which is served in Redis's protocol. Requires level 6.
+    Cache,
 }
 
 impl GroupKind {
-    pub const ALL: [GroupKind; 4] =
-        [GroupKind::Keyspace, GroupKind::Bucket, GroupKind::Volume, GroupKind::Shard];
+    pub const ALL: [GroupKind; 5] =
+        [GroupKind::Keyspace, GroupKind::Bucket, GroupKind::Volume, GroupKind::Shard, GroupKind::Cache];
 
     pub(super) fn prefix(self) -> &'static str {
         match self {
@@ -29,6 +31,7 @@ impl GroupKind {
             GroupKind::Bucket => "bucket/",
             GroupKind::Volume => "volume/",
             GroupKind::Shard => "shard/",
+            GroupKind::Cache => "cache/",
         }
     }
 
@@ -39,6 +42,7 @@ impl GroupKind {
             GroupKind::Bucket => "bucket",
             GroupKind::Volume => "volume",
             GroupKind::Shard => "shard",
+            GroupKind::Cache => "cache",
         }
     }
 
@@ -56,7 +60,7 @@ impl GroupKind {
     /// Returns true if members run a consensus group for a directory entry of this kind.
     pub fn has_consensus(self) -> bool {
         match self {
-            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Shard => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Shard | GroupKind::Cache => true,
             GroupKind::Volume => false,
         }
     }
@@ -65,7 +69,7 @@ impl GroupKind {
     pub fn owns_blobs(self) -> bool {
         match self {
             GroupKind::Bucket | GroupKind::Shard => true,
-            GroupKind::Keyspace | GroupKind::Volume => false,
+            GroupKind::Keyspace | GroupKind::Volume | GroupKind::Cache => false,
         }
     }
 }

@@ -6,8 +6,8 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
 use crate::{
-    DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,
-    Recovery,
+    CacheSettings, Caches, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings,
+    Placement, Rebuild, Recovery,
 };
 
 layout!(struct DirectoryEntry { id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart });
@@ -17,6 +17,8 @@ layout!(struct Placement { id, replicas });
 layout!(struct Move { id, generation });
 layout!(struct Rebuild { member, index });
 layout!(struct Recovery { lost, rebuilds });
+layout!(struct CacheSettings { copies, is_volatile, is_complete });
+layout!(struct Caches { settings, memory });
 layout!(enum DirectoryChange "keyspace: unknown change" {
     1 => Create { name, settings, write_quorum, replicas },
     2 => Set { name, settings },
@@ -33,8 +35,17 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     13 => Recover(recovery),
     14 => CreateGroup { kind, name, settings, write_quorum, replicas },
     15 => SetReplicas { id, replicas },
+    16 => CreateCache { name, settings, cache, write_quorum, replicas },
+    17 => SetCache { id, settings, cache },
+    18 => CacheMemory { member, bytes },
 });
-layout!(enum GroupKind "group: unknown kind" { 0 => Keyspace, 1 => Bucket, 2 => Volume, 3 => Shard });
+layout!(enum GroupKind "group: unknown kind" {
+    0 => Keyspace,
+    1 => Bucket,
+    2 => Volume,
+    3 => Shard,
+    4 => Cache,
+});
 
 /// A codec that writes nothing and decodes the default. It is for a field that was added at a later cluster
 /// level. Such a field is stored elsewhere, so that the struct's layout stays the same.

@@ -22,6 +22,8 @@
 
 extern crate alloc;
 
+mod caches;
+mod change;
 mod entry;
 mod error;
 mod kind;
@@ -34,6 +36,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 
+pub use caches::{CacheSettings, Caches};
+pub use change::DirectoryChange;
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
@@ -51,79 +55,6 @@ const MAX_NAME_BYTES: usize = 63;
 /// The id of the first group.
 const FIRST_GROUP: u32 = 1;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DirectoryChange {
-    Create {
-        name: String,
-        settings: GroupSettings,
-        /// The cluster's write quorum.
-        write_quorum: u32,
-        /// The members that get a replica. Members that do not vote in the cluster are ignored; if none
-        /// remains, all voters get a replica.
-        replicas: Vec<u64>,
-    },
-    Set {
-        name: String,
-        settings: GroupSettings,
-    },
-    Delete {
-        name: String,
-    },
-    /// Sets where the replicas of these directory entries (groups or volumes) ought to be, which starts a
-    /// move. Entries that no longer exist are skipped.
-    Place(Vec<Placement>),
-    /// Reports that the groups now have exactly these members, which ends their moves. A report is ignored if
-    /// its placement is no longer wanted. From level 5 on, all these reports are ignored, because
-    /// `SettleMoves` replaces this variant.
-    Settle(Vec<Placement>),
-    /// Reports that these moves are complete. A report is ignored if another move has begun since. Requires
-    /// level 5.
-    SettleMoves(Vec<Move>),
-    Node {
-        member: u64,
-        settings: NodeSettings,
-    },
-    /// Like [`Create`](Self::Create) with default settings, but creates several groups or volumes atomically:
-    /// either all or none. `groups` has the name and the replicas of each. Requires level 5.
-    CreateAll {
-        kind: GroupKind,
-        write_quorum: u32,
-        groups: Vec<(String, Vec<u64>)>,
-    },
-    /// Deletes an entry of any kind, if it still exists. The entry is named by id, because its name may have
-    /// been reused. Requires level 5.
-    Remove {
-        id: u32,
-    },
-    /// Gives the object store this random id, unless it has one. Requires level 6.
-    IdentifyStore {
-        id: u64,
-    },
-    /// Sets the default number of replicas, for groups and volumes that do not set their own. Requires level
-    /// 6.
-    DefaultReplicas(u32),
-    /// See [`Directory::recover`]. The lost members are also removed from the cluster's table of members.
-    /// Requires level 6.
-    Recover(Recovery),
-    /// Sets whether keyspaces without users of their own require clients to log in as users of the cluster.
-    /// Requires level 6.
-    CloseKeyspaces(bool),
-    /// Like [`Create`](Self::Create), for a directory entry of any kind. Requires level 6.
-    CreateGroup {
-        kind: GroupKind,
-        name: String,
-        settings: GroupSettings,
-        write_quorum: u32,
-        replicas: Vec<u64>,
-    },
-    /// Sets the number of replicas for a group or volume. A value of 0 selects the cluster's default.
-    /// Requires level 6.
-    SetReplicas {
-        id: u32,
-        replicas: u32,
-    },
-}
-
 #[derive(Clone, PartialEq, Eq)]
 pub struct Directory {
     last_id: u32,
@@ -135,6 +66,7 @@ pub struct Directory {
     replicas: Option<u32>,
     has_closed_keyspaces: bool,
     recovery: Recovery,
+    caches: Caches,
 }
 
 /// Omits the fields of cluster level 6 while they are not in use, because tests compare this `Debug` output
@@ -155,6 +87,9 @@ impl fmt::Debug for Directory {
         if !self.recovery.is_empty() {
             out.field("recovery", &self.recovery);
         }
+        if !self.caches.is_empty() {
+            out.field("caches", &self.caches);
+        }
         out.finish()
     }
 }
@@ -169,6 +104,7 @@ impl Default for Directory {
             replicas: None,
             has_closed_keyspaces: false,
             recovery: Recovery::default(),
+            caches: Caches::default(),
         }
     }
 }
@@ -298,7 +234,10 @@ impl Directory {
                     self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
                 }
             }
-            DirectoryChange::Remove { id } => self.keyspaces.retain(|_, group| group.id != *id),
+            DirectoryChange::Remove { id } => {
+                self.keyspaces.retain(|_, group| group.id != *id);
+                self.forget_removed_caches();
+            }
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
             DirectoryChange::CloseKeyspaces(is_closed) => self.close_keyspaces(*is_closed),
@@ -308,6 +247,13 @@ impl Directory {
             DirectoryChange::SetReplicas { id, replicas } => {
                 let entry = self.keyspaces.values_mut().find(|entry| entry.id == *id);
                 entry.ok_or(Error::NotFound)?.settings.replicas = *replicas;
+            }
+            DirectoryChange::CreateCache { name, settings, cache, write_quorum, replicas } => {
+                self.create_cache(name, settings, *cache, *write_quorum, founders(replicas, voters))?;
+            }
+            DirectoryChange::SetCache { id, settings, cache } => self.set_cache(*id, settings, *cache)?,
+            DirectoryChange::CacheMemory { member, bytes } => {
+                self.set_cache_memory(*member, *bytes, voters)?
             }
             DirectoryChange::Recover(recovery) => self.recover(recovery),
             DirectoryChange::Set { name, .. } | DirectoryChange::Delete { name }
@@ -372,7 +318,7 @@ impl Directory {
         write_quorum: u32,
         founders: Vec<u64>,
     ) -> Result<(), Error> {
-        if kind == GroupKind::Keyspace {
+        if matches!(kind, GroupKind::Keyspace | GroupKind::Cache) {
             validate_name(name)?;
         }
         let name = kind.name(name);
@@ -418,12 +364,16 @@ impl Directory {
     /// replica, and returns their names.
     pub fn reduce_to(&mut self, member: u64, has: impl Fn(u32) -> bool) -> Vec<String> {
         self.continue_alone(member, has);
-        self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty()).map(|(name, _)| name).collect()
+        let removed = self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty());
+        let names = removed.map(|(name, _)| name).collect();
+        self.forget_removed_caches();
+        names
     }
 
     /// Removes a member from all placements, after it has left the cluster.
     pub fn remove_member(&mut self, member: u64) {
         self.nodes.remove(&member);
+        self.caches.memory.remove(&member);
         for keyspace in self.keyspaces.values_mut() {
             for list in [&mut keyspace.replicas, &mut keyspace.joining, &mut keyspace.leaving] {
                 list.retain(|id| *id != member);
@@ -433,6 +383,9 @@ impl Directory {
 
     /// Replaces the id of a member that has lost its data and returns under a new id.
     pub fn replace_member(&mut self, old: u64, new: u64) {
+        if let Some(bytes) = self.caches.memory.remove(&old) {
+            self.caches.memory.insert(new, bytes);
+        }
         if let Some(settings) = self.nodes.remove(&old) {
             self.nodes.insert(new, settings);
         }
@@ -463,7 +416,7 @@ fn founders(wanted: &[u64], voters: &[u64]) -> Vec<u64> {
     if chosen.is_empty() { voters.to_vec() } else { chosen }
 }
 
-/// Checks that a keyspace's name is a valid DNS label: lower-case letters, digits, and inner hyphens.
+/// Checks that a name is a valid DNS label: lower-case letters, digits, and inner hyphens.
 fn validate_name(name: &str) -> Result<(), Error> {
     let is_label = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')

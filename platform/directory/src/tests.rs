@@ -121,7 +121,10 @@ fn each_kind_has_names_of_its_own() {
     assert_eq!(directory.change(&all(GroupKind::Keyspace, &["bucket/x"]), &[7]), Err(Error::BadName));
     let ids =
         |directory: &Directory, kind| Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group.id));
-    assert_eq!(GroupKind::ALL.map(|kind| ids(&directory, kind)), [vec![2], vec![4, 3], vec![5], vec![6]]);
+    assert_eq!(
+        GroupKind::ALL.map(|kind| ids(&directory, kind)),
+        [vec![2], vec![4, 3], vec![5], vec![6], vec![]]
+    );
 
     // A client of the keyspace API can pass any name to `Set` and `Delete`, so these changes must never match
     // a bucket.
@@ -143,4 +146,36 @@ fn the_object_store_keeps_its_first_id_also_when_a_member_goes_on_alone() {
     }
     directory.reduce_to(7, |_| false);
     assert_eq!(directory.store_id(), Some(5));
+}
+
+#[test]
+fn caches_stay_within_the_memory_of_their_members() {
+    let mut directory = Directory::default();
+    let mut change = |change| {
+        let mut changed = directory.clone();
+        changed.change(&change, &[7, 8]).map(|()| directory = changed)
+    };
+    let cache = CacheSettings { is_volatile: true, ..CacheSettings::default() };
+    let settings = |quota_bytes| GroupSettings { quota_bytes, ..GroupSettings::default() };
+    let create = |name: &str, bytes| DirectoryChange::CreateCache {
+        name: name.into(),
+        settings: settings(bytes),
+        cache,
+        write_quorum: 0,
+        replicas: vec![7, 8],
+    };
+    let set = |id, bytes| DirectoryChange::SetCache { id, settings: settings(bytes), cache };
+    assert_eq!(change(DirectoryChange::CacheMemory { member: 8, bytes: 100 }), Ok(()));
+    assert_eq!(change(create("default", 60)), Ok(()));
+    assert_eq!(change(create(".b", 1)), Err(Error::BadName));
+    assert_eq!(change(create("b", u64::MAX)), Err(Error::NoCacheMemory));
+    assert_eq!(change(create("b", 40)), Ok(()));
+    assert_eq!(change(set(2, 61)), Err(Error::NoCacheMemory));
+    assert_eq!(change(DirectoryChange::CacheMemory { member: 8, bytes: 10 }), Ok(()));
+    assert_eq!(change(set(2, 50)), Ok(()));
+    assert_eq!(change(DirectoryChange::Remove { id: 3 }), Ok(()));
+    assert_eq!(change(set(3, 1)), Err(Error::NotFound));
+    assert_eq!(directory.caches().settings, BTreeMap::from([(2, cache)]));
+    directory.replace_member(8, 9);
+    assert_eq!(directory.caches().memory, BTreeMap::from([(9, 10)]));
 }

@@ -252,7 +252,10 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
-            Command::Keyspace(DirectoryChange::CreateAll { kind: GroupKind::Shard, .. }) => 6,
+            Command::Keyspace(DirectoryChange::CreateAll {
+                kind: GroupKind::Shard | GroupKind::Cache,
+                ..
+            }) => 6,
             Command::Keyspace(
                 DirectoryChange::SettleMoves(_)
                 | DirectoryChange::CreateAll { .. }
@@ -264,6 +267,9 @@ impl Command {
                 | DirectoryChange::CloseKeyspaces(_)
                 | DirectoryChange::CreateGroup { .. }
                 | DirectoryChange::SetReplicas { .. }
+                | DirectoryChange::CreateCache { .. }
+                | DirectoryChange::SetCache { .. }
+                | DirectoryChange::CacheMemory { .. }
                 | DirectoryChange::Recover(_),
             ) => 6,
             _ => 3,

@@ -68,6 +68,7 @@ pub enum Error {
     KeyspaceNotFound,
     /// Another keyspace already uses this port.
     KeyspacePortTaken,
+    NoCacheMemory,
     TooManyKeyspaces,
     /// The change would take away the only complete replica of a group or volume, or leave no member that may
     /// hold replicas.
@@ -122,6 +123,7 @@ impl fmt::Display for Error {
             Error::KeyspaceExists => "the keyspace already exists",
             Error::KeyspaceNotFound => "the keyspace does not exist",
             Error::KeyspacePortTaken => "another keyspace has the port",
+            Error::NoCacheMemory => "a member lacks the memory for the cache",
             Error::TooManyKeyspaces => "there are as many keyspaces as allowed",
             Error::LastReplica => "the member has the only replica of a keyspace",
             Error::NotEmpty => "the store has been written",
@@ -140,6 +142,7 @@ impl From<quorate_directory::Error> for Error {
             Refusal::Exists => Error::KeyspaceExists,
             Refusal::NotFound => Error::KeyspaceNotFound,
             Refusal::PortTaken => Error::KeyspacePortTaken,
+            Refusal::NoCacheMemory => Error::NoCacheMemory,
             Refusal::TooManyEntries => Error::TooManyKeyspaces,
             Refusal::MemberNotFound => Error::MemberNotFound,
             Refusal::LastReplica => Error::LastReplica,

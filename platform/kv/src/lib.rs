@@ -67,8 +67,8 @@ pub use members::{Member, Members};
 pub use memory::MemoryStorage;
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
 pub use quorate_directory::{
-    DEFAULT_KEYSPACE, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move,
-    NodeSettings, Placement, Rebuild, Recovery, is_system_group,
+    CacheSettings, Caches, DEFAULT_KEYSPACE, Directory, DirectoryChange, DirectoryEntry, GroupKind,
+    GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, is_system_group,
 };
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};

@@ -152,6 +152,7 @@ const STORE_ID: u8 = 7;
 const REPLICAS: u8 = 8;
 const CLOSED_KEYSPACES: u8 = 9;
 const RECOVERY: u8 = 10;
+const CACHES: u8 = 11;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -205,6 +206,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(RECOVERY);
         recovery.encode(&mut out);
     }
+    if let Some(caches) = meta.directory.as_deref().map(Directory::caches).filter(|it| !it.is_empty()) {
+        out.u8(CACHES);
+        caches.encode(&mut out);
+    }
     out.into_bytes()
 }
 
@@ -239,6 +244,9 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             CLOSED_KEYSPACES => Arc::make_mut(meta.directory.get_or_insert_default()).close_keyspaces(true),
             RECOVERY => Arc::make_mut(meta.directory.get_or_insert_default())
                 .set_recovery(Decode::decode(&mut input)?),
+            CACHES => {
+                Arc::make_mut(meta.directory.get_or_insert_default()).set_caches(Decode::decode(&mut input)?)
+            }
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;

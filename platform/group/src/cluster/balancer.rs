@@ -117,8 +117,11 @@ impl Balancer {
         let may_transfer = now >= self.transferred_at + self.timing.transfer_ticks;
         if may_transfer {
             self.transferred_at = now;
-            let is_misplaced =
-                |(group, leader): &(GroupId, NodeId)| *leader != cluster.own && (cluster.leads)(*group);
+            let is_misplaced = |(group, leader): &(GroupId, NodeId)| {
+                *leader != cluster.own
+                    && (cluster.leads)(*group)
+                    && !cluster.directory.cache_settings(*group).is_volatile
+            };
             leaderships.extend(cluster.leaders().into_iter().filter(is_misplaced).take(MAX_TRANSFERS));
         }
         let wait_ticks = match moving + replicas.len() {

@@ -96,6 +96,7 @@ impl Survey {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
         let places: Vec<u64> = self.members.voters().filter(is_place).collect();
+        let stranded = super::placement::stranded_caches(&self.members, &self.directory, member, &places);
         let mut groups = self.assessed(|_, _| true);
         groups.retain(|group| {
             let Some(entry) = self.directory.get(&group.kind.name(&group.name)) else { return false };
@@ -105,6 +106,7 @@ impl Survey {
             let kept: Vec<u64> = entry.replicas.iter().filter(is_kept).copied().collect();
             entry.replicas.contains(&member)
                 && match self.directory.wanted_replicas(&group.name, &entry.settings) {
+                    _ if stranded.contains(&entry.id) => true,
                     Some(wanted) => others(&places) + others(&kept) < wanted.min(entry.replicas.len()),
                     None => others(&group.current) <= others(&group.absent),
                 }

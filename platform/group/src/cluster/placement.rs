@@ -2,12 +2,17 @@
 //! made by consistent hashing with bounded loads (`quorate-ring`). Each kind of group is balanced separately.
 //! So a member with more than its share of idle keyspaces can still be given volumes.
 
+mod caches;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, NodeSettings, Placement};
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Factor, Key, Node, Ring};
+
+pub use caches::choose_for_cache;
+pub(crate) use caches::stranded_caches;
 
 /// The number of points that each member has on the consistent-hashing ring.
 const RING_POINTS: u32 = 64;
@@ -31,7 +36,7 @@ fn factor() -> Factor {
 fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
     match kind {
         GroupKind::Volume | GroupKind::Shard => ring::equalize(ring, groups),
-        GroupKind::Keyspace | GroupKind::Bucket => ring::rebalance(ring, factor(), groups),
+        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache => ring::rebalance(ring, factor(), groups),
     }
 }
 
@@ -72,7 +77,7 @@ pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u6
     choose_for(members, directory, GroupKind::Keyspace, wanted)
 }
 
-/// Like [`choose`], but for a new group or volume of any kind.
+/// Like [`choose`], but for a new group or volume of any kind. Only [`choose_for_cache`] considers memory.
 pub fn choose_for(members: &Members, directory: &Directory, kind: GroupKind, wanted: usize) -> Vec<u64> {
     begin(members, directory, kind, wanted, 1).pop().unwrap_or_default()
 }
@@ -108,6 +113,9 @@ pub fn plan(
     let mut groups = groups_of(members, directory, kind);
     if groups.is_empty() {
         return Vec::new();
+    }
+    if kind == GroupKind::Cache {
+        return caches::plan(members, directory, &is_dead);
     }
     balance(&ring_of(members, directory, is_dead), kind, &mut groups);
     let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {

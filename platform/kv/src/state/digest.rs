@@ -274,6 +274,15 @@ impl Fnv {
         for (id, rebuild) in &directory.recovery().rebuilds {
             [u64::from(*id), rebuild.member, rebuild.index].into_iter().for_each(|it| self.number(it as i64));
         }
+        for (id, cache) in &directory.caches().settings {
+            self.number(i64::from(*id));
+            self.number(i64::from(cache.copies));
+            self.raw(&[u8::from(cache.is_volatile), u8::from(cache.is_complete)]);
+        }
+        for (member, bytes) in &directory.caches().memory {
+            self.number(*member as i64);
+            self.number(*bytes as i64);
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

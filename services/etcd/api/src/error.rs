@@ -157,6 +157,7 @@ errors! {
     KeyspaceExists: AlreadyExists, "quorate: keyspace already exists";
     KeyspaceNotFound: NotFound, "quorate: keyspace not found";
     KeyspacePortTaken: FailedPrecondition, "quorate: the port belongs to another keyspace";
+    NoCacheMemory: ResourceExhausted, "quorate: a member lacks the memory for the cache";
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
@@ -276,6 +277,7 @@ impl From<quorate_kv::Error> for ApiError {
             Error::KeyspaceExists => ApiError::KeyspaceExists,
             Error::KeyspaceNotFound => ApiError::KeyspaceNotFound,
             Error::KeyspacePortTaken => ApiError::KeyspacePortTaken,
+            Error::NoCacheMemory => ApiError::NoCacheMemory,
             Error::TooManyKeyspaces => ApiError::TooManyKeyspaces,
             Error::LastReplica => ApiError::LastReplica,
             Error::NotEmpty => ApiError::NotEmpty,

@@ -709,6 +709,109 @@ pub struct BackupEntry {
     #[prost(string, tag = "5")]
     pub failure: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheSettings {
+    /// The port on which every member serves this cache.
+    #[prost(uint32, tag = "1")]
+    pub port: u32,
+    /// The limit of the cache's memory, on each member that has a replica.
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
+    /// How many members have a replica. 0 for the cluster's number.
+    #[prost(uint32, tag = "3")]
+    pub replicas: u32,
+    /// How many replicas keep the data in memory. 0 for all.
+    #[prost(uint32, tag = "4")]
+    pub copies: u32,
+    /// The durability is `none`, so the leadership is never moved for balance. Fixed once the cache is complete.
+    #[prost(bool, tag = "5")]
+    pub volatile: bool,
+    /// The durability and the password have been set. It cannot be taken back.
+    #[prost(bool, tag = "6")]
+    pub complete: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cache {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of the cache's group. Ids are never reused.
+    #[prost(uint32, tag = "2")]
+    pub id: u32,
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<CacheSettings>,
+    /// The member that leads the cache; 0 if none does, or if that was not asked for.
+    #[prost(uint64, tag = "4")]
+    pub leader: u64,
+    /// The members that are assigned a replica.
+    #[prost(uint64, repeated, tag = "5")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    /// The members in `replicas` that may not have all data yet.
+    #[prost(uint64, repeated, tag = "6")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    /// The members that are no longer in `replicas`, but still have a replica.
+    #[prost(uint64, repeated, tag = "7")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
+    /// Where the member that was asked serves the cache, such as `redis://host:6380`.
+    #[prost(string, repeated, tag = "8")]
+    pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheCreateRequest {
+    /// A DNS label: at most 63 lower-case letters, digits and hyphens, with no hyphen at either end.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<CacheSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheCreateResponse {
+    #[prost(message, optional, tag = "1")]
+    pub cache: ::core::option::Option<Cache>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheListRequest {
+    /// Asks all members which caches they lead.
+    #[prost(bool, tag = "1")]
+    pub leaders: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub caches: ::prost::alloc::vec::Vec<Cache>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheSetRequest {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<CacheSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheSetResponse {
+    #[prost(message, optional, tag = "1")]
+    pub cache: ::core::option::Option<Cache>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheDeleteRequest {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheDeleteResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheExecuteRequest {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// Requests in Redis's wire format, one after the other.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub requests: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheExecuteResponse {
+    /// The replies, in RESP2.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub replies: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObjectSummary {
     #[prost(string, tag = "1")]
@@ -2017,6 +2120,44 @@ pub mod backups_server {
             "SegmentSave" => call.unary(|request| async move { service.segment_save(request).await }),
             "TopicRestore" => call.unary(|request| async move { service.topic_restore(request).await }),
             "RangeRestore" => call.bidirectional(|request| async move { service.range_restore(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+/// A cache is made in three steps: `CacheCreate`; `CacheExecute` with `CONFIG SET durability D requirepass P`,
+/// before which no client gets in; and `CacheSet` with `complete`.
+pub mod caches_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Caches";
+
+    rpc!(Unary, "/quorate.v1.Caches/CacheCreate", CacheCreateRequest => CacheCreateResponse);
+    rpc!(Unary, "/quorate.v1.Caches/CacheList", CacheListRequest => CacheListResponse);
+    rpc!(Unary, "/quorate.v1.Caches/CacheSet", CacheSetRequest => CacheSetResponse);
+    rpc!(Unary, "/quorate.v1.Caches/CacheDelete", CacheDeleteRequest => CacheDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Caches/CacheExecute", CacheExecuteRequest => CacheExecuteResponse);
+
+    #[tonic::async_trait]
+    pub trait Caches: Send + Sync + 'static {
+        async fn cache_create(&self, request: Request<CacheCreateRequest>) -> RpcResult<CacheCreateResponse>;
+        /// Lists all caches, ordered by name.
+        async fn cache_list(&self, request: Request<CacheListRequest>) -> RpcResult<CacheListResponse>;
+        /// Replaces all settings.
+        async fn cache_set(&self, request: Request<CacheSetRequest>) -> RpcResult<CacheSetResponse>;
+        /// Deletes the cache with its data, for ever.
+        async fn cache_delete(&self, request: Request<CacheDeleteRequest>) -> RpcResult<CacheDeleteResponse>;
+        /// Runs commands of Redis on a new session, which needs no password and has all rights.
+        async fn cache_execute(&self, request: Request<CacheExecuteRequest>) -> RpcResult<CacheExecuteResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Caches>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "CacheCreate" => call.unary(|request| async move { service.cache_create(request).await }),
+            "CacheList" => call.unary(|request| async move { service.cache_list(request).await }),
+            "CacheSet" => call.unary(|request| async move { service.cache_set(request).await }),
+            "CacheDelete" => call.unary(|request| async move { service.cache_delete(request).await }),
+            "CacheExecute" => call.unary(|request| async move { service.cache_execute(request).await }),
             _ => call.unknown(),
         }
     }

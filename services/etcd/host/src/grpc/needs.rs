@@ -72,6 +72,9 @@ needs! {
         TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest,
         ConsumerGroupDeleteRequest, ConsumerGroupResetRequest
     }
+    Root: quorate {
+        CacheCreateRequest, CacheListRequest, CacheSetRequest, CacheDeleteRequest, CacheExecuteRequest
+    }
     Root: quorate { TopicLossesRequest, OffsetsRewindRequest, ShardsResetRequest }
     Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }
     Root: quorate {

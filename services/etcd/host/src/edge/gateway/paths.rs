@@ -106,6 +106,11 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("topic/groups/reset", "quorate.v1.Streams", "ConsumerGroupReset"),
     ("topic/rewind", "quorate.v1.Streams", "OffsetsRewind"),
     ("topic/reset-lost", "quorate.v1.Streams", "ShardsReset"),
+    ("cache/create", "quorate.v1.Caches", "CacheCreate"),
+    ("cache/list", "quorate.v1.Caches", "CacheList"),
+    ("cache/set", "quorate.v1.Caches", "CacheSet"),
+    ("cache/delete", "quorate.v1.Caches", "CacheDelete"),
+    ("cache/execute", "quorate.v1.Caches", "CacheExecute"),
 ];
 
 /// Returns the methods of this schema by path. The paths do not include a prefix such as `/v3/`.

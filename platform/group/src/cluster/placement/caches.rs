@@ -1,0 +1,114 @@
+//! Places caches by their memory, and not by their number.
+//!
+//! A new replica goes to the member with the most free memory, in another zone if that is possible. A replica
+//! moves only if it must: a move copies the whole cache, and can empty one that only its leader holds.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, GroupSettings, Members, Placement};
+use quorate_ring::{Node, Placement as _};
+
+use super::ring_of;
+
+struct Planner<'a> {
+    directory: &'a Directory,
+    nodes: BTreeMap<u64, Node>,
+    /// The free memory of each member that may get further replicas.
+    free: BTreeMap<u64, u64>,
+}
+
+impl<'a> Planner<'a> {
+    fn new(members: &Members, directory: &'a Directory, is_dead: &dyn Fn(u64) -> bool) -> Self {
+        let ring = ring_of(members, directory, is_dead);
+        let memory = &directory.caches().memory;
+        let free = ring.nodes().iter().filter(|node| node.weight > 0).filter_map(|node| {
+            let given = if memory.is_empty() { u64::MAX } else { *memory.get(&node.id.0)? };
+            (given > 0).then(|| (node.id.0, given.saturating_sub(directory.cache_memory_taken(node.id.0))))
+        });
+        let nodes = ring.nodes().iter().map(|node| (node.id.0, *node)).collect();
+        Planner { directory, nodes, free: free.collect() }
+    }
+
+    /// Orders the members from the best place for a replica to the worst.
+    fn rank(&self, member: u64, replicas: &[u64]) -> (usize, Reverse<Option<u64>>) {
+        let zone = |member: &u64| self.nodes.get(member).map(|node| node.zone);
+        let neighbours = replicas.iter().filter(|other| zone(other) == zone(&member)).count();
+        (neighbours, Reverse(self.free.get(&member).copied()))
+    }
+
+    /// Returns where the replicas of a cache ought to be, and books the memory of the new ones.
+    fn place(&mut self, settings: &GroupSettings, current: &[u64]) -> Vec<u64> {
+        let directory = self.directory;
+        let wanted = directory.replicas_for(settings);
+        let may_stay = |member: &u64| {
+            !directory.is_drained(*member) && directory.caches().memory.get(member) != Some(&0)
+        };
+        let is_alive = |member: &u64| self.nodes.get(member).is_some_and(|node| node.weight > 0);
+        let (mut replicas, dead): (Vec<u64>, Vec<u64>) =
+            current.iter().copied().filter(may_stay).partition(is_alive);
+        while replicas.len() > wanted {
+            let worst = replicas.iter().copied().max_by_key(|member| self.rank(*member, &replicas));
+            replicas.retain(|member| Some(*member) != worst);
+        }
+        while replicas.len() < wanted {
+            let with_room = self.free.iter().filter(|(_, free)| **free >= settings.quota_bytes);
+            let others = with_room.map(|(member, _)| *member).filter(|member| !replicas.contains(member));
+            let Some(best) = others.min_by_key(|member| self.rank(*member, &replicas)) else { break };
+            self.free.entry(best).and_modify(|free| *free -= settings.quota_bytes);
+            replicas.push(best);
+        }
+        // A dead member may return, so it keeps a replica that nobody can take over.
+        replicas.extend(dead.into_iter().take(wanted - replicas.len()));
+        replicas.sort_unstable();
+        replicas
+    }
+}
+
+/// Returns the members for a cache with these settings, whose replicas are on `current` now. Returns `None`
+/// if the cache would have fewer replicas than it should because members lack the memory.
+pub fn choose_for_cache(
+    members: &Members,
+    directory: &Directory,
+    settings: &GroupSettings,
+    current: &[u64],
+) -> Option<Vec<u64>> {
+    let mut planner = Planner::new(members, directory, &|_| false);
+    let ready = planner.nodes.values().filter(|node| node.weight > 0).count();
+    let replicas = planner.place(settings, current);
+    (replicas.len() >= directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
+}
+
+pub(super) fn plan(
+    members: &Members,
+    directory: &Directory,
+    is_dead: &dyn Fn(u64) -> bool,
+) -> Vec<Placement> {
+    let mut planner = Planner::new(members, directory, is_dead);
+    let may_move = |cache: &&DirectoryEntry| cache.is_settled() && !cache.replicas.is_empty();
+    let caches = directory.of_kind(GroupKind::Cache).map(|(_, cache)| cache).filter(may_move);
+    let planned = caches.filter_map(|cache| {
+        let replicas = planner.place(&cache.settings, &cache.replicas);
+        (!replicas.is_empty() && replicas != cache.replicas).then_some(Placement { id: cache.id, replicas })
+    });
+    planned.collect()
+}
+
+/// Returns the ids of the caches whose replica on `member` fits on none of the members `places`.
+pub(crate) fn stranded_caches(
+    members: &Members,
+    directory: &Directory,
+    member: u64,
+    places: &[u64],
+) -> Vec<u32> {
+    let mut planner = Planner::new(members, directory, &|_| false);
+    planner.free.retain(|other, _| *other != member && places.contains(other));
+    let held = directory.of_kind(GroupKind::Cache).filter(|(_, cache)| cache.replicas.contains(&member));
+    let stranded = held.filter(|(_, cache)| {
+        let others: Vec<u64> = cache.replicas.iter().copied().filter(|other| *other != member).collect();
+        let needed = directory.replicas_for(&cache.settings).min(cache.replicas.len());
+        planner.place(&cache.settings, &others).len() < needed
+    });
+    stranded.map(|(_, cache)| cache.id).collect()
+}
