@@ -1,0 +1,62 @@
+//! Replaying the leader's log: on a follower, and on a table that is loaded from a rewrite.
+
+use quorate_protocol::codec::Malformed;
+
+use super::write::Role;
+use crate::{BatchReader, Mutation, SYSTEM, Table};
+
+impl Table {
+    /// Returns an empty table that applies copies. Replay starts with the first batch of a rewrite.
+    pub fn loading(seed: [u64; 2]) -> Self {
+        Table { loading: true, ..Table::new(seed) }
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.loading
+    }
+
+    /// Makes the table skip copies. Call it after the batch that completes the rewrite.
+    pub fn finish_loading(&mut self) {
+        self.loading = false;
+        self.held = None;
+    }
+
+    /// Applies a batch without logging it or keeping before-images. The table must have no uncommitted writes.
+    ///
+    /// # Errors
+    /// Fails at the first malformed mutation. Those before it stay applied.
+    pub fn replay(&mut self, batch: &[u8]) -> Result<(), Malformed> {
+        let mut reader = BatchReader::new(batch);
+        while let Some(mutation) = reader.read()? {
+            match (mutation, &mut self.held) {
+                (Mutation::BeginRewrite | Mutation::Copies { .. }, _) if !self.loading => {}
+                (Mutation::BeginRewrite, _) => {
+                    // An earlier rewrite may have been abandoned in the middle of a value.
+                    self.held = None;
+                    (0..=SYSTEM).for_each(|db| self.clear(db, Role::Follower));
+                }
+                (Mutation::Copies { batch, unfinished }, _) => self.load(batch, unfinished)?,
+                (_, Some(held)) => held.push(mutation),
+                (Mutation::Edit { db, key, edit }, None) => _ = self.apply(db, key, edit, Role::Follower),
+                (Mutation::Flush(db), None) => self.clear(db, Role::Follower),
+                (Mutation::Swap(a, b), None) => self.databases.swap(a.into(), b.into()),
+            }
+        }
+        Ok(())
+    }
+
+    fn load(&mut self, copies: &[u8], unfinished: bool) -> Result<(), Malformed> {
+        let mut reader = BatchReader::new(copies);
+        while let Some(mutation) = reader.read()? {
+            let Mutation::Edit { db, key, edit } = mutation else { return Err(Malformed("copy")) };
+            self.apply(db, key, edit, Role::Follower);
+        }
+        if unfinished {
+            self.held.get_or_insert_default();
+        } else if let Some(mut held) = self.held.take() {
+            // Copies are never held back, so this recursion has one level.
+            self.replay(&held.take())?;
+        }
+        Ok(())
+    }
+}

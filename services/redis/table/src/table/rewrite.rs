@@ -1,0 +1,171 @@
+//! The rewrite: copies of all keys, mixed into the log, after which the earlier log is not needed.
+//!
+//! A loading table has each key either with its right value or not at all. The leader knows which keys it
+//! may lack: those ahead of their database's cursor, and those flagged `UNCOPIED`. The cursor flags a segment
+//! at a time. A rename passes the lack on to its target, which is revisited after the scan. By then the flags
+//! are the only lack, and renames move them without adding any, so they cannot keep the rewrite from ending.
+//!
+//! A large value is copied in pieces from a snapshot. It counts as copied from the first piece on, because the
+//! loader holds all later mutations back until it has the last one.
+
+use alloc::vec::Vec;
+
+use crate::database::Database;
+use crate::hashing::{CURSOR_END, cursor_of};
+use crate::record::{Record, UNCOPIED};
+use crate::{BatchWriter, Db, Edit, Entry, Mutation, Table, Type};
+
+/// How far the rewrite has come in one database. Its lists have the hashes of flagged keys, and of some that
+/// have gone since.
+pub(crate) struct Progress {
+    cursor: u64,
+    scanned: Vec<u64>,
+    renamed: Vec<u64>,
+}
+
+impl Progress {
+    pub const DONE: Progress = Progress { cursor: CURSOR_END, scanned: Vec::new(), renamed: Vec::new() };
+
+    /// Returns whether a loading table may lack a record.
+    pub(super) fn lacks(&self, hash: u64, record: &Record) -> bool {
+        // Flags that an abandoned rewrite has left behind mean nothing.
+        cursor_of(hash) >= self.cursor
+            || record.has(UNCOPIED) && (self.is_scanning() || !self.renamed.is_empty())
+    }
+
+    pub(super) fn revisit(&mut self, hash: u64) {
+        if cursor_of(hash) < self.cursor {
+            self.renamed.push(hash);
+        }
+    }
+
+    fn is_scanning(&self) -> bool {
+        self.cursor < CURSOR_END || !self.scanned.is_empty()
+    }
+}
+
+impl Database {
+    fn next_scanned(&mut self) -> Option<u64> {
+        let Progress { cursor, scanned, .. } = &mut self.rewrite;
+        let seed = self.slots.seed;
+        while scanned.is_empty() {
+            let Some(segment) = self.slots.segment_mut(*cursor) else {
+                *cursor = CURSOR_END;
+                break;
+            };
+            for record in &mut segment.records {
+                let hash = seed.hash(record.key());
+                if cursor_of(hash) >= *cursor {
+                    record.set(UNCOPIED, true);
+                    scanned.push(hash);
+                }
+            }
+            *cursor = segment.end();
+        }
+        scanned.pop()
+    }
+}
+
+pub(super) struct Snapshot {
+    db: Db,
+    hash: u64,
+    record: Record,
+    /// The number of edits that are logged.
+    copied: usize,
+}
+
+impl Table {
+    /// Begins a rewrite, anew if one is under way. The log must be empty: loading starts with the next batch.
+    pub fn begin_rewrite(&mut self) {
+        self.abandon_rewrite();
+        for db in self.logged() {
+            self.db_mut(db).rewrite.cursor = 0;
+        }
+        self.log.push(Mutation::BeginRewrite);
+    }
+
+    /// Logs copies of about this many bytes, and returns whether the rewrite is complete. It divides neither
+    /// a packed value nor an element of a collection.
+    pub fn rewrite(&mut self, bytes: usize) -> bool {
+        let end = self.log.len().saturating_add(bytes.max(1));
+        let mut complete = false;
+        while !complete && self.log.len() < end {
+            let room = end - self.log.len();
+            let mut copies = BatchWriter::default();
+            complete = self.snapshot.is_none() && self.copy_keys(&mut copies, room);
+            // No other copy may share a mutation with a last piece: what was held back comes between them.
+            let had_snapshot = self.snapshot.is_some();
+            self.copy_piece(&mut copies, room);
+            if had_snapshot || copies.len() > 0 {
+                self.log
+                    .push(Mutation::Copies { batch: &copies.take(), unfinished: self.snapshot.is_some() });
+            }
+        }
+        if complete {
+            self.abandon_rewrite();
+        }
+        complete
+    }
+
+    /// Copies keys until the room is used, or up to a large value. Returns true if none is left.
+    fn copy_keys(&mut self, copies: &mut BatchWriter, room: usize) -> bool {
+        while copies.len() < room && self.snapshot.is_none() {
+            let Some((db, hash)) = self.next_uncopied() else { return true };
+            let Some(record) = self.db_mut(db).slots.find(hash, &|record| record.has(UNCOPIED)) else {
+                continue;
+            };
+            record.set(UNCOPIED, false);
+            let Entry { key, value, expires_ms } = record.entry();
+            if record.is_packed() && value.kind() == Type::String {
+                copies.push_edit(db, key, Edit::Put { value: record.payload(), expires_ms });
+                continue;
+            }
+            if record.is_packed() {
+                value.edits(&mut |edit| copies.push_edit(db, key, edit));
+            } else {
+                copies.push_edit(db, key, Edit::Create(value.kind()));
+            }
+            if expires_ms.is_some() {
+                copies.push_edit(db, key, Edit::Expire(expires_ms));
+            }
+            self.snapshot =
+                (!record.is_packed()).then(|| Snapshot { db, hash, record: record.clone(), copied: 0 });
+        }
+        false
+    }
+
+    fn next_uncopied(&mut self) -> Option<(Db, u64)> {
+        let scanned = self.logged().find_map(|db| Some((db, self.db_mut(db).next_scanned()?)));
+        scanned.or_else(|| self.logged().find_map(|db| Some((db, self.db_mut(db).rewrite.renamed.pop()?))))
+    }
+
+    fn copy_piece(&mut self, copies: &mut BatchWriter, room: usize) {
+        let Some(Snapshot { db, record, copied, .. }) = &mut self.snapshot else { return };
+        let Entry { key, value, .. } = record.entry();
+        let finished = value.fill(*copied, &mut |edit| {
+            copies.push_edit(*db, key, edit);
+            *copied += 1;
+            copies.len() < room
+        });
+        if finished {
+            self.drop_snapshot();
+        }
+    }
+
+    fn drop_snapshot(&mut self) {
+        if let Some(Snapshot { db, hash, record, .. }) = self.snapshot.take() {
+            self.garbage.add_record(db, hash, record);
+        }
+    }
+
+    pub(super) fn abandon_rewrite(&mut self) {
+        self.drop_snapshot();
+        self.databases.iter_mut().for_each(|database| database.rewrite = Progress::DONE);
+    }
+
+    /// Plants a bug for the simulator to find: the rewrite does not revisit the targets of renames.
+    #[doc(hidden)]
+    pub fn plant_uncopied_renames(&mut self) {
+        self.planted_uncopied_renames = true;
+    }
+}
