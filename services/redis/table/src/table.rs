@@ -40,7 +40,7 @@ pub struct Table {
 pub struct Access {
     pub exists: bool,
     pub expires_ms: Option<u64>,
-    /// The key's state is committed once this position is. It may be higher than necessary, but is never above
+    /// The key's state is committed once this position is. It may be higher than necessary, but never above
     /// [`Table::position`].
     pub changed_at: u64,
 }

@@ -1,7 +1,7 @@
 //! Choosing keys to evict.
 //!
 //! A clock with two bits for each key stands for LRU and LFU. Its hand passes over the keys of all databases,
-//! lowers their counters, and stops at one that is zero. A use fills the counter under LRU, and adds one under
+//! lowers their counters, and stops at the first zero. A use fills the counter under LRU, and adds one under
 //! LFU. For the volatile policies the hand passes over the deadlines, so keys without expiry cost nothing.
 
 use alloc::vec::Vec;

@@ -21,7 +21,7 @@ impl Table {
         self.held = None;
     }
 
-    /// Applies a batch without logging it or keeping before-images. The table must have no uncommitted writes.
+    /// Applies a batch without logging it or keeping before-images. No write may be uncommitted.
     ///
     /// # Errors
     /// Fails at the first malformed mutation. Those before it stay applied.

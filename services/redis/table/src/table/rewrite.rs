@@ -5,7 +5,7 @@
 //! at a time. A rename passes the lack on to its target, which is revisited after the scan. By then the flags
 //! are the only lack, and renames move them without adding any, so they cannot keep the rewrite from ending.
 //!
-//! A large value is copied in pieces from a snapshot. It counts as copied from the first piece on, because the
+//! A large value is copied in pieces from a snapshot. It counts as copied from the first piece on, since the
 //! loader holds all later mutations back until it has the last one.
 
 use alloc::vec::Vec;

@@ -88,7 +88,7 @@ impl Table {
         }
     }
 
-    /// Returns `None` if the edit has found no key to change. Such an edit must not be logged: a loading table
+    /// Returns `None` if the edit finds no key to change. Such an edit must not be logged: a loading table
     /// takes the absent source of a rename for one that is not copied yet.
     pub(super) fn apply(&mut self, db: Db, name: &[u8], edit: Edit<'_>, role: Role) -> Option<()> {
         let key = self.key(db, name);
