@@ -1,0 +1,177 @@
+//! Attaches connections to a leader, and executes their calls or lets them wait.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use quorate_commands::{Conditions, Postponed, Reason, Response};
+
+use super::{Cache, Role};
+use crate::contract::{Address, Call, LEADER_TIMEOUT_MS, Output};
+use crate::rules::Rules;
+
+#[derive(Debug)]
+pub(super) struct Waiting {
+    address: Address,
+    call: Call,
+    arrived_ms: u64,
+}
+
+/// The calls that have not been executed, by what they wait for. A connection has at most one.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    /// These wait for the epoch to begin, for a lease, or for the cluster's time.
+    pub unconfirmed: VecDeque<Waiting>,
+    pub throttled: VecDeque<Waiting>,
+    pub slow: VecDeque<Waiting>,
+}
+
+impl Queues {
+    pub fn forget(&mut self, is_gone: &dyn Fn(Address) -> bool) {
+        for queue in [&mut self.unconfirmed, &mut self.throttled, &mut self.slow] {
+            queue.retain(|waiting| !is_gone(waiting.address));
+        }
+    }
+
+    /// Empties the queues, and sends the calls that have not been attached to the next leader.
+    pub fn clear(&mut self, out: &mut Vec<Output>) {
+        for waiting in core::mem::take(self).unconfirmed {
+            if waiting.call.session.is_some() {
+                out.push(Output::Respond(waiting.address, Response::Detached(Reason::NotServing)));
+            }
+        }
+    }
+}
+
+impl<R: Rules> Cache<R> {
+    pub(super) fn on_call(&mut self, address: Address, call: Call, out: &mut Vec<Output>) {
+        let mut waiting = Waiting { address, call, arrived_ms: self.now_ms };
+        match self.role {
+            Role::Leader(_) => {
+                if self.attach(&mut waiting, out) {
+                    self.execute(waiting, false, out);
+                    self.renew_lease(out);
+                }
+            }
+            // The client is detached once the outcome of its held responses is known.
+            _ if self.clients.address(address.client) == Some(address) => {}
+            Role::Elected { .. } if waiting.call.session.is_some() => self.queues.unconfirmed.push_back(waiting),
+            _ => out.push(Output::Respond(address, Response::Detached(Reason::NotServing))),
+        }
+    }
+
+    /// Takes the session that a call presents. Returns true if the call belongs to the current attachment.
+    fn attach(&mut self, waiting: &mut Waiting, out: &mut Vec<Output>) -> bool {
+        let address = waiting.address;
+        let known = self.clients.address(address.client);
+        let refusal = match waiting.call.session.take() {
+            None if known == Some(address) => return true,
+            Some(session) if known.is_none_or(|known| known.attachment < address.attachment) => {
+                known.inspect(|known| self.detach(*known));
+                if self.engine.attach(address.client, session, self.now_ms).is_ok() {
+                    self.clients.insert(address);
+                    return true;
+                }
+                Response::Closed
+            }
+            _ => Response::Detached(Reason::NotServing),
+        };
+        out.push(Output::Respond(address, refusal));
+        false
+    }
+
+    /// Attaches all waiting clients before any call is executed, so that no subscriber misses a message.
+    pub(super) fn attach_waiting(&mut self, out: &mut Vec<Output>) {
+        for mut waiting in core::mem::take(&mut self.queues.unconfirmed) {
+            if self.attach(&mut waiting, out) {
+                self.queues.unconfirmed.push_back(waiting);
+            }
+        }
+    }
+
+    pub(super) fn detach(&mut self, address: Address) {
+        self.queues.forget(&|waiting| waiting == address);
+        if self.clients.address(address.client) == Some(address) {
+            self.clients.remove(address.client);
+            self.engine.detach(address.client);
+        }
+    }
+
+    pub(super) fn conditions(&self, may_take_long: bool) -> Option<Conditions> {
+        Some(Conditions {
+            monotonic_ms: self.now_ms,
+            time: self.unix?,
+            memory_limit: self.limits.memory_bytes,
+            is_throttled: self.is_throttled(),
+            is_disk_full: self.limits.is_disk_full,
+            may_take_long,
+        })
+    }
+
+    pub(super) fn is_throttled(&self) -> bool {
+        let debt = if let Role::Leader(leader) = &self.role { leader.rewrite.debt() } else { 0 };
+        self.uncommitted_bytes() + debt >= self.limits.window_bytes
+    }
+
+    fn may_execute(&self, waiting: &Waiting) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        self.unix.is_some() && leader.lease.covers(waiting.arrived_ms, self.now_ms)
+    }
+
+    pub(super) fn execute(&mut self, waiting: Waiting, may_take_long: bool, out: &mut Vec<Output>) {
+        let Some(conditions) = self.conditions(may_take_long).filter(|_| self.may_execute(&waiting)) else {
+            return self.queues.unconfirmed.push_back(waiting);
+        };
+        let waited_ms = waiting.call.waited_ms.saturating_add(self.now_ms - waiting.arrived_ms);
+        let logged = self.engine.table().log_len();
+        match self.engine.run(waiting.address.client, &waiting.call.requests, waited_ms, conditions) {
+            Ok(()) => {}
+            Err(Postponed::Throttled) => self.queues.throttled.push_back(waiting),
+            Err(Postponed::Slow) => self.queues.slow.push_back(waiting),
+        }
+        if let Role::Leader(leader) = &mut self.role {
+            leader.rewrite.on_written(self.engine.table().log_len() - logged);
+        }
+        self.send_responses(out);
+    }
+
+    pub(super) fn send_responses(&mut self, out: &mut Vec<Output>) {
+        for outgoing in self.engine.responses() {
+            self.clients.send(outgoing.client, R::awaited_position(&outgoing), outgoing.response, out);
+        }
+    }
+
+    /// Executes the calls that need not wait any longer, and gives up those that have waited too long.
+    pub(super) fn resume_calls(&mut self, out: &mut Vec<Output>) {
+        for _ in 0..self.queues.throttled.len() {
+            let is_open = !self.is_throttled();
+            let Some(waiting) = self.queues.throttled.pop_front_if(|_| is_open) else { break };
+            self.execute(waiting, false, out);
+        }
+        while let Some(waiting) = self.queues.unconfirmed.pop_front() {
+            if self.may_execute(&waiting) {
+                self.execute(waiting, false, out);
+            } else if self.has_timed_out(&waiting) {
+                self.detach(waiting.address);
+                let reason = if self.replay.is_loaded { Reason::NotServing } else { Reason::Loading };
+                out.push(Output::Respond(waiting.address, Response::Detached(reason)));
+            } else {
+                self.queues.unconfirmed.push_front(waiting);
+                return self.renew_lease(out);
+            }
+        }
+    }
+
+    /// A leader that only lacks a lease lets calls wait: it either gets one, or steps down.
+    fn has_timed_out(&self, waiting: &Waiting) -> bool {
+        (!self.is_serving() || self.unix.is_none()) && self.now_ms >= waiting.arrived_ms + LEADER_TIMEOUT_MS
+    }
+
+    fn renew_lease(&mut self, out: &mut Vec<Output>) {
+        if let Role::Leader(leader) = &mut self.role
+            && leader.lease.renew(self.confirmations, self.now_ms)
+        {
+            out.push(Output::Confirm(self.confirmations));
+            self.confirmations += 1;
+        }
+    }
+}

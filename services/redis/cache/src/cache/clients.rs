@@ -1,0 +1,101 @@
+//! The connections that are attached to a leader, and the responses that wait for a commit.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use quorate_commands::{ClientId, Reason, Response};
+
+use crate::contract::{Address, Output};
+
+#[derive(Debug)]
+struct Client {
+    address: Address,
+    /// Responses in the order in which they must arrive, each with the position that it waits for.
+    held: VecDeque<(u64, Response)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    all: BTreeMap<ClientId, Client>,
+    /// The clients that have held responses.
+    holding: Vec<ClientId>,
+    /// The table's position up to which mutations are committed.
+    committed: u64,
+}
+
+impl Clients {
+    pub fn new(committed: u64) -> Self {
+        Clients { committed, ..Clients::default() }
+    }
+
+    pub fn address(&self, client: ClientId) -> Option<Address> {
+        self.all.get(&client).map(|client| client.address)
+    }
+
+    pub fn behind(&self, link: u64) -> Vec<Address> {
+        self.all.values().map(|client| client.address).filter(|address| address.link == link).collect()
+    }
+
+    pub fn insert(&mut self, address: Address) {
+        self.all.insert(address.client, Client { address, held: VecDeque::new() });
+    }
+
+    pub fn remove(&mut self, client: ClientId) {
+        self.all.remove(&client);
+    }
+
+    pub fn is_holding(&self) -> bool {
+        !self.holding.is_empty()
+    }
+
+    pub fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    pub fn send(&mut self, id: ClientId, needs: u64, response: Response, out: &mut Vec<Output>) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        if client.held.is_empty() {
+            if needs <= self.committed {
+                return out.push(Output::Respond(client.address, response));
+            }
+            self.holding.push(id);
+        }
+        client.held.push_back((needs, response));
+    }
+
+    pub fn commit(&mut self, position: u64, out: &mut Vec<Output>) {
+        self.committed = position;
+        self.holding.retain(|id| {
+            let Some(client) = self.all.get_mut(id) else { return false };
+            while let Some((_, response)) = client.held.pop_front_if(|(needs, _)| *needs <= position) {
+                out.push(Output::Respond(client.address, response));
+            }
+            !client.held.is_empty()
+        });
+    }
+
+    /// Sends the clients that wait for no commit to the next leader.
+    pub fn detach_settled(&mut self, out: &mut Vec<Output>) {
+        for (_, client) in self.all.extract_if(.., |_, client| client.held.is_empty()) {
+            out.push(Output::Respond(client.address, Response::Detached(Reason::SteppedDown)));
+        }
+    }
+
+    /// Sends all clients to the next leader, once it is certain that nothing more will be committed. A client
+    /// is closed instead if a response of something that did happen is queued behind one that is void.
+    pub fn detach_all(&mut self, out: &mut Vec<Output>) {
+        for client in self.all.values_mut() {
+            if client.held.iter().all(|(needs, _)| *needs > self.committed) {
+                client.held.clear();
+            }
+        }
+        self.close_unsettled(out);
+    }
+
+    /// Closes the clients that wait for a commit, and sends all others to the next leader.
+    pub fn close_unsettled(&mut self, out: &mut Vec<Output>) {
+        self.detach_settled(out);
+        let closed = core::mem::take(self).all.into_values();
+        out.extend(closed.map(|client| Output::Respond(client.address, Response::Closed)));
+    }
+}

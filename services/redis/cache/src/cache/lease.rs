@@ -1,0 +1,50 @@
+//! The lease under which a leader executes calls without asking its followers.
+//!
+//! It is renewed only while calls arrive, so the group of an idle cache can become quiescent.
+
+use crate::rules::Rules;
+
+pub(super) const LEASE_MS: u64 = 250;
+
+/// A lease is renewed when it has less than this left.
+const RENEWAL_MS: u64 = 170;
+
+/// The pause after a confirmation has failed.
+const RETRY_MS: u64 = 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    ends_ms: u64,
+    confirmed_ms: u64,
+    retry_ms: u64,
+    /// The id and the time of the confirmation in progress.
+    requested: Option<(u64, u64)>,
+}
+
+impl Lease {
+    /// Returns true if a call may be executed. Linearizability needs only that the lease held when the call
+    /// arrived, so calls are served even if a round trip takes longer than a lease. The second condition
+    /// limits what a leader that is cut off can acknowledge under the durability `async`.
+    pub fn covers(&self, arrived_ms: u64, now_ms: u64) -> bool {
+        arrived_ms < self.ends_ms && now_ms < self.confirmed_ms + LEASE_MS
+    }
+
+    /// Returns true if the host must request a confirmation with this id.
+    pub fn renew(&mut self, id: u64, now_ms: u64) -> bool {
+        let is_due = self.requested.is_none() && now_ms + RENEWAL_MS >= self.ends_ms && now_ms >= self.retry_ms;
+        if is_due {
+            self.requested = Some((id, now_ms));
+        }
+        is_due
+    }
+
+    pub fn on_answer<R: Rules>(&mut self, id: u64, is_confirmed: bool, now_ms: u64) {
+        let Some((_, requested_ms)) = self.requested.take_if(|(own, _)| *own == id) else { return };
+        if is_confirmed {
+            self.ends_ms = R::lease_start_ms(requested_ms, now_ms) + LEASE_MS;
+            self.confirmed_ms = now_ms;
+        } else {
+            self.retry_ms = now_ms + RETRY_MS;
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! A client's connection, on the member that has its socket. It outlives the cache's leaders.
+//!
+//! The connection sends the requests that have gathered to the leader, one call at a time. It keeps a copy of
+//! the session as of the last answer, and *attaches* to each new leader by presenting that copy.
+//!
+//! | when the leader | an unanswered call | a subscription |
+//! |---|---|---|
+//! | steps down, and says so | goes to the next leader | moves to the next leader |
+//! | is lost | the same if it only reads; otherwise the connection is closed | closes the connection |
+
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::vec::Vec;
+
+use bytes::{Buf, Bytes, BytesMut};
+use quorate_commands::{Answer, Reason, Response, SessionUpdate, is_repeatable};
+use quorate_resp::{Framer, Reply};
+
+use crate::contract::{Call, LEADER_TIMEOUT_MS, Request};
+
+/// The pause before a member that has declined a call is asked again.
+const RETRY_MS: u64 = 10;
+
+/// The most input that is buffered for a client that has not logged in.
+const MAX_STRANGER_BYTES: usize = 16 << 10;
+
+/// No call is started while this much output waits for the client. Input is still read, because many clients
+/// write a whole pipeline before they read.
+const PAUSE_OUTPUT_BYTES: usize = 1 << 20;
+
+/// While the client does read, no more input is wanted once this much waits for its turn.
+const PAUSE_INPUT_BYTES: usize = 1 << 20;
+
+/// A client that leaves this many bytes of pushed messages unread is closed.
+const MAX_PUSHED_BYTES: usize = 32 << 20;
+
+/// What the host must do for a connection.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Send a request to the cache's replica on a member, and poll again.
+    Send { member: u64, attachment: u32, request: Request },
+    /// Poll again after input, output, a response or a change of the leader, or at this time.
+    Wait(Option<u64>),
+    /// Write the remaining output, and close the socket.
+    Close,
+}
+
+#[derive(Debug, Default)]
+pub struct Connection {
+    framer: Framer,
+    /// Whole requests that have not been answered.
+    requests: Bytes,
+    output: VecDeque<Bytes>,
+    output_bytes: usize,
+    /// An upper bound of the pushed messages among `output_bytes`.
+    pushed_bytes: usize,
+    session: Vec<u8>,
+    /// The flags of the last answer; `None` before the first.
+    last: Option<Answer>,
+    /// The member to which the connection is attached.
+    member: Option<u64>,
+    attachment: u32,
+    is_calling: bool,
+    is_closed: bool,
+    /// The time at which the first unanswered request became due.
+    due_ms: Option<u64>,
+    /// The time since which the connection has been looking for a leader that executes its call.
+    searching_ms: Option<u64>,
+    /// The time since which the attached member is not known to lead.
+    deposed_ms: Option<u64>,
+    /// The member that last declined a call, when, and why.
+    declined: Option<(u64, u64, Reason)>,
+}
+
+impl Connection {
+    /// Creates a connection with a session from [`quorate_commands::new_session`].
+    pub fn new(session: Bytes) -> Self {
+        Connection { session: session.into(), ..Connection::default() }
+    }
+
+    /// Returns the buffer to which the host appends the client's bytes.
+    pub fn input(&mut self) -> &mut BytesMut {
+        self.framer.input()
+    }
+
+    pub fn wants_input(&self) -> bool {
+        let buffered = self.framer.buffered();
+        match self.is_authenticated() {
+            _ if self.is_closed => false,
+            true => buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused(),
+            false => buffered <= MAX_STRANGER_BYTES,
+        }
+    }
+
+    /// Returns the bytes that wait to be written to the client.
+    pub fn output(&self) -> &VecDeque<Bytes> {
+        &self.output
+    }
+
+    /// Removes the first bytes of the output.
+    pub fn on_written(&mut self, mut count: usize) {
+        self.output_bytes -= count;
+        self.pushed_bytes = self.pushed_bytes.min(self.output_bytes);
+        while let Some(first) = self.output.pop_front_if(|first| first.len() <= count) {
+            count -= first.len();
+        }
+        if let Some(first) = self.output.front_mut() {
+            first.advance(count);
+        }
+    }
+
+    /// Returns the size of the buffers, which the host must bound.
+    pub fn memory(&self) -> usize {
+        self.framer.buffered() + self.requests.len() + self.output_bytes + self.session.len()
+    }
+
+    pub fn is_authenticated(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.is_authenticated)
+    }
+
+    /// Returns true if all whole requests have been answered, as of the last poll.
+    pub fn is_idle(&self) -> bool {
+        self.requests.is_empty() && !self.is_calling
+    }
+
+    /// Returns the member to which the connection is attached.
+    pub fn member(&self) -> Option<u64> {
+        self.member
+    }
+
+    /// Begins to close. The host polls on until [`Step::Close`].
+    pub fn close(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Closes the connection with an error for its next request. Later requests are not executed, because
+    /// they may depend on that one, as on `SELECT` or `MULTI`.
+    pub fn fail(&mut self, error: &str) {
+        if !self.is_closed && !self.is_calling {
+            let mut reply = Reply::new(false);
+            reply.error(error.as_bytes());
+            self.write(reply.into_bytes().into());
+        }
+        self.close();
+    }
+
+    pub fn on_response(&mut self, attachment: u32, response: Response, now_ms: u64) {
+        let Some(member) = self.member.filter(|_| attachment == self.attachment && !self.is_closed) else {
+            return;
+        };
+        match response {
+            Response::Answer(answer) => self.on_answer(answer),
+            Response::Push(_) if self.pushed_bytes > MAX_PUSHED_BYTES => {
+                self.on_written(self.output_bytes);
+                self.close();
+            }
+            Response::Push(bytes) => {
+                self.pushed_bytes += bytes.len();
+                self.write(bytes);
+            }
+            Response::Detached(reason) => {
+                // A blocking command may have been with its leader for hours.
+                if reason == Reason::SteppedDown {
+                    self.searching_ms = None;
+                }
+                self.declined = Some((member, now_ms, reason));
+                self.member = None;
+                self.is_calling = false;
+            }
+            Response::Closed => self.close(),
+        }
+    }
+
+    /// Reports that the link to the attached member is broken, so messages may have been lost.
+    pub fn on_lost(&mut self, now_ms: u64) {
+        let Some(member) = self.member.take() else { return };
+        let is_subscribed = self.last.as_ref().is_some_and(|last| last.is_subscribed);
+        self.is_closed |= is_subscribed || self.is_calling && !is_repeatable(&self.requests);
+        self.is_calling = false;
+        self.declined = Some((member, now_ms, Reason::NotServing));
+    }
+
+    /// Returns the next step. `leader` is the member that leads the cache, if it is known and can be reached.
+    pub fn poll(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
+        self.take_requests();
+        let attachment = self.attachment;
+        let detach = |member| Step::Send { member, attachment, request: Request::Detach };
+        if self.is_closed {
+            return self.member.take().map_or(Step::Close, detach);
+        }
+        match self.member {
+            Some(member) if Some(member) == leader => {}
+            // A deposed leader still owes an answer or messages, and will detach the connection after them.
+            Some(member) if self.is_calling || self.gets_pushes() => {
+                let deadline_ms = *self.deposed_ms.get_or_insert(now_ms) + LEADER_TIMEOUT_MS;
+                if now_ms < deadline_ms {
+                    return Step::Wait(Some(deadline_ms));
+                }
+                self.searching_ms = self.deposed_ms.filter(|_| leader.is_none());
+                self.on_lost(now_ms);
+                return detach(member);
+            }
+            Some(member) if leader.is_some() => {
+                self.member = None;
+                return detach(member);
+            }
+            _ => {}
+        }
+        self.deposed_ms = None;
+        if self.is_calling || !self.needs_call() {
+            return Step::Wait(None);
+        }
+        self.call(leader, now_ms)
+    }
+
+    fn call(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
+        let waited_ms = now_ms.saturating_sub(*self.due_ms.get_or_insert(now_ms));
+        let deadline_ms = *self.searching_ms.get_or_insert(now_ms) + LEADER_TIMEOUT_MS;
+        if now_ms >= deadline_ms {
+            self.is_closed = self.requests.is_empty();
+            self.fail(match self.declined {
+                Some((_, _, Reason::Loading)) => "LOADING Redis is loading the dataset in memory",
+                _ => "MASTERDOWN The cache has no leader that this member can reach",
+            });
+            return self.poll(leader, now_ms);
+        }
+        let Some(member) = leader else { return Step::Wait(Some(deadline_ms)) };
+        if let Some((declining, declined_ms, _)) = self.declined
+            && declining == member
+            && now_ms < declined_ms + RETRY_MS
+        {
+            return Step::Wait(Some(declined_ms + RETRY_MS));
+        }
+        let session = self.member.replace(member).is_none().then(|| Bytes::copy_from_slice(&self.session));
+        self.attachment += u32::from(session.is_some());
+        self.is_calling = true;
+        let requests = if self.is_paused() { Bytes::new() } else { self.requests.clone() };
+        let request = Request::Call(Call { session, requests, waited_ms });
+        Step::Send { member, attachment: self.attachment, request }
+    }
+
+    fn take_requests(&mut self) {
+        if !self.is_idle() || self.is_closed || self.framer.buffered() == 0 {
+            return;
+        }
+        match self.framer.next_batch() {
+            Ok(requests) => self.requests = requests,
+            Err(error) => self.fail(&format!("ERR {error}")),
+        }
+        if self.requests.is_empty() && self.last.is_some() && !self.wants_input() {
+            self.fail("NOAUTH Authentication required.");
+        }
+    }
+
+    /// A call without requests attaches the connection, or finds out whether the client needs a password.
+    fn needs_call(&self) -> bool {
+        !self.requests.is_empty() && !self.is_paused()
+            || self.member.is_none() && self.gets_pushes()
+            || self.last.is_none() && !self.wants_input()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.output_bytes >= if self.is_authenticated() { PAUSE_OUTPUT_BYTES } else { MAX_STRANGER_BYTES }
+    }
+
+    fn gets_pushes(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.is_subscribed || last.is_tracking)
+    }
+
+    fn on_answer(&mut self, mut answer: Answer) {
+        match answer.consumed as usize {
+            consumed if consumed < self.requests.len() => self.requests.advance(consumed),
+            _ => self.requests = Bytes::new(),
+        }
+        match core::mem::take(&mut answer.session) {
+            SessionUpdate::Keep => {}
+            SessionUpdate::Append(bytes) => self.session.extend_from_slice(&bytes),
+            SessionUpdate::Replace(bytes) => self.session = bytes.into(),
+        }
+        self.write(core::mem::take(&mut answer.replies));
+        self.is_calling = false;
+        self.is_closed |= answer.closes;
+        self.due_ms = None;
+        self.searching_ms = None;
+        self.declined = None;
+        self.last = Some(answer);
+    }
+
+    fn write(&mut self, bytes: Bytes) {
+        if !bytes.is_empty() {
+            self.output_bytes += bytes.len();
+            self.output.push_back(bytes);
+        }
+    }
+}

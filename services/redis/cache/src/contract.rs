@@ -1,0 +1,113 @@
+//! The inputs and outputs of a [`Cache`](crate::Cache).
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_commands::{ClientId, Response, UnixTime};
+use quorate_protocol::codec::Malformed;
+use quorate_protocol::layout;
+use quorate_table::Garbage;
+
+use crate::journal::{Chunk, Event};
+
+/// How long a call waits for a leader that can execute it.
+pub(crate) const LEADER_TIMEOUT_MS: u64 = 7_000;
+
+/// The host's clocks. They must be read *after* the input that they accompany has arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
+    /// A clock that keeps running while the process or the machine is suspended.
+    pub monotonic_ms: u64,
+    /// `None` while the member does not know the cluster's time. No call is executed meanwhile.
+    pub unix: Option<UnixTime>,
+}
+
+/// Where a connection is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Address {
+    /// The host's number for the link to the connection's member. A link delivers in order until it is closed.
+    pub link: u64,
+    pub client: ClientId,
+    /// How often the connection has presented its session. Messages of earlier attachments are ignored.
+    pub attachment: u32,
+}
+
+/// A batch of requests. A connection has at most one call in progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// The session, in the first call of an attachment.
+    pub session: Option<Bytes>,
+    pub requests: Bytes,
+    /// How long the first request has waited so far. It shortens the timeout of a blocking command.
+    pub waited_ms: u64,
+}
+
+/// A message from a connection to a cache.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    Call(Call),
+    Detach,
+}
+
+layout!(struct Call { session, requests, waited_ms });
+layout!(enum Request "cache request" { 0 => Call(call), 1 => Detach });
+
+/// The limits of a cache. The host may change them at any time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    pub memory_bytes: u64,
+    /// Writes wait while this many bytes are uncommitted. So 0 makes all writes wait.
+    pub window_bytes: usize,
+    pub is_disk_full: bool,
+    /// A larger batch of mutations is cut into pieces.
+    pub entry_bytes: usize,
+    /// A smaller journal is not rewritten.
+    pub min_rewrite_bytes: u64,
+    /// The pace of a rewrite while no client writes.
+    pub rewrite_bytes_per_ms: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Limits {
+            memory_bytes: 256 << 20,
+            window_bytes: 2 << 20,
+            is_disk_full: false,
+            entry_bytes: 256 << 10,
+            min_rewrite_bytes: 16 << 20,
+            rewrite_bytes_per_ms: 10_000,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub enum Input {
+    Request(Address, Request),
+    /// The connections behind this link are gone.
+    LinkClosed(u64),
+    Journal(Event),
+    /// The answer to [`Output::Read`], with the offset that was requested.
+    Chunk(u64, Chunk),
+    /// The journal was restored from a checkpoint or a snapshot. This is the first input of every cache.
+    Restored,
+    /// The outcome of [`Output::Confirm`]. It must not overtake an [`Event::Role`].
+    Confirmed { id: u64, is_confirmed: bool },
+}
+
+/// What the host must do, in this order.
+#[derive(Debug)]
+pub enum Output {
+    Respond(Address, Response),
+    /// Propose these entries, or forward them to the leader.
+    Propose(Vec<Bytes>),
+    /// Propose this entry only if the replica still leads in this round.
+    ProposeAsLeader { round: u64, entry: Bytes },
+    /// Confirm a linearizable read in the group.
+    Confirm(u64),
+    /// [Read](crate::JournalState::read) the journal from this offset.
+    Read(u64),
+    /// Drop this on a thread that has time for it.
+    Free(Garbage),
+    /// The journal cannot be replayed. The cache serves nothing until it is restored.
+    Damaged(Malformed),
+}

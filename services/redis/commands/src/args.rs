@@ -1,0 +1,104 @@
+//! Reads the arguments of commands, and fails with Redis's errors.
+
+use alloc::format;
+use core::ops::{Deref, RangeInclusive};
+
+use quorate_resp::parse_integer;
+use quorate_table::{DATABASES, Db};
+
+use crate::error::{Error, Result, SYNTAX};
+use crate::float::parse_double;
+
+pub(crate) const NOT_INTEGER: Error = Error::text("ERR value is not an integer or out of range");
+pub(crate) const NOT_FLOAT: Error = Error::text("ERR value is not a valid float");
+
+const MAX_KEYWORD_BYTES: usize = 24;
+
+/// A word in lower case, on the stack, for `match &*keyword(word)`.
+pub(crate) struct Keyword {
+    bytes: [u8; MAX_KEYWORD_BYTES],
+    len: usize,
+}
+
+/// Converts a word to lower case. A word that is longer than any keyword becomes empty.
+pub(crate) fn keyword(word: &[u8]) -> Keyword {
+    let len = if word.len() <= MAX_KEYWORD_BYTES { word.len() } else { 0 };
+    let mut bytes = [0; MAX_KEYWORD_BYTES];
+    bytes[..len].copy_from_slice(&word[..len]);
+    bytes.make_ascii_lowercase();
+    Keyword { bytes, len }
+}
+
+impl Deref for Keyword {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
+pub(crate) fn is(word: &[u8], keyword: &str) -> bool {
+    word.eq_ignore_ascii_case(keyword.as_bytes())
+}
+
+/// The options that a command has not read yet.
+pub(crate) struct Options<'a>(pub &'a [&'a [u8]]);
+
+impl<'a> Options<'a> {
+    pub fn keyword(&mut self) -> Option<Keyword> {
+        self.value().ok().map(keyword)
+    }
+
+    /// Takes the next word. It is a syntax error if there is none.
+    pub fn value(&mut self) -> Result<&'a [u8]> {
+        self.0.split_off_first().copied().ok_or(SYNTAX)
+    }
+
+    pub fn integer(&mut self) -> Result<i64> {
+        integer(self.value()?)
+    }
+}
+
+pub(crate) fn integer(word: &[u8]) -> Result<i64> {
+    parse_integer(word).ok_or(NOT_INTEGER)
+}
+
+pub(crate) fn integer_in(word: &[u8], range: RangeInclusive<i64>) -> Result<i64> {
+    Some(integer(word)?).filter(|value| range.contains(value)).ok_or_else(|| {
+        format!("ERR value is out of range, value must between {} and {}", range.start(), range.end()).into()
+    })
+}
+
+pub(crate) fn integer32(word: &[u8]) -> Result<i64> {
+    integer_in(word, i32::MIN.into()..=i32::MAX.into())
+}
+
+/// Reads an integer that has one error for all that can be wrong with it.
+pub(crate) fn at_least(word: &[u8], min: u64, error: &'static str) -> Result<u64> {
+    let value = parse_integer(word).and_then(|value| u64::try_from(value).ok());
+    value.filter(|value| *value >= min).ok_or(Error::text(error))
+}
+
+pub(crate) fn database(index: i64) -> Result<Db> {
+    Db::try_from(index).ok().filter(|db| *db < DATABASES).ok_or(Error::text("ERR DB index is out of range"))
+}
+
+/// Reads a double. It may be infinite, but it is never NaN.
+#[allow(dead_code)]
+pub(crate) fn double(word: &[u8]) -> Result<f64> {
+    parse_double(word).filter(|parsed| parsed.is_in_range).map(|parsed| parsed.value).ok_or(NOT_FLOAT)
+}
+
+/// Reads the end of a range of scores. It may also be empty, begin with spaces, overflow or underflow.
+#[allow(dead_code)]
+pub(crate) fn lenient_double(word: &[u8]) -> Option<f64> {
+    if word.is_empty() { Some(0.0) } else { parse_double(word.trim_ascii_start()).map(|parsed| parsed.value) }
+}
+
+/// Returns the positions from `first` to `last` among `len` elements. Negative ones count from the end.
+#[allow(dead_code)]
+pub(crate) fn index_range(first: i64, last: i64, len: usize) -> core::ops::Range<usize> {
+    let position = |index: i64| if index < 0 { index + len as i64 } else { index };
+    let start = position(first).clamp(0, len as i64);
+    start as usize..position(last).saturating_add(1).clamp(start, len as i64) as usize
+}

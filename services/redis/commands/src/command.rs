@@ -1,0 +1,131 @@
+//! The description of a command: its arity, keys, flags and function.
+
+use quorate_resp::Reply;
+
+use crate::database::Database;
+use crate::engine::Engine;
+use crate::error::Result;
+use crate::session::Client;
+
+/// The words of a request, beginning with the command's name. Their number fits the command's arity.
+pub(crate) type Args<'a> = &'a [&'a [u8]];
+
+/// Commands with the ACL category of their subject, which is empty for those about the server.
+pub(crate) type Group = (&'static str, &'static [Command]);
+
+/// The flags of commands.
+pub(crate) mod flags {
+    pub const READ: u32 = 1;
+    pub const WRITE: u32 = 1 << 1;
+    /// The command may add data, so it is refused when memory or disk are full.
+    pub const DENY_OOM: u32 = 1 << 2;
+    pub const FAST: u32 = 1 << 3;
+    pub const ADMIN: u32 = 1 << 4;
+    pub const DANGEROUS: u32 = 1 << 5;
+    /// The command needs no login.
+    pub const NO_AUTH: u32 = 1 << 6;
+    pub const NO_SCRIPT: u32 = 1 << 7;
+    /// The command is executed at once even after `MULTI`.
+    pub const NOT_QUEUED: u32 = 1 << 8;
+    /// The reply depends on keys that the arguments do not name, so it waits for all uncommitted mutations.
+    pub const ANY_KEY: u32 = 1 << 9;
+    /// The command does not count as a use of its keys for eviction.
+    pub const NO_TOUCH: u32 = 1 << 10;
+    /// The command changes nothing but its own session, so it can be repeated if the leader is lost.
+    pub const REPEATABLE: u32 = 1 << 11;
+    /// Although the command sees the clients, a rollback of the database undoes all that it does.
+    pub const REVERSIBLE: u32 = 1 << 12;
+}
+
+/// The positions of a command's keys among its arguments.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Keys {
+    None,
+    /// The first, the last and the step. A negative last position counts from the end.
+    Range(u8, i8, u8),
+}
+
+pub(crate) const ONE_KEY: Keys = Keys::Range(1, 1, 1);
+
+pub(crate) type DataFunction = fn(&mut Database, Args, &mut Reply) -> Result;
+pub(crate) type ServerFunction = fn(&mut Engine, &mut Client, Args, &mut Reply) -> Result;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Handler {
+    /// Such a function must not fail after its first write.
+    Data(DataFunction),
+    Server(ServerFunction),
+    /// Subcommands are named like `config|get`. One with the container's own name serves the bare command.
+    Subcommands(&'static [Command]),
+    /// The command is not served, for this reason.
+    Refused(&'static str),
+}
+
+#[derive(Debug)]
+pub struct Command {
+    /// The name in lower case.
+    pub name: &'static str,
+    /// The number of words. A negative number is a minimum.
+    pub arity: i8,
+    pub(crate) flags: u32,
+    pub(crate) keys: Keys,
+    pub(crate) handler: Handler,
+}
+
+pub(crate) const fn data(
+    name: &'static str,
+    arity: i8,
+    flags: u32,
+    keys: Keys,
+    run: DataFunction,
+) -> Command {
+    Command { name, arity, flags, keys, handler: Handler::Data(run) }
+}
+
+pub(crate) const fn server(name: &'static str, arity: i8, flags: u32, run: ServerFunction) -> Command {
+    Command { name, arity, flags, keys: Keys::None, handler: Handler::Server(run) }
+}
+
+pub(crate) const fn container(name: &'static str, subcommands: &'static [Command]) -> Command {
+    Command { name, arity: -2, flags: 0, keys: Keys::None, handler: Handler::Subcommands(subcommands) }
+}
+
+pub(crate) const fn refused(name: &'static str, reason: &'static str) -> Command {
+    Command { name, arity: -1, flags: 0, keys: Keys::None, handler: Handler::Refused(reason) }
+}
+
+impl Command {
+    /// Returns the reason why the command is not served, if it is not.
+    pub fn refusal(&self) -> Option<&'static str> {
+        if let Handler::Refused(reason) = self.handler { Some(reason) } else { None }
+    }
+
+    pub fn subcommands(&self) -> &'static [Command] {
+        if let Handler::Subcommands(subcommands) = self.handler { subcommands } else { &[] }
+    }
+
+    pub(crate) fn served_subcommands(&self) -> impl Iterator<Item = &'static Command> {
+        self.subcommands().iter().filter(|command| command.refusal().is_none() && command.name.contains('|'))
+    }
+
+    /// Returns true if the command has any of these flags.
+    pub(crate) fn has(&self, flags: u32) -> bool {
+        self.flags & flags != 0
+    }
+
+    pub(crate) fn accepts(&self, words: usize) -> bool {
+        let arity = usize::from(self.arity.unsigned_abs());
+        words == arity || self.arity < 0 && words > arity
+    }
+
+    /// Visits the positions of the keys in a request.
+    pub(crate) fn for_each_key(&self, args: Args, visit: &mut dyn FnMut(usize)) {
+        match self.keys {
+            Keys::None => {}
+            Keys::Range(first, last, step) => {
+                let end = if last < 0 { args.len() } else { 0 }.saturating_add_signed(isize::from(last) + 1);
+                (first.into()..end.min(args.len())).step_by(step.into()).for_each(visit);
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What goes into an [`Engine`](crate::Engine), and what comes out of it.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_protocol::layout;
+
+/// The id of a connection, as `CLIENT ID` returns it. It is unique in the cluster, positive, and below 2^53.
+pub type ClientId = u64;
+
+/// The cluster's time. The two values differ only while the members' clocks disagree and no majority settles
+/// which is right. Keys then expire late.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UnixTime {
+    /// The time from which new lifetimes count, and which clients see.
+    pub now_us: u64,
+    /// A key has expired if its time of expiry is before this.
+    pub expiry_ms: u64,
+}
+
+/// The circumstances under which requests are executed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Conditions {
+    pub monotonic_ms: u64,
+    pub time: UnixTime,
+    /// The memory that the operator has given the cache. `maxmemory` can only lower it.
+    pub memory_limit: u64,
+    /// Too much is uncommitted, so writes must wait.
+    pub is_throttled: bool,
+    /// Writes that add data are refused.
+    pub is_disk_full: bool,
+    /// The thread serves no other cache, so a command may take longer than about a millisecond.
+    pub may_take_long: bool,
+}
+
+/// Why requests have not been executed. They can be repeated under other [`Conditions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Postponed {
+    Throttled,
+    Slow,
+}
+
+/// The result of executing the first requests of a batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// The length of the executed requests. The connection submits the rest again.
+    pub consumed: u32,
+    pub replies: Bytes,
+    pub session: SessionUpdate,
+    pub is_authenticated: bool,
+    /// The client must not miss a message without noticing.
+    pub is_subscribed: bool,
+    /// The client caches keys, so it must hear from each new leader.
+    pub is_tracking: bool,
+    /// The connection ends after these replies.
+    pub closes: bool,
+}
+
+layout!(struct Answer { consumed, replies, session; flags is_authenticated, is_subscribed, is_tracking, closes });
+
+/// A change of the encoded session, which a connection keeps in order to present it to the next leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SessionUpdate {
+    #[default]
+    Keep,
+    Append(Bytes),
+    Replace(Bytes),
+}
+
+layout!(enum SessionUpdate "session update" { 0 => Keep, 1 => Append(bytes), 2 => Replace(bytes) });
+
+/// A message from a cache to a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    Answer(Answer),
+    /// Bytes that answer no request, such as a published message.
+    Push(Bytes),
+    /// The cache has forgotten the client. An unanswered call has certainly had no effect.
+    Detached(Reason),
+    /// The connection must be closed. The outcome of an unanswered call is unknown.
+    Closed,
+}
+
+layout!(enum Response "response" { 0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed });
+
+/// Why a replica sends a client away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The client was attached, and the replica's epoch has ended.
+    SteppedDown,
+    NotServing,
+    Loading,
+}
+
+layout!(enum Reason "reason" { 0 => SteppedDown, 1 => NotServing, 2 => Loading });
+
+/// A response that may be sent once the table's mutations are committed up to the position `needs`.
+#[derive(Debug)]
+pub struct Outgoing {
+    pub client: ClientId,
+    pub needs: u64,
+    /// True if the requests that caused the response have changed the table.
+    pub has_written: bool,
+    pub response: Response,
+}
+
+/// What only the host knows about a cache. `INFO` and similar commands report it.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    pub name: String,
+    /// The host and port at which clients reach this member's replica.
+    pub address: (String, u16),
+    /// The same for the other replicas.
+    pub replicas: Vec<(String, u16)>,
+    pub process_id: u32,
+    pub resident_bytes: u64,
+}
+
+/// The host's services to an engine. `()` is an environment in which no time passes.
+pub trait Environment: Send {
+    /// Reads a monotonic clock. It only measures how long commands take.
+    fn stopwatch_us(&self) -> u64 {
+        0
+    }
+
+    fn facts(&self) -> Facts {
+        Facts::default()
+    }
+}
+
+impl Environment for () {}

@@ -1,0 +1,230 @@
+//! The table as a command sees it: one selected database, at one moment of time.
+//!
+//! Before a command runs, the engine [opens](Database::open) each of its keys. So the command itself only
+//! reads views and writes edits. What else follows from a write is recorded as an [`Effect`], which is carried
+//! out after the command, because a transaction or a script may still be rolled back.
+
+mod typed;
+
+use alloc::vec::Vec;
+use core::cell::{Cell, RefCell};
+
+use quorate_protocol::Random;
+use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
+
+use crate::contract::Conditions;
+use crate::error::{Error, OUT_OF_MEMORY, Result};
+use crate::glob;
+use crate::watches::{DbKey, Watches};
+pub(crate) use typed::system_hash;
+
+/// The work that a call may do on a thread that other caches share. A unit is one element, or 256 bytes.
+const QUICK_WORK: usize = 16_000;
+const BYTES_PER_WORK: usize = 256;
+const GLOB_STEPS_PER_WORK: usize = 32;
+
+#[derive(Debug)]
+pub(crate) enum Effect {
+    Changed(DbKey),
+}
+
+/// What has happened on this replica while it led.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counters {
+    pub connections: u64,
+    pub commands: u64,
+    pub errors: u64,
+    pub hits: u64,
+    pub misses: u64,
+    pub expired: u64,
+    pub evicted: u64,
+    pub input_bytes: u64,
+    pub output_bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Savepoint {
+    table: quorate_table::Savepoint,
+    effects: usize,
+    needs: u64,
+    system_changed_at: u64,
+    counters: Counters,
+}
+
+pub(crate) struct Database {
+    /// Commands write through the methods below, never to the table itself.
+    pub table: Table,
+    pub selected: Db,
+    pub conditions: Conditions,
+    /// The policy makes room by evicting keys.
+    pub evicts: bool,
+    pub watches: Watches,
+    pub effects: Vec<Effect>,
+    pub counters: Counters,
+    /// The position of the newest mutation that the current call has seen.
+    pub needs: u64,
+    /// The position of the newest change of the hidden database.
+    pub system_changed_at: u64,
+    work: Cell<usize>,
+    random: RefCell<Random>,
+}
+
+impl Database {
+    pub fn new(table: Table, random: Random) -> Self {
+        Database {
+            table,
+            selected: 0,
+            conditions: Conditions::default(),
+            evicts: false,
+            watches: Watches::default(),
+            effects: Vec::new(),
+            counters: Counters::default(),
+            needs: 0,
+            system_changed_at: 0,
+            work: Cell::new(0),
+            random: random.into(),
+        }
+    }
+
+    pub fn begin_call(&mut self, conditions: Conditions) {
+        self.conditions = conditions;
+        self.needs = 0;
+        self.work.set(0);
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.conditions.time.now_us / 1000
+    }
+
+    pub fn random(&self) -> u64 {
+        self.random.borrow_mut().next_u64()
+    }
+
+    /// Announces work on this many elements. A command whose cost grows with its data calls this before it
+    /// does the work, and before its first write.
+    pub fn spend(&self, elements: usize) -> Result {
+        self.work.set(self.work.get().saturating_add(elements));
+        if self.has_worked_long() && !self.conditions.may_take_long { Err(Error::Slow) } else { Ok(()) }
+    }
+
+    pub fn spend_bytes(&self, bytes: usize) -> Result {
+        self.spend(bytes / BYTES_PER_WORK)
+    }
+
+    /// Matches a pattern, and [spends](Self::spend) the work.
+    pub fn matches(&self, pattern: &[u8], text: &[u8]) -> Result<bool> {
+        let mut steps = 0;
+        self.spend(text.len() / GLOB_STEPS_PER_WORK)?;
+        let is_match = glob::matches(pattern, text, &mut steps);
+        self.spend(steps / GLOB_STEPS_PER_WORK).and(is_match)
+    }
+
+    /// Checks that there is room for bytes that the request does not contain, such as padding or a copy.
+    /// Eviction makes room only after the command, so until then they may come on top of a full cache.
+    pub fn reserve(&self, bytes: usize) -> Result {
+        let limit = self.conditions.memory_limit;
+        let evictable = if self.evicts { limit } else { 0 };
+        let kept = (self.table.memory() as u64).saturating_sub(evictable);
+        if bytes as u64 > limit.saturating_sub(kept) { Err(OUT_OF_MEMORY) } else { self.spend_bytes(bytes) }
+    }
+
+    pub fn has_worked_long(&self) -> bool {
+        self.work.get() > QUICK_WORK
+    }
+
+    pub fn is_expired(&self, expires_ms: Option<u64>) -> bool {
+        expires_ms.is_some_and(|expires_ms| expires_ms < self.conditions.time.expiry_ms)
+    }
+
+    /// Makes the current call depend on a key, and deletes the key if it has expired. Returns true if it
+    /// exists. A command calls this itself only for a key in another database.
+    pub fn open(&mut self, db: Db, key: &[u8], touches: bool) -> bool {
+        let access = self.table.access(db, key, touches);
+        self.needs = self.needs.max(access.changed_at);
+        let is_expired = self.is_expired(access.expires_ms);
+        if is_expired {
+            self.expire(db, key);
+        }
+        access.exists && !is_expired
+    }
+
+    pub fn expire(&mut self, db: Db, key: &[u8]) {
+        self.counters.expired += 1;
+        self.write_in(db, key, Edit::Delete);
+    }
+
+    pub fn evict(&mut self, db: Db, key: &[u8]) {
+        self.counters.evicted += 1;
+        self.write_in(db, key, Edit::Delete);
+    }
+
+    pub fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.table.get(self.selected, key).filter(|entry| !self.is_expired(entry.expires_ms))
+    }
+
+    pub fn get(&self, key: &[u8]) -> Option<Value<'_>> {
+        self.entry(key).map(|entry| entry.value)
+    }
+
+    pub fn write(&mut self, key: &[u8], edit: Edit) {
+        self.write_in(self.selected, key, edit);
+    }
+
+    pub fn write_in(&mut self, db: Db, key: &[u8], edit: Edit) {
+        if !matches!(edit, Edit::Duplicate { .. }) {
+            self.on_changed(db, key);
+        }
+        if let Edit::Rename { db, key } | Edit::Duplicate { db, key } = edit {
+            self.on_changed(db, key);
+        }
+        self.table.write(db, key, edit);
+        if db == SYSTEM {
+            self.system_changed_at = self.table.position();
+        }
+    }
+
+    pub fn flush(&mut self, db: Db) {
+        self.on_replaced([db, db]);
+        self.table.flush(db);
+    }
+
+    pub fn swap(&mut self, first: Db, second: Db) {
+        self.on_replaced([first, second]);
+        self.table.swap(first, second);
+    }
+
+    pub fn savepoint(&mut self) -> Savepoint {
+        let Database { needs, system_changed_at, counters, .. } = *self;
+        Savepoint {
+            table: self.table.savepoint(),
+            effects: self.effects.len(),
+            needs,
+            system_changed_at,
+            counters,
+        }
+    }
+
+    pub fn roll_back(&mut self, to: Savepoint) {
+        self.table.roll_back(to.table);
+        self.effects.truncate(to.effects);
+        self.needs = to.needs;
+        self.system_changed_at = to.system_changed_at;
+        self.counters = to.counters;
+    }
+
+    fn on_changed(&mut self, db: Db, key: &[u8]) {
+        let is_repeated =
+            matches!(self.effects.last(), Some(Effect::Changed(last)) if last.0 == db && last.1 == key);
+        if !self.watches.is_empty() && !is_repeated {
+            self.effects.push(Effect::Changed((db, key.into())));
+        }
+    }
+
+    fn on_replaced(&mut self, dbs: [Db; 2]) {
+        for (db, key) in self.watches.keys() {
+            if dbs.contains(db) && dbs.iter().any(|db| self.table.get(*db, key).is_some()) {
+                self.effects.push(Effect::Changed((*db, key.clone())));
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Executes the calls of clients, and says what each response must wait for.
+
+mod dispatch;
+mod upkeep;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::{Drain, Vec};
+
+use bytes::Bytes;
+use quorate_protocol::Random;
+use quorate_protocol::codec::Malformed;
+use quorate_resp::{MAX_BULK_BYTES, Reply, split_request};
+use quorate_table::{DATABASES, Eviction, Table};
+
+use crate::contract::{Answer, ClientId, Conditions, Environment, Outgoing, Postponed, Response};
+use crate::database::{Counters, Database, Effect};
+use crate::session::Client;
+use crate::settings::{Durability, Settings};
+use crate::users::Users;
+use crate::watches::Watches;
+
+/// A call executes no further request once its replies have this size.
+const ANSWER_BYTES: usize = 256 << 10;
+
+/// A reply may always have this size, however small the cache is.
+const MIN_REPLY_LIMIT: u64 = 64 << 20;
+
+pub struct Engine {
+    pub(crate) db: Database,
+    /// The client whose call is being executed is taken out of its place meanwhile.
+    pub(crate) clients: BTreeMap<ClientId, Option<Box<Client>>>,
+    pub(crate) settings: Settings,
+    pub(crate) users: Users,
+    pub(crate) environment: Box<dyn Environment>,
+    pub(crate) leading_since_ms: u64,
+    /// The responses that the current call has caused so far. They share the fate of its answer.
+    pub(crate) pending: Vec<(ClientId, Response)>,
+    /// The memory that the clients keep in use, except for the one whose call is being executed.
+    pub(crate) pinned_bytes: usize,
+    responses: Vec<Outgoing>,
+    /// The earliest time of the next round of expiry and eviction.
+    upkeep_ms: u64,
+}
+
+impl Engine {
+    pub fn new(table: Table, environment: Box<dyn Environment>, random: Random) -> Self {
+        Engine {
+            db: Database::new(table, random),
+            clients: BTreeMap::new(),
+            settings: Settings::default(),
+            users: Users::default(),
+            environment,
+            leading_since_ms: 0,
+            pending: Vec::new(),
+            pinned_bytes: 0,
+            responses: Vec::new(),
+            upkeep_ms: 0,
+        }
+    }
+
+    pub fn table(&self) -> &Table {
+        &self.db.table
+    }
+
+    pub fn table_mut(&mut self) -> &mut Table {
+        &mut self.db.table
+    }
+
+    /// Replaces the table of an engine that does not lead.
+    pub fn replace_table(&mut self, table: Table) {
+        self.db.table = table;
+    }
+
+    pub fn counters(&self) -> Counters {
+        self.db.counters
+    }
+
+    /// Returns the settings, which are current only while the engine leads.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub fn client_count(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Begins to execute calls. All that the table contains must be committed.
+    pub fn lead(&mut self, now_ms: u64) {
+        self.leading_since_ms = now_ms;
+        self.db.system_changed_at = 0;
+        self.read_system();
+    }
+
+    /// Forgets all clients, and all data that are not replicated. The table must have been rolled back.
+    pub fn follow(&mut self) {
+        self.clients.clear();
+        self.pinned_bytes = 0;
+        self.db.watches = Watches::default();
+        self.read_system();
+        if self.settings.durability == Durability::None {
+            (0..DATABASES).for_each(|db| self.db.table.flush(db));
+            self.db.table.commit(self.db.table.position());
+        }
+    }
+
+    /// Reads the settings and the users from the hidden database.
+    pub(crate) fn read_system(&mut self) {
+        self.settings = Settings::read(&self.db.table);
+        self.db.evicts = self.settings.eviction != Eviction::None;
+        self.users = Users::read(&self.db.table);
+        self.db.table.set_volatile(self.settings.durability == Durability::None);
+    }
+
+    /// Adds a client with the session that its connection presents.
+    ///
+    /// # Errors
+    /// Fails if the session cannot be decoded.
+    pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
+        let client = Client::restore(id, session, now_ms)?;
+        self.detach(id);
+        self.pinned_bytes += client.pinned_bytes();
+        self.clients.insert(id, Some(Box::new(client)));
+        self.db.counters.connections += 1;
+        Ok(())
+    }
+
+    pub fn detach(&mut self, id: ClientId) {
+        if let Some(mut client) = self.clients.remove(&id).flatten() {
+            self.pinned_bytes -= client.pinned_bytes();
+            self.unwatch(&mut client);
+        }
+    }
+
+    /// Executes some of a client's requests, beginning with the first. The [responses](Self::responses) then
+    /// contain the answer.
+    ///
+    /// # Errors
+    /// Fails if the first request cannot be executed under these conditions.
+    pub fn run(
+        &mut self,
+        id: ClientId,
+        requests: &[u8],
+        _waited_ms: u64,
+        conditions: Conditions,
+    ) -> Result<(), Postponed> {
+        let Some(mut client) = self.clients.get_mut(&id).and_then(Option::take) else { return Ok(()) };
+        let position = self.db.table.position();
+        self.db.begin_call(conditions);
+        client.active_ms = conditions.monotonic_ms;
+        self.pinned_bytes -= client.pinned_bytes();
+        let answered = self.answer(&mut client, requests).map(|answer| self.pending.insert(0, (id, answer)));
+        self.pinned_bytes += client.pinned_bytes();
+        self.clients.insert(id, Some(client));
+        self.end_call(position);
+        answered
+    }
+
+    /// Removes and returns the responses. Each client must get its own in this order.
+    pub fn responses(&mut self) -> Drain<'_, Outgoing> {
+        self.responses.drain(..)
+    }
+
+    fn answer(&mut self, client: &mut Client, requests: &[u8]) -> Result<Response, Postponed> {
+        let limit = self.db.conditions.memory_limit.saturating_mul(2).max(MIN_REPLY_LIMIT);
+        let mut reply =
+            Reply::with_limit(client.profile.is_resp3, limit.min(2 * MAX_BULK_BYTES as u64) as usize);
+        let mut args = Vec::new();
+        let mut rest = requests;
+        self.users.log_in_without_password(&mut client.profile);
+        while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
+        {
+            let Some(after) = split_request(rest, &mut args) else { return Ok(Response::Closed) };
+            let dispatched = self.dispatch(client, &rest[..rest.len() - after.len()], &args, &mut reply);
+            self.carry_out_effects();
+            match dispatched {
+                Ok(()) => rest = after,
+                Err(postponed) if rest.len() == requests.len() => return Err(postponed),
+                Err(_) => break,
+            }
+        }
+        let consumed = requests.len() - rest.len();
+        self.db.counters.input_bytes += consumed as u64;
+        self.db.counters.output_bytes += reply.mark() as u64;
+        Ok(Response::Answer(Answer {
+            consumed: consumed as u32,
+            replies: reply.into_bytes().into(),
+            session: client.take_update(),
+            is_authenticated: self.users.is_logged_in(&client.profile),
+            is_subscribed: false,
+            is_tracking: false,
+            closes: client.closes,
+        }))
+    }
+
+    pub(crate) fn carry_out_effects(&mut self) {
+        for effect in self.db.effects.drain(..) {
+            match effect {
+                Effect::Changed(key) => self.db.watches.on_changed(&key),
+            }
+        }
+    }
+
+    /// Releases the pending responses of a call that began at this position of the table.
+    ///
+    /// A response that waits must be void exactly if the call's own mutations are lost. So a call that has
+    /// written waits either for nothing or for all its mutations.
+    fn end_call(&mut self, began_at: u64) {
+        let position = self.db.table.position();
+        let has_written = position != began_at;
+        let needs = match self.settings.durability {
+            _ if self.db.system_changed_at > began_at => position,
+            Durability::Sync if has_written => position,
+            Durability::Sync => self.db.needs.max(self.db.system_changed_at),
+            Durability::Async | Durability::None => 0,
+        };
+        let outgoing = |(client, response)| Outgoing { client, needs, has_written, response };
+        self.responses.extend(self.pending.drain(..).map(outgoing));
+    }
+}

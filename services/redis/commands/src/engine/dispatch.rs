@@ -1,0 +1,138 @@
+//! The way of one request: checks, the queue of a transaction, and the call of the command's function.
+
+use quorate_resp::Reply;
+
+use super::Engine;
+use crate::command::flags::{ANY_KEY, DENY_OOM, NO_TOUCH, NOT_QUEUED, READ, WRITE};
+use crate::command::{Args, Command, Handler};
+use crate::contract::Postponed;
+use crate::error::{Error, Result};
+use crate::registry::resolve;
+use crate::server::transaction::queued_flags;
+use crate::session::Client;
+
+/// No request or transaction may be larger, however much memory the cache has.
+const MAX_REQUEST_BYTES: u64 = 1 << 30;
+
+/// A client may always pin this much, so that a greedy one does not stop the small transactions of others.
+const OWN_PINNED_BYTES: usize = 16 << 10;
+
+impl Engine {
+    pub(super) fn dispatch(
+        &mut self,
+        client: &mut Client,
+        request: &[u8],
+        args: Args,
+        reply: &mut Reply,
+    ) -> core::result::Result<(), Postponed> {
+        let mark = reply.mark();
+        let command = resolve(args)
+            .and_then(|command| self.users.check(&client.profile, command, args).map(|()| command));
+        let is_queued =
+            client.profile.is_in_transaction && command.as_ref().is_ok_and(|it| !it.has(NOT_QUEUED));
+        let (flags, bytes) = match command {
+            Ok(command) if command.name == "exec" => (queued_flags(client), client.queued().len()),
+            Ok(command) => (command.flags, request.len()),
+            Err(_) => (0, 0),
+        };
+        if flags & WRITE != 0 && !is_queued && self.db.conditions.is_throttled {
+            return Err(Postponed::Throttled);
+        }
+        let admitted = command.and_then(|command| {
+            client.last_command = command.name;
+            if is_queued {
+                self.check_pinning(client, bytes)?;
+            }
+            self.admit(flags, bytes, is_queued).map(|()| command)
+        });
+        client.skips_this_reply = core::mem::take(&mut client.profile.skips_next_reply);
+        let outcome = match admitted {
+            Ok(_) if is_queued => {
+                if !client.profile.is_doomed {
+                    client.queue(request);
+                }
+                reply.status(b"QUEUED");
+                Ok(())
+            }
+            Ok(command) => self.invoke(client, command, args, reply),
+            Err(error) => Err(self.reject(client, args, error)),
+        };
+        if self.finish_reply(outcome, mark, reply).is_err() {
+            client.profile.skips_next_reply = client.skips_this_reply;
+            return Err(Postponed::Slow);
+        }
+        if client.profile.is_muted || client.skips_this_reply {
+            reply.truncate(mark);
+        } else if reply.is_full() {
+            reply.truncate(mark);
+            reply.error(b"ERR the command was executed, but its reply is too large for this cache");
+        }
+        Ok(())
+    }
+
+    /// Checks that a client may keep this many more bytes in use. All clients share one budget.
+    pub(crate) fn check_pinning(&self, client: &Client, bytes: usize) -> Result {
+        let own = client.pinned_bytes() + bytes;
+        let budget = self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES);
+        if own > OWN_PINNED_BYTES && (own + self.pinned_bytes) as u64 > budget {
+            return Err("OOM open transactions and watched keys exceed this cache's memory, or 1 GiB".into());
+        }
+        Ok(())
+    }
+
+    /// Checks that there is room for a request, or for a transaction, of this size.
+    fn admit(&mut self, flags: u32, bytes: usize, is_queued: bool) -> Result {
+        if flags & DENY_OOM != 0 && bytes as u64 > self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES) {
+            return Err("OOM the request is larger than the memory of this cache, or than 1 GiB".into());
+        }
+        if !is_queued {
+            self.db.spend_bytes(bytes)?;
+        }
+        if flags & DENY_OOM != 0 { self.make_room() } else { Ok(()) }
+    }
+
+    /// Runs a command that has passed all checks.
+    pub(crate) fn invoke(
+        &mut self,
+        client: &mut Client,
+        command: &Command,
+        args: Args,
+        reply: &mut Reply,
+    ) -> Result {
+        let db = &mut self.db;
+        db.spend(args.len())?;
+        db.selected = client.profile.db;
+        let touches = !command.has(NO_TOUCH) && (!client.profile.never_touches || command.name == "touch");
+        let mut lookups = [0, 0];
+        command.for_each_key(args, &mut |at| {
+            lookups[usize::from(db.open(db.selected, args[at], touches))] += 1;
+        });
+        if command.has(ANY_KEY) {
+            db.needs = db.table.position();
+        }
+        let outcome = match command.handler {
+            Handler::Data(run) => run(db, args, reply),
+            Handler::Server(run) => run(self, client, args, reply),
+            Handler::Subcommands(_) | Handler::Refused(_) => Err(Error::arity(command.name)),
+        };
+        if outcome != Err(Error::Slow) {
+            let counters = &mut self.db.counters;
+            counters.commands += 1;
+            if command.has(READ) {
+                counters.misses += lookups[0];
+                counters.hits += lookups[1];
+            }
+        }
+        outcome
+    }
+
+    /// Replaces the reply since `mark` by the command's error, if it has one. Fails if it must be repeated.
+    pub(crate) fn finish_reply(&mut self, outcome: Result, mark: usize, reply: &mut Reply) -> Result {
+        let Err(error) = outcome else { return Ok(()) };
+        reply.truncate(mark);
+        let Error::Reply(text) = error else { return Err(error) };
+        self.db.counters.errors += 1;
+        reply.error(&text);
+        Ok(())
+    }
+}

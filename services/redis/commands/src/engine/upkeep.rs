@@ -1,0 +1,76 @@
+//! Deletes keys that have expired, and evicts keys when the memory is full.
+
+use quorate_table::Eviction;
+
+use super::Engine;
+use crate::contract::Conditions;
+use crate::error::{OUT_OF_MEMORY, Result};
+use crate::settings::Durability;
+
+/// The most keys that one round deletes, and the pauses after a round that has finished or has not.
+const ROUND_KEYS: usize = 1_000;
+const IDLE_PAUSE_MS: u64 = 50;
+const BUSY_PAUSE_MS: u64 = 2;
+
+/// The cluster's time may jump, so a distant time of expiry is looked at again after this long.
+const MAX_SLEEP_MS: u64 = 10_000;
+
+impl Engine {
+    pub(crate) fn memory_limit(&self) -> u64 {
+        let given = self.db.conditions.memory_limit;
+        self.settings.max_memory.map_or(given, |chosen| chosen.min(given))
+    }
+
+    fn is_full(&self) -> bool {
+        self.db.table.memory() as u64 > self.memory_limit()
+    }
+
+    /// Checks that data may be added, and evicts keys for that if the policy allows it.
+    pub(crate) fn make_room(&mut self) -> Result {
+        if self.db.conditions.is_disk_full && self.settings.durability != Durability::None {
+            return Err("MISCONF the disks of this cache are nearly full, so it takes no more data".into());
+        }
+        while self.is_full() {
+            self.db.spend(8)?;
+            if !self.evict_one() {
+                return Err(OUT_OF_MEMORY);
+            }
+        }
+        Ok(())
+    }
+
+    fn evict_one(&mut self) -> bool {
+        let victim = self.db.table.victim(self.settings.eviction, self.db.random());
+        victim.map(|(db, key)| self.db.evict(db, &key)).is_some()
+    }
+
+    /// Does the work that no request causes.
+    pub fn tick(&mut self, conditions: Conditions) {
+        if conditions.monotonic_ms < self.upkeep_ms || conditions.is_throttled {
+            return;
+        }
+        let position = self.db.table.position();
+        self.db.begin_call(conditions);
+        for (db, key) in self.db.table.expired(conditions.time.expiry_ms, ROUND_KEYS) {
+            self.db.expire(db, &key);
+        }
+        let is_evicting = (0..ROUND_KEYS).all(|_| self.is_full() && self.evict_one());
+        let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
+        self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
+        self.carry_out_effects();
+        self.end_call(position);
+    }
+
+    /// Returns the monotonic time at which [`tick`](Self::tick) has work to do.
+    pub fn wake_ms(&self, conditions: Conditions) -> Option<u64> {
+        let delay_ms = match self.settings.eviction {
+            _ if conditions.is_throttled => return None,
+            eviction if eviction != Eviction::None && self.is_full() => 0,
+            _ => {
+                self.db.table.next_expiry_ms()?.saturating_sub(conditions.time.expiry_ms).min(MAX_SLEEP_MS)
+                    + 1
+            }
+        };
+        Some(self.upkeep_ms.max(conditions.monotonic_ms + delay_ms))
+    }
+}

@@ -1,0 +1,59 @@
+//! How a command can end other than with its reply.
+
+use alloc::borrow::Cow;
+use alloc::string::String;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Error {
+    /// The text of an error reply, with its code. It replaces all that the command has replied so far.
+    Reply(Cow<'static, [u8]>),
+    /// The command has had no effect, and must be repeated on a thread that has time for it.
+    Slow,
+}
+
+pub(crate) type Result<T = ()> = core::result::Result<T, Error>;
+
+pub(crate) const SYNTAX: Error = Error::text("ERR syntax error");
+pub(crate) const WRONG_TYPE: Error =
+    Error::text("WRONGTYPE Operation against a key holding the wrong kind of value");
+pub(crate) const OUT_OF_MEMORY: Error =
+    Error::text("OOM command not allowed when used memory > 'maxmemory'.");
+
+const MAX_WORD_BYTES: usize = 64 << 10;
+
+/// Returns the part of an argument that Redis quotes in an error.
+pub(crate) fn quoted(word: &[u8], max_bytes: usize) -> &[u8] {
+    &word[..word.iter().take(max_bytes).take_while(|byte| **byte != 0).count()]
+}
+
+impl Error {
+    pub const fn text(text: &'static str) -> Self {
+        Error::Reply(Cow::Borrowed(text.as_bytes()))
+    }
+
+    /// Joins the parts of a text that quotes a client's bytes.
+    pub fn joined(parts: &[&[u8]]) -> Self {
+        Error::Reply(parts.concat().into())
+    }
+
+    /// Puts the beginning of a client's word between two texts.
+    pub fn quoting(before: &str, word: &[u8], after: &str) -> Self {
+        Error::joined(&[before.as_bytes(), quoted(word, MAX_WORD_BYTES), after.as_bytes()])
+    }
+
+    pub fn arity(command: &str) -> Self {
+        Error::joined(&[b"ERR wrong number of arguments for '", command.as_bytes(), b"' command"])
+    }
+}
+
+impl From<&'static str> for Error {
+    fn from(text: &'static str) -> Self {
+        Error::text(text)
+    }
+}
+
+impl From<String> for Error {
+    fn from(text: String) -> Self {
+        Error::Reply(text.into_bytes().into())
+    }
+}

@@ -1,0 +1,165 @@
+//! The table of all commands, and the lookup of a request's command in it.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use quorate_resp::{Reply, split_request};
+
+use crate::args::is;
+use crate::command::flags::{ADMIN, DANGEROUS, FAST, READ, REPEATABLE, WRITE};
+use crate::command::{Args, Command, Group, Handler, Keys, data};
+use crate::error::{Error, Result, quoted};
+
+const SLOTS: usize = 1024;
+const MAX_NAME_BYTES: usize = 32;
+
+/// An error quotes about this much of a request.
+const MAX_QUOTED_BYTES: usize = 128;
+
+/// A hash table with linear probing, which the compiler fills.
+static BY_NAME: [Option<&Command>; SLOTS] = {
+    let mut slots = [None; SLOTS];
+    insert(&mut slots, crate::data::GROUPS);
+    insert(&mut slots, crate::server::GROUPS);
+    slots
+};
+
+const fn insert(slots: &mut [Option<&Command>; SLOTS], mut groups: &[Group]) {
+    while let [group, later @ ..] = groups {
+        let mut commands = group.1;
+        while let [command, rest @ ..] = commands {
+            let mut slot = first_slot(command.name.as_bytes());
+            while slots[slot].is_some() {
+                slot = (slot + 1) % SLOTS;
+            }
+            slots[slot] = Some(command);
+            commands = rest;
+        }
+        groups = later;
+    }
+}
+
+const fn first_slot(mut name: &[u8]) -> usize {
+    let mut hash = 0;
+    while let [byte, rest @ ..] = name {
+        hash = (hash * 37 + byte.to_ascii_lowercase() as usize) % SLOTS;
+        name = rest;
+    }
+    hash
+}
+
+fn groups() -> impl Iterator<Item = &'static Group> {
+    crate::data::GROUPS.iter().chain(crate::server::GROUPS)
+}
+
+/// Returns all commands, without their subcommands.
+pub fn commands() -> impl Iterator<Item = &'static Command> {
+    groups().flat_map(|(_, commands)| *commands)
+}
+
+pub(crate) fn by_name(name: &[u8]) -> Option<&'static Command> {
+    let first = (name.len() <= MAX_NAME_BYTES).then(|| first_slot(name))?;
+    let mut probed = (first..).map_while(|slot| BY_NAME[slot % SLOTS]);
+    probed.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Finds a command that is served, by a name such as `get` or `config|get`.
+pub(crate) fn by_full_name(name: &[u8]) -> Option<&'static Command> {
+    let command = by_name(name.split(|byte| *byte == b'|').next()?).filter(|it| it.refusal().is_none())?;
+    [command].into_iter().chain(command.served_subcommands()).find(|command| is(name, command.name))
+}
+
+/// Returns the category of a command's [`Group`].
+pub(crate) fn subject(command: &Command) -> &'static str {
+    let name = command.name.split('|').next();
+    groups().find(|group| group.1.iter().any(|other| Some(other.name) == name)).map_or("", |group| group.0)
+}
+
+/// Returns the ACL categories of a command.
+pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str> {
+    let flagged = |flags, name| if command.has(flags) { name } else { "" };
+    let names = [
+        flagged(READ, "read"),
+        flagged(WRITE, "write"),
+        subject(command),
+        flagged(ADMIN, "admin"),
+        if command.has(FAST) { "fast" } else { "slow" },
+        flagged(ADMIN | DANGEROUS, "dangerous"),
+    ];
+    names.into_iter().filter(|name| !name.is_empty())
+}
+
+/// Returns the subcommand `HELP`, which lists the subcommands of its container.
+pub(crate) const fn help(name: &'static str) -> Command {
+    data(name, 2, REPEATABLE, Keys::None, |_, args, reply| list_subcommands(args, reply))
+}
+
+fn list_subcommands(args: Args, reply: &mut Reply) -> Result {
+    let container = by_name(args[0]).ok_or_else(|| unknown_command(args))?;
+    reply.array(1 + container.served_subcommands().count());
+    reply.status(format!("{} <subcommand>, which is one of:", container.name.to_uppercase()).as_bytes());
+    for command in container.served_subcommands() {
+        let name = command.name[container.name.len() + 1..].to_uppercase();
+        let required = " <arg>".repeat(usize::from(command.arity.unsigned_abs()).saturating_sub(2));
+        let optional = if command.arity < 0 { " [<arg> ...]" } else { "" };
+        reply.status(format!("{name}{required}{optional}").as_bytes());
+    }
+    Ok(())
+}
+
+/// Returns the command or subcommand that a request names.
+pub(crate) fn look_up(args: Args) -> Result<&'static Command> {
+    let mut command = by_name(args[0]).ok_or_else(|| unknown_command(args))?;
+    if let Handler::Subcommands(subcommands) = command.handler {
+        let is_named = |sub: &&Command| match (sub.name.split_once('|'), args.get(1)) {
+            (Some((_, name)), Some(word)) => name.as_bytes().eq_ignore_ascii_case(word),
+            (name, word) => name.is_none() && word.is_none(),
+        };
+        command = subcommands.iter().find(is_named).ok_or_else(|| unknown_subcommand(command, args))?;
+    }
+    Ok(command)
+}
+
+/// Returns the command or subcommand of a request, if it is served and has the right number of arguments.
+pub(crate) fn resolve(args: Args) -> Result<&'static Command> {
+    let command = look_up(args)?;
+    match command.refusal() {
+        Some(reason) => Err(format!("ERR '{}' is not supported: {reason}", command.name).into()),
+        None if command.accepts(args.len()) => Ok(command),
+        None => Err(Error::arity(command.name)),
+    }
+}
+
+fn unknown_command(args: Args) -> Error {
+    let mut words = Vec::new();
+    for word in &args[1..] {
+        let room @ 1.. = MAX_QUOTED_BYTES.saturating_sub(words.len()) else { break };
+        words.extend([b"'", quoted(word, room), b"' "].concat());
+    }
+    let name = quoted(args[0], MAX_QUOTED_BYTES);
+    Error::joined(&[b"ERR unknown command '", name, b"', with args beginning with: ", &words])
+}
+
+fn unknown_subcommand(container: &Command, args: Args) -> Error {
+    let Some(word) = args.get(1) else { return Error::arity(container.name) };
+    let name = args[0].to_ascii_uppercase();
+    Error::joined(&[
+        b"ERR unknown subcommand '",
+        quoted(word, MAX_QUOTED_BYTES),
+        b"'. Try ",
+        &name,
+        b" HELP.",
+    ])
+}
+
+/// Returns true if it does no harm to execute these requests twice.
+pub fn is_repeatable(mut requests: &[u8]) -> bool {
+    let mut args = Vec::new();
+    while let Some(rest) = split_request(requests, &mut args) {
+        if resolve(&args).is_ok_and(|command| !command.has(READ | REPEATABLE)) {
+            return false;
+        }
+        requests = rest;
+    }
+    true
+}

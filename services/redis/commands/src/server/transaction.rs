@@ -1,0 +1,174 @@
+//! `MULTI`, `EXEC` and `WATCH`.
+
+use alloc::collections::btree_map::Entry;
+use alloc::vec::Vec;
+
+use quorate_resp::{Reply, split_request};
+
+use crate::command::flags::*;
+use crate::command::{Args, Command, Handler, Keys, server};
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::registry::resolve;
+use crate::session::Client;
+
+const MAP_ENTRY_BYTES: usize = 80;
+
+const CONTROL: u32 = FAST | NO_SCRIPT | NOT_QUEUED | REPEATABLE;
+
+pub(crate) static COMMANDS: &[Command] = &[
+    server("multi", 1, CONTROL, multi),
+    server("exec", 1, NO_SCRIPT | NOT_QUEUED, exec),
+    server("discard", 1, CONTROL, discard),
+    Command { keys: Keys::Range(1, -1, 1), ..server("watch", -2, CONTROL | NO_TOUCH, watch) },
+    server("unwatch", 1, FAST | NO_SCRIPT | REPEATABLE, unwatch),
+];
+
+/// Returns the memory for a watched key, which both the client and the database keep in a map.
+fn watch_bytes(key: &[u8]) -> usize {
+    2 * (key.len() + MAP_ENTRY_BYTES)
+}
+
+pub(super) fn queued_commands(client: &Client) -> impl Iterator<Item = &'static Command> {
+    let mut rest = client.queued();
+    let mut args = Vec::new();
+    core::iter::from_fn(move || {
+        rest = split_request(rest, &mut args)?;
+        resolve(&args).ok()
+    })
+}
+
+/// Returns the flags of all commands in a client's transaction.
+pub(crate) fn queued_flags(client: &Client) -> u32 {
+    queued_commands(client).fold(0, |flags, command| flags | command.flags)
+}
+
+impl Engine {
+    pub(crate) fn unwatch(&mut self, client: &mut Client) {
+        core::mem::take(&mut client.watched).keys().for_each(|key| self.db.watches.remove(key));
+        client.watched_bytes = 0;
+        client.profile.is_watching = false;
+        client.has_lost_watches = false;
+    }
+
+    pub(crate) fn end_transaction(&mut self, client: &mut Client) {
+        client.take_queued();
+        client.profile.is_in_transaction = false;
+        client.profile.is_doomed = false;
+        self.unwatch(client);
+    }
+
+    /// Records that a request has failed its checks, and returns the error for the client.
+    pub(crate) fn reject(&mut self, client: &mut Client, args: Args, error: Error) -> Error {
+        let Error::Reply(text) = &error else { return error };
+        if !args[0].eq_ignore_ascii_case(b"exec") {
+            client.profile.is_doomed = client.profile.is_in_transaction;
+            client.take_queued();
+            return error;
+        }
+        self.end_transaction(client);
+        Error::joined(&[
+            b"EXECABORT Transaction discarded because of: ",
+            text.strip_prefix(b"ERR ").unwrap_or(text),
+        ])
+    }
+
+    fn are_watches_intact(&mut self, client: &Client) -> bool {
+        client.watched.keys().for_each(|(db, key)| _ = self.db.open(*db, key, false));
+        self.carry_out_effects();
+        !client.has_lost_watches
+            && client.watched.iter().all(|(key, version)| self.db.watches.version(key) == Some(*version))
+    }
+
+    fn run_queued(&mut self, client: &mut Client, mut requests: &[u8], reply: &mut Reply) -> Result {
+        let start = reply.mark();
+        let mut args = Vec::new();
+        let mut count = 0;
+        while let Some(rest) = split_request(requests, &mut args) {
+            let mark = reply.mark();
+            let outcome = resolve(&args).and_then(|command| {
+                self.users.check(&client.profile, command, &args)?;
+                self.invoke(client, command, &args, reply)
+            });
+            self.finish_reply(outcome, mark, reply)?;
+            requests = rest;
+            count += 1;
+        }
+        reply.array_at(start, count);
+        Ok(())
+    }
+}
+
+fn multi(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    if core::mem::replace(&mut client.profile.is_in_transaction, true) {
+        return Err("ERR MULTI calls can not be nested".into());
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    if !client.profile.is_in_transaction {
+        return Err("ERR EXEC without MULTI".into());
+    }
+    if client.profile.is_doomed {
+        engine.end_transaction(client);
+        return Err("EXECABORT Transaction discarded because of previous errors.".into());
+    }
+    engine.db.spend(client.watched.len())?;
+    if !engine.are_watches_intact(client) {
+        engine.end_transaction(client);
+        reply.null_array();
+        return Ok(());
+    }
+    // A transaction that could not be rolled back must not run out of time halfway.
+    if !queued_commands(client).all(|it| it.has(REVERSIBLE) || matches!(it.handler, Handler::Data(_))) {
+        engine.db.spend(usize::MAX)?;
+    }
+    let savepoint = engine.db.savepoint();
+    let requests = client.take_queued();
+    let outcome = engine.run_queued(client, &requests, reply);
+    if outcome.is_ok() {
+        engine.end_transaction(client);
+    } else {
+        engine.db.roll_back(savepoint);
+        client.queue(&requests);
+    }
+    outcome
+}
+
+fn discard(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    if !client.profile.is_in_transaction {
+        return Err("ERR DISCARD without MULTI".into());
+    }
+    engine.end_transaction(client);
+    reply.ok();
+    Ok(())
+}
+
+fn watch(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    if client.profile.is_in_transaction {
+        return Err("ERR WATCH inside MULTI is not allowed".into());
+    }
+    client.profile.is_watching = true;
+    // A client that has sent its transaction already must not have it executed without the watches.
+    let bytes = args[1..].iter().map(|key| watch_bytes(key)).sum();
+    engine.check_pinning(client, bytes).inspect_err(|_| client.has_lost_watches = true)?;
+    // A key that has just been found expired was gone before it was watched.
+    engine.carry_out_effects();
+    for key in &args[1..] {
+        if let Entry::Vacant(place) = client.watched.entry((client.profile.db, key.to_vec())) {
+            let version = engine.db.watches.add(place.key().clone());
+            place.insert(version);
+            client.watched_bytes += watch_bytes(key);
+        }
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn unwatch(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    engine.unwatch(client);
+    reply.ok();
+    Ok(())
+}

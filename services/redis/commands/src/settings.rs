@@ -1,0 +1,176 @@
+//! The settings of a cache, and the table of the parameters through which `CONFIG` reaches them.
+//!
+//! A hash in the hidden database maps the name of each parameter that has been set to its canonical text.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use quorate_resp::parse_integer;
+use quorate_table::{Eviction, Hash, Table};
+
+use crate::args::{is, keyword};
+use crate::database::system_hash;
+
+pub(crate) const SETTINGS_KEY: &[u8] = b"settings";
+
+/// When a write is answered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Durability {
+    /// Once a majority has it on disk.
+    #[default]
+    Sync,
+    /// At once. It is replicated soon afterwards.
+    Async,
+    /// At once. It is never replicated.
+    None,
+}
+
+const DURABILITIES: &[(&str, Durability)] =
+    &[("sync", Durability::Sync), ("async", Durability::Async), ("none", Durability::None)];
+
+const POLICIES: &[(&str, Eviction)] = &[
+    ("volatile-lru", Eviction::VolatileLru),
+    ("volatile-lfu", Eviction::VolatileLfu),
+    ("volatile-random", Eviction::VolatileRandom),
+    ("volatile-ttl", Eviction::VolatileTtl),
+    ("allkeys-lru", Eviction::AllKeysLru),
+    ("allkeys-lfu", Eviction::AllKeysLfu),
+    ("allkeys-random", Eviction::AllKeysRandom),
+    ("noeviction", Eviction::None),
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    pub durability: Durability,
+    pub eviction: Eviction,
+    /// A limit below the memory that the operator has given the cache.
+    pub max_memory: Option<u64>,
+}
+
+impl Settings {
+    pub fn read(table: &Table) -> Self {
+        let mut settings = Settings::default();
+        for (name, value) in system_hash(table, SETTINGS_KEY).into_iter().flat_map(Hash::iter) {
+            if let Some(Parameter { kind: Kind::Stored(set), .. }) = parameter(name) {
+                // A value that only a later release knows leaves the default in place.
+                _ = set(&mut settings, value);
+            }
+        }
+        settings
+    }
+
+    pub fn durability_name(&self) -> &'static str {
+        DURABILITIES.iter().find(|choice| choice.1 == self.durability).map_or("", |choice| choice.0)
+    }
+
+    pub fn eviction_name(&self) -> &'static str {
+        POLICIES.iter().find(|choice| choice.1 == self.eviction).map_or("", |choice| choice.0)
+    }
+}
+
+/// Applies a value and returns its canonical text, or says what is wrong with it.
+type Setter = fn(&mut Settings, &[u8]) -> Result<String, String>;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Stored(Setter),
+    /// The parameter can only be set to the value that it has.
+    ReadOnly,
+    /// The value is kept with the users, as a hash.
+    Password,
+}
+
+pub(crate) struct Parameter {
+    pub name: &'static str,
+    pub default: &'static str,
+    pub kind: Kind,
+}
+
+const fn stored(name: &'static str, default: &'static str, set: Setter) -> Parameter {
+    Parameter { name, default, kind: Kind::Stored(set) }
+}
+
+/// A threshold between two of Redis's encodings. It is remembered, but the table has its own.
+const fn threshold(name: &'static str, default: &'static str) -> Parameter {
+    stored(name, default, |_, word| {
+        Ok(parse_integer(word).ok_or("argument couldn't be parsed into an integer")?.to_string())
+    })
+}
+
+const fn fixed(name: &'static str, default: &'static str) -> Parameter {
+    Parameter { name, default, kind: Kind::ReadOnly }
+}
+
+/// A parameter whose value `CONFIG GET` takes from the host or from other settings.
+const fn derived(name: &'static str) -> Parameter {
+    fixed(name, "")
+}
+
+pub(crate) static PARAMETERS: &[Parameter] = &[
+    stored("durability", "sync", |settings, word| choose(&mut settings.durability, DURABILITIES, word)),
+    stored("maxmemory-policy", "noeviction", |settings, word| choose(&mut settings.eviction, POLICIES, word)),
+    stored("maxmemory", "0", set_max_memory),
+    Parameter { name: "requirepass", default: "", kind: Kind::Password },
+    threshold("hash-max-listpack-entries", "512"),
+    threshold("hash-max-listpack-value", "64"),
+    threshold("hash-max-ziplist-entries", "512"),
+    threshold("hash-max-ziplist-value", "64"),
+    threshold("list-max-listpack-size", "-2"),
+    threshold("list-max-ziplist-size", "-2"),
+    threshold("list-compress-depth", "0"),
+    threshold("set-max-intset-entries", "512"),
+    threshold("set-max-listpack-entries", "128"),
+    threshold("set-max-listpack-value", "64"),
+    threshold("zset-max-listpack-entries", "128"),
+    threshold("zset-max-listpack-value", "64"),
+    threshold("zset-max-ziplist-entries", "128"),
+    threshold("zset-max-ziplist-value", "64"),
+    threshold("stream-node-max-bytes", "4096"),
+    threshold("stream-node-max-entries", "100"),
+    threshold("hll-sparse-max-bytes", "3000"),
+    derived("appendonly"),
+    derived("appendfsync"),
+    derived("port"),
+    fixed("maxclients", "10000"),
+    fixed("cluster-enabled", "no"),
+    fixed("databases", "16"),
+    fixed("notify-keyspace-events", ""),
+    fixed("proto-max-bulk-len", "536870912"),
+    fixed("save", ""),
+    fixed("timeout", "0"),
+];
+
+pub(crate) fn parameter(name: &[u8]) -> Option<&'static Parameter> {
+    PARAMETERS.iter().find(|parameter| is(name, parameter.name))
+}
+
+fn choose<T: Copy>(setting: &mut T, choices: &[(&str, T)], word: &[u8]) -> Result<String, String> {
+    let Some(&(name, value)) = choices.iter().find(|choice| is(word, choice.0)) else {
+        let names: Vec<&str> = choices.iter().map(|choice| choice.0).collect();
+        return Err(format!("argument(s) must be one of the following: {}", names.join(", ")));
+    };
+    *setting = value;
+    Ok(name.into())
+}
+
+fn set_max_memory(settings: &mut Settings, word: &[u8]) -> Result<String, String> {
+    let bytes = parse_memory(word).ok_or("argument must be a memory value")?;
+    settings.max_memory = (bytes > 0).then_some(bytes);
+    Ok(bytes.to_string())
+}
+
+fn parse_memory(word: &[u8]) -> Option<u64> {
+    let (digits, unit) = word.split_at(word.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    let factor: u64 = match &*keyword(if unit.is_empty() { b"b" } else { unit }) {
+        b"b" => 1,
+        b"k" => 1_000,
+        b"m" => 1_000_000,
+        b"g" => 1_000_000_000,
+        b"kb" => 1 << 10,
+        b"mb" => 1 << 20,
+        b"gb" => 1 << 30,
+        _ => return None,
+    };
+    factor.checked_mul(str::from_utf8(digits).ok()?.parse().ok()?)
+}
