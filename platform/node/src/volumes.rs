@@ -25,10 +25,6 @@ pub use folder::{Folder, FolderError, Known};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
 
-/// How much is added to the nice value of the threads that work on blocks. Such a thread gets about a tenth
-/// of a processor that it shares with one normal thread.
-const NICENESS: i32 = 10;
-
 /// How long a block write may take to finish when the member stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -41,19 +37,9 @@ pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(descriptors::for_disk(nodes).min(threads::for_disk(nodes)))
         .thread_name("files")
-        .on_thread_start(lower_priority)
+        .on_thread_start(threads::lower_priority)
         .enable_all()
         .build()
-}
-
-/// Lowers the calling thread's priority. Only Linux has per-thread priorities. The new priority is computed
-/// from the process's, because the thread may have inherited an already lowered priority.
-fn lower_priority() {
-    use rustix::process::{getpid, getpriority_process, setpriority_process};
-    if cfg!(target_os = "linux") {
-        // Errors are ignored: the priority then stays unchanged.
-        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
-    }
 }
 
 /// The volumes of a running member. They stop when this is dropped.

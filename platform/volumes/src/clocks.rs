@@ -73,6 +73,16 @@ pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
     ascending(bases).into_iter().nth_back(majority(voters) - 1)
 }
 
+/// The cluster's time at one moment, in microseconds since the Unix epoch. Both values are equal while a
+/// majority of the clocks agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterTime {
+    /// The timestamp for a write.
+    pub stamp_us: u64,
+    /// The time by which things expire.
+    pub reached_us: u64,
+}
+
 /// One attempt to read the clocks of all voting members of the cluster.
 #[derive(Clone, Copy, Debug)]
 struct Round {
@@ -91,6 +101,8 @@ pub struct Clocks {
     /// The voting members whose clocks differed from the cluster's time by more than `TOLERANCE_MS` when last
     /// read.
     far_off: BTreeSet<u64>,
+    /// A service has asked for the [time](Self::time) since the clocks were last read in the background.
+    pub is_wanted: bool,
 }
 
 /// A change in the clocks since they were last read, to be logged.
@@ -157,6 +169,16 @@ impl Clocks {
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }
 
+    /// Returns the cluster's time by the last readings, or `None` where [`stamp_ms`](Self::stamp_ms) does.
+    pub fn time(&self, now: Now) -> Option<ClusterTime> {
+        let stamp_ms = self.stamp_ms(now)?;
+        let reached_ms = now.monotonic_ms.saturating_add_signed(reached(&self.bases, self.voters)?);
+        let is_disputed = stamp_ms.saturating_sub(reached_ms) > TOLERANCE_MS;
+        let precise = |ms: u64| ms.saturating_mul(1000).saturating_add(now.wall_us % 1000);
+        let reached_us = precise(if is_disputed { reached_ms } else { stamp_ms });
+        Some(ClusterTime { stamp_us: precise(stamp_ms), reached_us })
+    }
+
     /// Returns the earliest time that the clocks of a majority have not passed, expressed as a base (see
     /// `Bases`). Writes are stamped with this time.
     fn not_passed(&self) -> Option<i64> {
@@ -166,5 +188,25 @@ impl Clocks {
     fn jump_ms(&self, now: Now) -> Option<i64> {
         let by_ms = own_base(now).saturating_sub(own_base(self.last?.ended));
         (by_ms.unsigned_abs() > TOLERANCE_MS).then_some(by_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_ahead_makes_nothing_expire() {
+        let time = |seconds: &[u64]| {
+            let now = Now { monotonic_ms: 0, wall_us: seconds[0] * 1_000_000 };
+            let mut clocks = Clocks::default();
+            clocks.record(&[1, 2, 3], &(1..).zip(seconds.iter().map(|it| base(it * 1000, 0))).collect(), now);
+            clocks.time(now).map(|time| [time.stamp_us / 1_000_000, time.reached_us / 1_000_000])
+        };
+        assert_eq!(time(&[101, 100, 100]), Some([101, 101]));
+        assert_eq!(time(&[900, 100, 100]), Some([100, 100]));
+        assert_eq!(time(&[900, 100]), Some([900, 100]));
+        assert_eq!(time(&[100, 900]), Some([900, 100]));
+        assert_eq!(time(&[900]), None);
     }
 }

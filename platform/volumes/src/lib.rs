@@ -40,6 +40,7 @@ mod state;
 pub mod tasks;
 
 pub use blob::{Blob, BlobId, BlockId, FENCE_EPOCHS};
+pub use clocks::ClusterTime;
 pub use error::Error;
 pub use host::{Call, DiskState, FreeSpace, Host, ScrubPosition, Severity, Task};
 pub use member::{Download, Hints, MAX_WRITER_BLOCKS, Options, Removal, Volumes, Writer};

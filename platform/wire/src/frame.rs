@@ -49,12 +49,14 @@ pub enum Kind {
     Tunnel = 8,
     /// The rest of the connection carries the RPCs of the volumes and the services. Needs cluster level 5.
     FileTunnel = 9,
+    /// The rest of the connection carries the sessions of many clients, in order. Needs cluster level 6.
+    SessionTunnel = 10,
 }
 
 impl Kind {
     fn from_byte(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel]
+        [Hello, Message, SnapshotChunk, Request, Response, Ping, Pong, Tunnel, FileTunnel, SessionTunnel]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }

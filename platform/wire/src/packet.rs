@@ -8,6 +8,7 @@
 //! | `Ping`, `Pong` | member ↔ member | round-trip time and liveness of the connection |
 //! | `Tunnel` | member → member | the last packet on its connection: the receiver answers with one byte, and then both sides switch to HTTP/2 |
 //! | `FileTunnel` | member → member | the same, but `Request` and `Response` frames of RPCs follow |
+//! | `SessionTunnel` | member → member | the same, but `Message` frames of clients' sessions follow |
 //!
 //! The body of a `Message` or a `Request` is the rest of the payload. The host passes the body on to its
 //! recipient without decoding it. A request that this release does not know is answered with
@@ -61,6 +62,7 @@ pub enum Packet {
     },
     Tunnel,
     FileTunnel,
+    SessionTunnel,
 }
 
 /// Encodes a consensus core's message as a frame, in place and without an intermediate buffer.
@@ -119,6 +121,7 @@ impl Packet {
             }
             Packet::Tunnel => (Kind::Tunnel, None),
             Packet::FileTunnel => (Kind::FileTunnel, None),
+            Packet::SessionTunnel => (Kind::SessionTunnel, None),
         };
         let mut segments = out.into_segments();
         segments.extend(body.filter(|body| !body.is_empty()).cloned());
@@ -157,6 +160,7 @@ impl Packet {
             Kind::Pong => Packet::Pong { token: input.u64()? },
             Kind::Tunnel => Packet::Tunnel,
             Kind::FileTunnel => Packet::FileTunnel,
+            Kind::SessionTunnel => Packet::SessionTunnel,
         };
         match input.remaining() {
             0 => Ok(packet),

@@ -8,8 +8,8 @@ use std::{panic, process, thread};
 
 use crate::logging;
 
-/// Makes a panic end the process, except in the storage engine or in the parser of an S3 request, where it is
-/// caught. Call this in a process that runs members, once logging is set up.
+/// Makes a panic end the process, except in the storage engine, in a cache or in the parser of an S3 request,
+/// where it is caught. Call this in a process that runs members, once logging is set up.
 pub(crate) fn end_process() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -22,6 +22,9 @@ pub(crate) fn end_process() {
             return tracing::error!(
                 "a request to the S3 port is refused because of a bug, please report it: {panic}"
             );
+        }
+        if quorate_server::is_running_cache() {
+            return tracing::error!("a cache is loaded anew because of a bug, please report it: {panic}");
         }
         let thread = thread::current();
         let name = thread.name().unwrap_or("without a name");

@@ -93,6 +93,10 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
+    /// Called when the member stops gracefully, after it has transferred its leaderships and closed its ports.
+    /// The service may block briefly, to finish what it has begun as a leader.
+    fn hand_over(&self) {}
+
     /// Stops the service's threads, and drops everything that holds a reference to the service.
     fn stop(&self) {}
 }

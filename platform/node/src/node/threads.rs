@@ -31,6 +31,10 @@ const BATCH: usize = 4 * PER_REPLICA;
 const MAPPINGS_PER_THREAD: usize = 4;
 const OTHER_MAPPINGS: usize = 4096;
 
+/// How much is added to the nice value of a thread with a lower priority. Such a thread gets about a tenth
+/// of a processor that it shares with one normal thread.
+const NICENESS: i32 = 10;
+
 #[derive(Debug)]
 pub struct ThreadBudget {
     /// The number of members that run in this process.
@@ -115,6 +119,16 @@ pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         io::Error::new(error.kind(), format!("cannot start a thread: {error}: raise the limit of threads"))
     };
     std::thread::Builder::new().spawn(work).map(drop).map_err(explain)
+}
+
+/// Lowers the calling thread's priority. Only Linux has per-thread priorities. The new priority is computed
+/// from the process's, because the thread may have inherited an already lowered priority.
+pub fn lower_priority() {
+    use rustix::process::{getpid, getpriority_process, setpriority_process};
+    if cfg!(target_os = "linux") {
+        // Errors are ignored: the priority then stays unchanged.
+        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
+    }
 }
 
 /// Starts up to `wanted` threads at the same time, and returns how many could be started.

@@ -71,7 +71,7 @@ impl Phase {
 /// task is aborted.
 #[derive(Clone)]
 pub struct PortOpener {
-    node: Arc<NodeContext>,
+    pub(super) node: Arc<NodeContext>,
     binder: Binder,
     requests: WeakPhase,
     transfers: WeakPhase,

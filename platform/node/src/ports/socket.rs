@@ -79,6 +79,15 @@ impl Socket {
         }
     }
 
+    /// Returns the client's address and this member's, or `None` where [`peer_ip`](Self::peer_ip) does.
+    pub fn addresses(&self) -> Option<[std::net::SocketAddr; 2]> {
+        match self {
+            Socket::Tcp(stream) => Some([stream.peer_addr().ok()?, stream.local_addr().ok()?]),
+            Socket::Tls(stream) => stream.get_ref().0.addresses(),
+            Socket::Unix(_) | Socket::Gone => None,
+        }
+    }
+
     /// Moves the socket to the calling runtime, so that its I/O events need not wake another thread.
     ///
     /// # Errors

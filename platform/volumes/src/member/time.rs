@@ -12,7 +12,7 @@ use core::task::Poll;
 
 use super::owners::owners_in;
 use super::volumes::Volumes;
-use crate::clocks::{self, Bases, Finding};
+use crate::clocks::{self, Bases, ClusterTime, Finding};
 use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Request, Response};
@@ -44,6 +44,16 @@ impl Volumes {
     pub fn clock_offset_ms(&self) -> Option<i64> {
         let now = self.host.now();
         self.state(|state| state.clocks.offset_ms(now))
+    }
+
+    /// Returns the cluster's time without waiting, or `None` if [`stamp_ms`](Self::stamp_ms) must read the
+    /// clocks first. As long as this is called every few seconds, the clocks are read in the background.
+    pub fn time(&self) -> Option<ClusterTime> {
+        let now = self.host.now();
+        self.state(|state| {
+            state.clocks.is_wanted = true;
+            state.clocks.time(now)
+        })
     }
 
     /// Returns the timestamp for a write, in milliseconds since the Unix epoch.
@@ -80,7 +90,9 @@ impl Volumes {
     pub(super) async fn watch_clocks(self) {
         loop {
             let mut interval_ms = INTERVAL_MS;
-            if self.host.level() >= LEVEL && owners_in(&self.host.directory()).next().is_some() {
+            let is_wanted = self.state(|state| core::mem::take(&mut state.clocks.is_wanted))
+                || owners_in(&self.host.directory()).next().is_some();
+            if self.host.level() >= LEVEL && is_wanted {
                 self.read_clocks(Wait::ForAll).await;
                 if !self.state(|state| state.clocks.is_calm()) {
                     interval_ms = SHORT_INTERVAL_MS;

@@ -3,7 +3,6 @@
 //! A member has replicas of some keyspaces. For each other keyspace, it knows which members have a replica,
 //! and relays calls to those members.
 
-mod ports;
 mod readiness;
 mod replicas;
 
@@ -17,7 +16,7 @@ use quorate_kv::{Directory, DirectoryEntry, GroupKind};
 use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder, by_preference};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::metrics::family::Family;
-use quorate_node::ports::{Listener, Port, PortOpener};
+use quorate_node::ports::{GroupPorts, Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service, Task};
 use quorate_storage::{StorageError, Store};
@@ -30,7 +29,6 @@ use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
 use crate::keyspace::shared::{AdminService, Shared};
 use crate::keyspace::{KeyspaceReplica, corruption};
 use crate::metrics::Metrics;
-use ports::KeyspacePorts;
 
 /// The kinds of ports, in the same order as the service's listeners.
 const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::Metrics];
@@ -93,8 +91,8 @@ impl ServiceBuilder for EtcdBuilder {
 struct EtcdService {
     cluster: Arc<Cluster>,
     shared: Arc<Shared>,
-    /// The keyspaces' own ports; `None` while the service is not running.
-    ports: Mutex<Option<KeyspacePorts>>,
+    /// The keyspaces' own ports, and what serves them; `None` while the service is not running.
+    ports: Mutex<Option<(GroupPorts, EtcdFrontend)>>,
 }
 
 impl EtcdService {
@@ -125,7 +123,8 @@ impl Service for EtcdService {
             ports.into_iter().for_each(|port| _ = opener.open(port, frontend.with_kind(kind)));
         }
         opener.open_relays(frontend.with_router(frontend.router.for_members()));
-        *self.ports.lock() = Some(KeyspacePorts::new(frontend, opener.clone()));
+        let ports = GroupPorts::new(GroupKind::Keyspace, "listen-client-urls, for a keyspace", true, opener);
+        *self.ports.lock() = Some((ports, frontend));
         vec![("edge", edge)]
     }
 
@@ -146,7 +145,7 @@ impl Service for EtcdService {
     /// Runs before local replicas stop. Closes the ports of deleted keyspaces, and routes the clients of
     /// keyspaces that are not served here to other members.
     fn before_replicas_change(&self, directory: &Directory) {
-        let deleted = self.ports.lock().as_mut().map(|ports| ports.close_deleted(directory));
+        let deleted = self.ports.lock().as_mut().map(|(ports, _)| ports.close_deleted(directory));
         for name in deleted.unwrap_or_default() {
             self.shared.keyspaces.set_remote(&name, None);
             tracing::info!(keyspace = name, "deleted");
@@ -175,14 +174,14 @@ impl Service for EtcdService {
             if self.is_served_here(entry) {
                 keyspaces.set_remote(name, is_waiting(entry.id).then(|| self.remote(name, entry)));
             }
-            if let Some(ports) = self.ports.lock().as_mut() {
-                ports.update(config, name, entry);
+            if let Some((ports, frontend)) = self.ports.lock().as_mut() {
+                ports.update(name, entry, &|| frontend.with_router(frontend.router.to(name, entry.id)));
             }
         }
     }
 
     fn group_sockets(&self) -> usize {
-        self.ports.lock().as_ref().map_or(0, KeyspacePorts::sockets)
+        self.ports.lock().as_ref().map_or(0, |(ports, _)| ports.sockets())
     }
 
     fn metrics(&self) -> Vec<Family> {

@@ -106,6 +106,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let end = for_each_packet(&mut socket, FrameDecoder::default(), count, |packet, socket| match packet {
         Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Relay)),
         Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Rpc)),
+        Packet::SessionTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Sessions)),
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
@@ -268,7 +269,7 @@ impl InboundConnection<'_> {
                 self.peers.take_pong(self.from, token);
                 Ok(())
             }
-            Packet::Tunnel | Packet::FileTunnel => {
+            Packet::Tunnel | Packet::FileTunnel | Packet::SessionTunnel => {
                 Err(io::Error::other(Malformed("packet: a tunnel within a connection")))
             }
         }

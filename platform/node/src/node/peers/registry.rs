@@ -111,7 +111,7 @@ pub struct Peers {
     /// The limit on incoming connections.
     pub(super) slots: Arc<Slots>,
     /// The handlers of incoming tunnels, indexed by `Purpose`.
-    tunnels: RwLock<[Option<TakeTunnel>; 2]>,
+    tunnels: RwLock<[Option<TakeTunnel>; 3]>,
     /// The instant from which the timestamps in pings are counted.
     started: Instant,
 }

@@ -35,6 +35,8 @@ pub enum Purpose {
     Relay,
     /// Remote calls that the volumes and the services make between members: see [`rpc`](crate::rpc).
     Rpc,
+    /// Carries the sessions of a member's clients to the leaders of their groups, in order.
+    Sessions,
 }
 
 /// The plaintext end of a tunnel. The socket is non-blocking.
@@ -59,6 +61,7 @@ impl Peers {
         let packet = match purpose {
             Purpose::Relay => Packet::Tunnel,
             Purpose::Rpc => Packet::FileTunnel,
+            Purpose::Sessions => Packet::SessionTunnel,
         };
         write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
         match read_some(&mut stream, &mut [0])? {

@@ -1,0 +1,128 @@
+//! Moves bytes between a client's socket and its session.
+//!
+//! This is the path of every request. At the leader, a read costs one poll of one task: a system call that
+//! receives, the command, and a system call that sends.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::BufMut;
+use quorate_budget::{Busy, Client, Standing};
+use quorate_node::ports::socket::Socket;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use crate::session::{Progress, Session};
+use crate::time::monotonic_ms;
+
+/// The input buffer grows by `BUFFER_BYTES` when it has less than `MIN_READ_BYTES` of room.
+const BUFFER_BYTES: usize = 16 << 10;
+const MIN_READ_BYTES: usize = 4 << 10;
+
+/// A connection gives way to others after this many rounds. Each has one read, one call and one write.
+const ROUNDS: usize = 3;
+const ROUND_BYTES: usize = 256 << 10;
+const MAX_SLICES: usize = 128;
+
+/// How long input is discarded after the last reply. Closing a socket with unread input resets the
+/// connection, and the client might then lose that reply.
+const LINGER: Duration = Duration::from_millis(200);
+
+struct Served {
+    socket: Socket,
+    session: Session,
+    client: Client,
+    /// Keeps a client that has logged in from being evicted, however long it is idle.
+    login: Option<Busy>,
+    /// The time by which the client of a closed session must read more of its output.
+    deadline_ms: Option<u64>,
+}
+
+pub async fn serve(socket: Socket, session: Session, client: Client) -> io::Result<()> {
+    let mut served = Served { socket: socket.adopt()?, session, client, login: None, deadline_ms: None };
+    poll_fn(|context| served.poll(context)).await?;
+    drop(served.session);
+    let linger = async {
+        served.socket.shutdown().await?;
+        tokio::io::copy(&mut served.socket, &mut tokio::io::sink()).await
+    };
+    _ = tokio::time::timeout(LINGER, linger).await;
+    Ok(())
+}
+
+impl Served {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        for _ in 0..ROUNDS {
+            let awaits_input = self.wants_input() && self.read(context)?.is_pending();
+            let progress = self.session.advance();
+            self.update_standing();
+            let had_output = !self.session.connection.output().is_empty();
+            let has_written = had_output && self.write(context)?.is_ready();
+            // TLS has a buffer of its own.
+            let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
+            self.session.charge();
+            let until_ms = match progress {
+                Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
+                Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),
+                Progress::Closed => Some(self.closing_deadline_ms()?),
+                Progress::Waiting(until_ms) => until_ms,
+                Progress::Sent => continue,
+            };
+            if !has_written && (awaits_input || !self.wants_input()) && self.session.park(until_ms, context) {
+                return Poll::Pending;
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    fn wants_input(&self) -> bool {
+        !self.session.has_input_ended && self.session.connection.wants_input()
+    }
+
+    fn read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let input = self.session.connection.input();
+        if input.capacity() - input.len() < MIN_READ_BYTES {
+            input.reserve(BUFFER_BYTES);
+        }
+        let read = pin!(self.socket.read_buf(&mut input.limit(ROUND_BYTES))).poll(context);
+        self.session.has_input_ended = match std::task::ready!(read) {
+            // Many clients end TLS without saying so.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => true,
+            read => read? == 0,
+        };
+        Poll::Ready(Ok(()))
+    }
+
+    fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let output = self.session.connection.output();
+        let socket = Pin::new(&mut self.socket);
+        let written = if output.len() == 1 {
+            socket.poll_write(context, &output[0])
+        } else {
+            let slices: Vec<_> = output.iter().take(MAX_SLICES).map(|bytes| IoSlice::new(bytes)).collect();
+            socket.poll_write_vectored(context, &slices)
+        };
+        let count = std::task::ready!(written)?;
+        self.session.connection.on_written(count);
+        self.deadline_ms = None;
+        Poll::Ready(if count == 0 { Err(ErrorKind::WriteZero.into()) } else { Ok(()) })
+    }
+
+    fn update_standing(&mut self) {
+        let is_known = self.session.connection.is_authenticated();
+        if is_known != self.login.is_some() {
+            self.login = is_known.then(|| self.client.begin_request());
+            self.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });
+        }
+    }
+
+    fn closing_deadline_ms(&mut self) -> io::Result<u64> {
+        let now_ms = monotonic_ms();
+        let deadline_ms =
+            *self.deadline_ms.get_or_insert(now_ms + self.client.timeouts().stall.as_millis() as u64);
+        if now_ms < deadline_ms { Ok(deadline_ms) } else { Err(ErrorKind::TimedOut.into()) }
+    }
+}

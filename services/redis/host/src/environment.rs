@@ -1,0 +1,51 @@
+//! What a cache's commands can ask of the member.
+
+use std::sync::Weak;
+
+use quorate_commands::{Environment, Facts};
+use quorate_config::Url;
+use quorate_kv::GroupKind;
+use quorate_node::groups::GroupId;
+use quorate_node::{Cluster, process};
+
+use crate::time::monotonic_us;
+
+pub struct MemberEnvironment {
+    pub cluster: Weak<Cluster>,
+    pub group: GroupId,
+}
+
+impl MemberEnvironment {
+    fn read_facts(&self) -> Option<Facts> {
+        let cluster = self.cluster.upgrade()?;
+        let directory = cluster.directory();
+        let (name, entry) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.group)?;
+        let members = cluster.members();
+        let address = |member| {
+            let mut urls = members.get(member)?.client_urls.iter().filter_map(|url| url.parse::<Url>().ok());
+            let url = urls.find(|url| url.socket_path().is_none() && entry.settings.port != 0)?;
+            Some((url.host().to_owned(), cluster.node.config.keyspace_url(entry.settings.port, &url).port()))
+        };
+        Some(Facts {
+            name: name.to_owned(),
+            address: address(cluster.member()).unwrap_or_default(),
+            replicas: entry
+                .serving()
+                .filter(|member| *member != cluster.member())
+                .filter_map(address)
+                .collect(),
+            process_id: std::process::id(),
+            resident_bytes: process::resident_bytes_and_cpu_ms().0,
+        })
+    }
+}
+
+impl Environment for MemberEnvironment {
+    fn stopwatch_us(&self) -> u64 {
+        monotonic_us()
+    }
+
+    fn facts(&self) -> Facts {
+        self.read_facts().unwrap_or_default()
+    }
+}

@@ -1,0 +1,76 @@
+//! Hands the connections to a cache's port to the threads of caches.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use quorate_budget::{Connections, Standing, Timeouts};
+use quorate_commands::Origin;
+use quorate_node::descriptors::ConnectionBudget;
+use quorate_node::ports::{Accepted, Frontend};
+use quorate_node::{NodeContext, Task};
+
+use crate::route::{Mail, Route};
+use crate::session::Session;
+use crate::shared::Shared;
+
+/// The maximum number of connections that have not logged in, or have sent nothing yet.
+const MAX_STRANGERS: usize = 4096;
+
+/// Bounds what one write copies into the kernel, and so how long it delays other connections.
+const MAX_UNSENT_BYTES: u32 = 256 << 10;
+
+/// Creates the budget that the connections to all caches share.
+pub fn connections(node: &NodeContext) -> Arc<Connections> {
+    let connections = Connections::new("cache clients", 0, MAX_STRANGERS, Timeouts::default());
+    node.descriptors.add(ConnectionBudget {
+        name: "cache_connections",
+        connections: Arc::clone(&connections),
+        is_listening: true,
+    });
+    connections
+}
+
+pub struct CacheFrontend {
+    pub shared: Arc<Shared>,
+    pub route: Arc<Route>,
+    pub connections: Arc<Connections>,
+}
+
+impl Frontend for CacheFrontend {
+    fn connections(&self) -> &Arc<Connections> {
+        &self.connections
+    }
+
+    /// The returned task waits for the rare events, so that the task of the requests need not poll them.
+    fn serve(self: Arc<Self>, Accepted { socket, mut open, .. }: Accepted) -> Task<'static, ()> {
+        Box::pin(async move {
+            socket.limit_unsent(MAX_UNSENT_BYTES);
+            let text = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string();
+            let [address, local_address] = socket.addresses().map(|both| both.map(text)).unwrap_or_default();
+            let id = self.shared.new_id();
+            let session =
+                Session::new(&self.route, id, Origin { address, local_address, is_operator: false });
+            let client = open.client();
+            let thread = self.shared.threads().near(self.route.home, id);
+            let served = thread.spawn(crate::client::serve(socket, session, client.clone()));
+            let evict = async {
+                client.ended().await;
+                self.route.post(id, Mail::Abort);
+            };
+            let drain = async {
+                open.closing().await;
+                self.route.post(id, Mail::Drain);
+            };
+            let demand_login = async {
+                while client.standing() == Standing::Stranger {
+                    tokio::time::sleep(client.timeouts().stall).await;
+                    self.route.post(id, Mail::LoginDue);
+                }
+            };
+            tokio::select! {
+                ended = served => tracing::debug!("a cache client's connection ends: {ended:?}"),
+                _ = async { tokio::join!(evict, drain, demand_login, std::future::pending::<()>()) } => {}
+            }
+        })
+    }
+}

@@ -1,0 +1,38 @@
+//! Caches on a member: threads, sockets and clocks for `quorate-cache`, which makes all decisions.
+//!
+//! ```text
+//!  frontend ─▶ client ─▶ session ──┬───────────────────────▶ runner ─▶ consensus ─▶ journal
+//!                           ▲      └─▶ link to the leader ─▶  │  ▲                     │
+//!                           └──── route ◀──── responses ──────┘  └────── events ───────┘
+//! ```
+//!
+//! | module | there is one for each | it holds |
+//! |---|---|---|
+//! | `client`, `session` | connection | the socket; the `Connection` |
+//! | `route` | cache, also without a replica here | its leader, and this member's sessions |
+//! | `runner`, `journal` | replica | the `Cache`; the group's state |
+//! | `link` | other member and direction | a tunnel |
+//! | `shared` | member | threads, time, and the tables of routes and links |
+//!
+//! Invariants:
+//! 1. A thread of consensus never runs a cache, and never waits for one.
+//! 2. A thread that serves connections never waits for long work of a cache.
+//! 3. Each call gets a response, or its session learns that it may have been lost.
+#![forbid(unsafe_code)]
+
+mod client;
+mod environment;
+mod frontend;
+mod journal;
+mod link;
+mod mailbox;
+mod route;
+mod runner;
+mod service;
+mod session;
+mod shared;
+mod threads;
+mod time;
+
+pub use runner::is_running_cache;
+pub use service::{RedisBuilder, RedisService, Unavailable};

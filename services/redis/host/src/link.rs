@@ -1,0 +1,142 @@
+//! The links between members, which all caches share.
+//!
+//! A member opens one link to each other member. It sends its clients' requests on that link, and gets the
+//! responses and the other member's [claims](crate::route). Nothing is repeated when a link breaks: the one
+//! end tells its sessions, and the other its caches.
+
+mod message;
+mod multiplex;
+mod transport;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_cache::{Address, Input};
+use quorate_commands::{Reason, Response};
+use quorate_node::groups::GroupId;
+use quorate_node::peers::tunnel::{Purpose, Tunnel};
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::Malformed;
+use tokio::sync::Notify;
+
+use crate::route::{Mail, Target};
+use crate::shared::Shared;
+pub use message::Message;
+use multiplex::Outbox;
+
+/// The number that stands for the link of this member's own clients.
+pub const LOCAL_LINK: u64 = 0;
+
+const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
+
+const UNEXPECTED: Malformed = Malformed("message of a cache's link: wrong direction");
+
+/// The sending side of either end of a link.
+#[derive(Default)]
+pub struct Link {
+    outbox: Mutex<Outbox>,
+    filled: Notify,
+}
+
+impl Link {
+    /// Queues a message. Returns false if its client has too much queued, and must be closed.
+    pub fn send(&self, message: Message) -> bool {
+        let is_queued = self.outbox.lock().push(message);
+        self.filled.notify_one();
+        is_queued
+    }
+
+    pub fn respond(&self, group: GroupId, Address { client, attachment, .. }: Address, response: Response) {
+        if !self.send(Message::Response { group, client, attachment, response }) {
+            self.send(Message::Response { group, client, attachment, response: Response::Closed });
+        }
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.outbox.lock().is_empty()
+    }
+}
+
+/// Keeps a link open to each other member.
+pub async fn keep_all(shared: Arc<Shared>) {
+    let mut known = BTreeSet::from([shared.cluster.member()]);
+    loop {
+        for member in shared.cluster.members().iter().filter(|member| known.insert(member.id)) {
+            shared.threads().near(0, member.id).spawn(keep(Arc::clone(&shared), member.id));
+        }
+        tokio::time::sleep(5 * REDIAL_INTERVAL).await;
+    }
+}
+
+async fn keep(shared: Arc<Shared>, member: u64) {
+    let node = &shared.cluster.node;
+    while !shared.cluster.members().is_removed(member) {
+        let peers = Arc::clone(&node.peers);
+        let open = move || peers.open_tunnel(NodeId(member), Purpose::Sessions);
+        if transport::is_alive(node, NodeId(member))
+            && let Ok(Ok(tunnel)) = tokio::task::spawn_blocking(open).await
+        {
+            call(&shared, member, tunnel).await;
+        }
+        tokio::time::sleep(REDIAL_INTERVAL).await;
+    }
+}
+
+/// Runs the end of a link that has the sessions.
+async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
+    let link = Arc::new(Link::default());
+    let target = || Target::Remote(Arc::clone(&link));
+    let mut receive = |message| {
+        match message {
+            Message::Response { group, client, attachment, response } => {
+                shared.route(group).post(client, Mail::Response { attachment, response });
+            }
+            Message::Claim { group, round } => shared.route(group).set_claim(member, round, target()),
+            Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset(member)),
+            _ => return Err(UNEXPECTED),
+        }
+        Ok(())
+    };
+    let Err(error) = transport::run(&shared.cluster.node, &link, tunnel, &mut receive).await;
+    tracing::debug!(to = member, "a link for caches ends: {error}");
+    for route in shared.all_routes() {
+        route.set_claim(member, None, target());
+        route.broadcast(&Mail::Lost(member));
+    }
+    // Idle sessions still refer to the link.
+    *link.outbox.lock() = Outbox::default();
+}
+
+/// Runs the end of a link that has the replicas.
+pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
+    let link = register(&shared, number);
+    let mut receive = |message| {
+        let Message::Request { group, client, attachment, request } = message else { return Err(UNEXPECTED) };
+        let address = Address { link: number, client, attachment };
+        match shared.route(group).runner() {
+            Some(runner) => runner.submit(address, request),
+            None => link.respond(group, address, Response::Detached(Reason::NotServing)),
+        }
+        Ok(())
+    };
+    let Err(error) = transport::run(&shared.cluster.node, &link, tunnel, &mut receive).await;
+    tracing::debug!("another member's link for caches ends: {error}");
+    shared.links.write().remove(&number);
+    for runner in shared.all_routes().iter().filter_map(|route| route.runner()) {
+        runner.inbox.push([Input::LinkClosed(number)]);
+    }
+}
+
+/// Adds a link, and sends it this member's claims. The lock keeps later claims from overtaking these.
+fn register(shared: &Shared, number: u64) -> Arc<Link> {
+    let mut links = shared.links.write();
+    let link = links.entry(number).or_default();
+    for route in shared.all_routes() {
+        if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
+            link.send(Message::Claim { group: route.group, round });
+        }
+    }
+    Arc::clone(link)
+}

@@ -1,0 +1,102 @@
+//! What members say on a link. The payload of a frame is a sequence of these messages. They need level 6.
+
+use bytes::Bytes;
+use quorate_cache::Request;
+use quorate_commands::{ClientId, Response, SessionUpdate};
+use quorate_node::groups::GroupId;
+use quorate_protocol::layout;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// Names the sender, and shows that the link works.
+    Heartbeat {
+        member: u64,
+    },
+    /// The round in which the sender leads a cache, if it does.
+    Claim {
+        group: GroupId,
+        round: Option<u64>,
+    },
+    /// The sender's replica has forgotten all its clients.
+    Reset {
+        group: GroupId,
+    },
+    Request {
+        group: GroupId,
+        client: ClientId,
+        attachment: u32,
+        request: Request,
+    },
+    Response {
+        group: GroupId,
+        client: ClientId,
+        attachment: u32,
+        response: Response,
+    },
+    /// A part of the encoding of a large message. A whole message of the same client cancels that one.
+    Piece {
+        client: ClientId,
+        bytes: Bytes,
+        is_last: bool,
+    },
+}
+
+layout!(enum Message "message of a cache's link" {
+    0 => Heartbeat { member },
+    1 => Claim { group, round },
+    2 => Reset { group },
+    3 => Request { group, client, attachment, request },
+    4 => Response { group, client, attachment, response },
+    5 => Piece { client, bytes, is_last },
+});
+
+impl Message {
+    pub fn client(&self) -> Option<ClientId> {
+        match self {
+            Message::Request { client, .. }
+            | Message::Response { client, .. }
+            | Message::Piece { client, .. } => Some(*client),
+            Message::Heartbeat { .. } | Message::Claim { .. } | Message::Reset { .. } => None,
+        }
+    }
+
+    /// Returns the memory that the message takes.
+    pub fn size(&self) -> usize {
+        let content = match self {
+            Message::Request { request: Request::Call(call), .. } => {
+                call.requests.len() + call.session.as_ref().map_or(0, Bytes::len)
+            }
+            Message::Response { response: Response::Answer(answer), .. } => match &answer.session {
+                SessionUpdate::Keep => answer.replies.len(),
+                SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) => {
+                    answer.replies.len() + bytes.len()
+                }
+            },
+            Message::Response { response: Response::Push(bytes), .. } | Message::Piece { bytes, .. } => {
+                bytes.len()
+            }
+            _ => 0,
+        };
+        size_of::<Message>() + content
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_golden::encodings::{Form, check, variant};
+
+    use super::*;
+
+    #[test]
+    fn the_encodings_are_those_of_level_6() {
+        let messages = [
+            Message::Heartbeat { member: 1 },
+            Message::Claim { group: 1, round: Some(2) },
+            Message::Reset { group: 1 },
+            Message::Request { group: 1, client: 2, attachment: 3, request: Request::Detach },
+            Message::Response { group: 1, client: 2, attachment: 3, response: Response::Closed },
+            Message::Piece { client: 1, bytes: "ab".into(), is_last: true },
+        ];
+        check("tests/encodings/link-level-6.txt", &Form::of(variant), messages);
+    }
+}

@@ -1,0 +1,179 @@
+//! Shares a link fairly among clients. The messages of each client stay in order.
+//!
+//! Small messages go straight into the next frame. Large ones are cut into pieces, and wait in a *lane* of
+//! their client, as do all messages while the link is congested. The lanes take turns.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_commands::{ClientId, Response};
+use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
+
+use super::Message;
+
+const PIECE_BYTES: usize = 64 << 10;
+
+/// A frame takes about this much of small messages, and as much from the lanes.
+const SHARE_BYTES: usize = 128 << 10;
+
+/// A lane of this size takes no pushed message. Other messages come one at a time.
+const MAX_LANE_BYTES: usize = 32 << 20;
+
+/// While all lanes together exceed this size, none may grow beyond a piece.
+const MAX_QUEUED_BYTES: usize = 1 << 30;
+
+const MAX_MESSAGE_BYTES: usize = 2 << 30;
+
+#[derive(Default)]
+struct Lane {
+    messages: VecDeque<Message>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+pub struct Outbox {
+    frame: Writer,
+    lanes: BTreeMap<ClientId, Lane>,
+    queued_bytes: usize,
+    /// The lowest id whose lane has not had its turn.
+    turn: ClientId,
+}
+
+impl Outbox {
+    pub fn is_empty(&self) -> bool {
+        self.frame.is_empty() && self.lanes.is_empty()
+    }
+
+    /// Queues a message. Returns false if its client has too much queued; all of that is then dropped.
+    pub fn push(&mut self, message: Message) -> bool {
+        let size = message.size();
+        let must_wait = size > PIECE_BYTES || self.frame.len() > SHARE_BYTES;
+        let Some(client) = message.client().filter(|client| must_wait || self.lanes.contains_key(client))
+        else {
+            message.encode(&mut self.frame);
+            return true;
+        };
+        let lane = self.lanes.entry(client).or_default();
+        let is_pushed = matches!(message, Message::Response { response: Response::Push(_), .. });
+        if is_pushed && lane.bytes > MAX_LANE_BYTES
+            || self.queued_bytes > MAX_QUEUED_BYTES && lane.bytes + size > PIECE_BYTES
+        {
+            self.queued_bytes -= lane.bytes;
+            self.lanes.remove(&client);
+            return false;
+        }
+        let mut add = |message: Message| {
+            lane.bytes += message.size();
+            self.queued_bytes += message.size();
+            lane.messages.push_back(message);
+        };
+        match size > PIECE_BYTES {
+            true => cut(client, &message, &mut add),
+            false => add(message),
+        }
+        true
+    }
+
+    /// Removes the payload of the next frame.
+    pub fn next_frame(&mut self) -> Writer {
+        let mut frame = std::mem::take(&mut self.frame);
+        let full = frame.len() + SHARE_BYTES;
+        while frame.len() < full && !self.lanes.is_empty() {
+            let Some((&client, lane)) = self.lanes.range_mut(self.turn..).next() else {
+                self.turn = 0;
+                continue;
+            };
+            self.turn = client.wrapping_add(1);
+            let turn_end = frame.len() + PIECE_BYTES;
+            while let Some(message) = lane.messages.pop_front_if(|_| frame.len() < turn_end) {
+                lane.bytes -= message.size();
+                self.queued_bytes -= message.size();
+                message.encode(&mut frame);
+            }
+            if lane.messages.is_empty() {
+                self.lanes.remove(&client);
+            }
+        }
+        frame
+    }
+}
+
+fn cut(client: ClientId, message: &Message, add: &mut dyn FnMut(Message)) {
+    let mut encoded = Writer::new();
+    message.encode(&mut encoded);
+    let mut left = encoded.len();
+    for mut segment in encoded.into_segments() {
+        while !segment.is_empty() {
+            let bytes = segment.split_to(segment.len().min(PIECE_BYTES));
+            left -= bytes.len();
+            add(Message::Piece { client, bytes, is_last: left == 0 });
+        }
+    }
+}
+
+/// The pieces that have arrived of each client's unfinished message.
+#[derive(Default)]
+pub struct Assembly(BTreeMap<ClientId, Vec<u8>>);
+
+impl Assembly {
+    /// Returns the message itself, or the one that it completes.
+    pub fn add(&mut self, message: Message) -> Result<Option<Message>, Malformed> {
+        let mut begun = message.client().and_then(|client| self.0.remove(&client)).unwrap_or_default();
+        let Message::Piece { client, bytes, is_last } = message else { return Ok(Some(message)) };
+        if begun.len() > MAX_MESSAGE_BYTES {
+            return Err(Malformed("message of a cache's link: too large"));
+        }
+        begun.extend_from_slice(&bytes);
+        if is_last {
+            return Reader::whole(begun.into()).map(Some);
+        }
+        self.0.insert(client, begun);
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::codec::Decode;
+
+    use super::*;
+
+    fn pushed(client: ClientId, len: usize) -> Message {
+        Message::Response { group: 1, client, attachment: 1, response: Response::Push(vec![7; len].into()) }
+    }
+
+    fn deliver(outbox: &mut Outbox, assembly: &mut Assembly, frames: usize) -> Vec<Message> {
+        let mut messages = Vec::new();
+        for _ in 0..frames {
+            let mut frame = Reader::new(outbox.next_frame().into_bytes());
+            while frame.remaining() > 0 {
+                messages
+                    .extend(Message::decode(&mut frame).and_then(|it| assembly.add(it)).expect("a message"));
+            }
+        }
+        messages
+    }
+
+    #[test]
+    fn a_large_message_delays_only_its_own_client() {
+        let mut outbox = Outbox::default();
+        let sent = [pushed(1, 1 << 20), pushed(1, 1), pushed(2, 200_000), pushed(3, 1)];
+        assert!(sent.iter().all(|message| outbox.push(message.clone())));
+        assert!(
+            deliver(&mut outbox, &mut Assembly::default(), 20) == [3, 2, 0, 1].map(|at| sent[at].clone())
+        );
+        assert!(outbox.is_empty() && outbox.queued_bytes == 0);
+    }
+
+    #[test]
+    fn a_full_lane_is_dropped_and_the_link_stays_usable() {
+        let mut outbox = Outbox::default();
+        let mut assembly = Assembly::default();
+        assert!(outbox.push(pushed(1, MAX_LANE_BYTES + (1 << 20))));
+        assert!(deliver(&mut outbox, &mut assembly, 1).is_empty());
+        assert!(!outbox.push(pushed(1, 1)));
+        let sent = [pushed(1, 2), pushed(1, 200_000)];
+        assert!(sent.iter().all(|message| outbox.push(message.clone())));
+        assert!(deliver(&mut outbox, &mut assembly, 3) == sent);
+        assert_eq!(outbox.queued_bytes, 0);
+    }
+}

@@ -1,0 +1,128 @@
+//! Carries a link's messages over a tunnel, until that breaks or the other member falls silent.
+
+use std::convert::Infallible;
+use std::io::{self, IoSlice};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
+
+use quorate_node::NodeContext;
+use quorate_node::peers::tunnel::Tunnel;
+use quorate_node::ports::socket::Socket;
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::{Decode, Malformed, Reader};
+use quorate_wire::{FrameDecoder, Kind, encode_frame};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+
+use super::multiplex::Assembly;
+use super::{Link, Message};
+use crate::threads::yield_to_ready;
+
+const READ_BYTES: usize = 64 << 10;
+
+/// Bounds how much a small message finds ahead of it in the kernel.
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECKS_PER_HEARTBEAT: u32 = 2;
+
+/// A link ends after this many checks without input, if the member's own connection to the peer is silent too.
+const SILENT_CHECKS: u32 = 4;
+
+/// Otherwise the link gets this many, because the peer's threads for caches may just lack processor time.
+const MAX_SILENT_CHECKS: u32 = 50;
+
+type Receive<'a> = &'a mut (dyn FnMut(Message) -> Result<(), Malformed> + Send);
+
+#[derive(Default)]
+struct Liveness {
+    peer: AtomicU64,
+    silent_checks: AtomicU32,
+}
+
+pub async fn run(
+    node: &NodeContext,
+    link: &Link,
+    tunnel: Tunnel,
+    receive: Receive<'_>,
+) -> io::Result<Infallible> {
+    let socket = Socket::from_tunnel(tunnel)?;
+    socket.limit_unsent(MAX_UNSENT_BYTES);
+    let (input, output) = tokio::io::split(socket);
+    let liveness = Liveness::default();
+    tokio::select! {
+        biased;
+        ended = read(input, &liveness, receive) => ended,
+        ended = write(output, link) => ended,
+        ended = watch(node, link, &liveness) => ended,
+    }
+}
+
+async fn read(
+    mut input: ReadHalf<Socket>,
+    liveness: &Liveness,
+    receive: Receive<'_>,
+) -> io::Result<Infallible> {
+    let mut decoder = FrameDecoder::default();
+    let mut assembly = Assembly::default();
+    loop {
+        decoder.buffer().reserve(READ_BYTES);
+        if input.read_buf(decoder.buffer()).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        liveness.silent_checks.store(0, Ordering::Relaxed);
+        while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+            // Without a copy, a small reply to a slow client would keep the whole buffer alive.
+            let mut messages = Reader::copying(frame.payload);
+            while messages.remaining() > 0 {
+                match Message::decode(&mut messages)
+                    .and_then(|it| assembly.add(it))
+                    .map_err(io::Error::other)?
+                {
+                    Some(Message::Heartbeat { member }) => liveness.peer.store(member, Ordering::Relaxed),
+                    Some(message) => receive(message).map_err(io::Error::other)?,
+                    None => {}
+                }
+            }
+        }
+        yield_to_ready().await;
+    }
+}
+
+async fn write(mut output: WriteHalf<Socket>, link: &Link) -> io::Result<Infallible> {
+    loop {
+        let payload = link.outbox.lock().next_frame();
+        if payload.is_empty() {
+            link.filled.notified().await;
+            continue;
+        }
+        let segments = encode_frame(Kind::Message, payload).map_err(io::Error::other)?;
+        let mut slices: Vec<_> = segments.iter().map(|segment| IoSlice::new(segment)).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match output.write_vectored(rest).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => IoSlice::advance_slices(&mut rest, count),
+            }
+        }
+        yield_to_ready().await;
+    }
+}
+
+/// Counts checks rather than time, so that a pause of this member is not held against the peer.
+async fn watch(node: &NodeContext, link: &Link, liveness: &Liveness) -> io::Result<Infallible> {
+    loop {
+        link.send(Message::Heartbeat { member: node.identity.member });
+        for _ in 0..CHECKS_PER_HEARTBEAT {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let checks = liveness.silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
+            let peer = NodeId(liveness.peer.load(Ordering::Relaxed));
+            if checks >= MAX_SILENT_CHECKS || checks >= SILENT_CHECKS && !is_alive(node, peer) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+    }
+}
+
+pub fn is_alive(node: &NodeContext, peer: NodeId) -> bool {
+    node.peers.is_connected(peer) && !node.peers.is_silent(peer)
+}

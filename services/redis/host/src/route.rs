@@ -1,0 +1,197 @@
+//! A cache as this member's clients see it: where its leader is, and which sessions it has here.
+//!
+//! A replica that leads *claims* the cache, with its round, on all links. Calls go to the claim with the
+//! highest round. A claim ends with its link, so a leader is known only while it can be reached, and a member
+//! needs no replica to find it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use quorate_commands::{ClientId, Response};
+use quorate_node::groups::GroupId;
+
+use crate::link::Link;
+use crate::mailbox::Mailbox;
+use crate::runner::Runner;
+
+/// The buffers of a cache's clients may take as much memory as its data, and at least this much.
+const MIN_BUFFER_BYTES: u64 = 128 << 20;
+
+/// The way to a replica.
+#[derive(Clone)]
+pub enum Target {
+    Local(Arc<Runner>),
+    Remote(Arc<Link>),
+}
+
+/// A member's claim to lead a cache.
+#[derive(Clone)]
+pub struct Claim {
+    pub member: u64,
+    pub round: u64,
+    pub target: Target,
+}
+
+/// A message to a session.
+#[derive(Clone)]
+pub enum Mail {
+    Response {
+        attachment: u32,
+        response: Response,
+    },
+    Leader(Option<Claim>),
+    /// The link to this member is broken.
+    Lost(u64),
+    /// The replica on this member has forgotten its clients, and their calls must not be repeated.
+    Reset(u64),
+    /// Answer the requests that have been read, and then close.
+    Drain,
+    /// Close, if the client has been refused for lack of a password.
+    LoginDue,
+    /// Close at once.
+    Abort,
+}
+
+pub struct Route {
+    pub group: GroupId,
+    /// The number of the thread that drives the replica.
+    pub home: usize,
+    pub memory_bytes: AtomicU64,
+    pub runner: Mutex<Option<Arc<Runner>>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    claims: Vec<Claim>,
+    sessions: BTreeMap<ClientId, Arc<Mailbox<Mail>>>,
+    /// The sizes of the sessions' large buffers, and their sum.
+    charges: BTreeMap<ClientId, u64>,
+    charged_bytes: u64,
+    is_closed: bool,
+}
+
+impl State {
+    fn leader(&self) -> Mail {
+        Mail::Leader(self.claims.iter().max_by_key(|claim| claim.round).cloned())
+    }
+
+    fn broadcast(&self, mail: &Mail) {
+        self.sessions.values().for_each(|mailbox| mailbox.post(mail.clone()));
+    }
+
+    fn remove(&mut self, client: ClientId) -> Option<Arc<Mailbox<Mail>>> {
+        self.charged_bytes -= self.charges.remove(&client).unwrap_or(0);
+        self.sessions.remove(&client)
+    }
+}
+
+impl Route {
+    pub fn new(group: GroupId, home: usize) -> Route {
+        Route { group, home, memory_bytes: 0.into(), runner: Mutex::default(), state: Mutex::default() }
+    }
+
+    pub fn runner(&self) -> Option<Arc<Runner>> {
+        self.runner.lock().clone()
+    }
+
+    pub fn join(&self, client: ClientId) -> Arc<Mailbox<Mail>> {
+        let mailbox = Arc::new(Mailbox::default());
+        let mut state = self.state.lock();
+        mailbox.post(if state.is_closed { Mail::Abort } else { state.leader() });
+        state.sessions.insert(client, Arc::clone(&mailbox));
+        mailbox
+    }
+
+    pub fn leave(&self, client: ClientId) {
+        self.state.lock().remove(client);
+    }
+
+    pub fn post(&self, client: ClientId, mail: Mail) {
+        if let Some(mailbox) = self.state.lock().sessions.get(&client) {
+            mailbox.post(mail);
+        }
+    }
+
+    pub fn broadcast(&self, mail: &Mail) {
+        self.state.lock().broadcast(mail);
+    }
+
+    /// Records that a member leads in a round, or that it does not lead.
+    pub fn set_claim(&self, member: u64, round: Option<u64>, target: Target) {
+        let mut state = self.state.lock();
+        state.claims.retain(|claim| claim.member != member);
+        if !state.is_closed {
+            state.claims.extend(round.map(|round| Claim { member, round, target }));
+            state.broadcast(&state.leader());
+        }
+    }
+
+    pub fn claimed_round(&self, member: u64) -> Option<u64> {
+        self.state.lock().claims.iter().find(|claim| claim.member == member).map(|claim| claim.round)
+    }
+
+    /// Records the size of a session's buffers. While all together are too large, the largest is aborted.
+    pub fn charge(&self, client: ClientId, bytes: u64) {
+        let limit = self.memory_bytes.load(Ordering::Relaxed).max(MIN_BUFFER_BYTES);
+        let mut state = self.state.lock();
+        if state.sessions.contains_key(&client) {
+            let before = state.charges.insert(client, bytes).unwrap_or(0);
+            state.charged_bytes = state.charged_bytes - before + bytes;
+        }
+        while state.charged_bytes > limit
+            && let Some((&client, &bytes)) = state.charges.iter().max_by_key(|(_, bytes)| **bytes)
+        {
+            tracing::warn!(
+                group = self.group,
+                client,
+                bytes,
+                "a cache's client is closed: its buffers are too large"
+            );
+            state.remove(client).inspect(|mailbox| mailbox.post(Mail::Abort));
+        }
+    }
+
+    /// Aborts all present and future sessions.
+    pub fn close(&self) {
+        let closed = State { is_closed: true, ..State::default() };
+        let before = std::mem::replace(&mut *self.state.lock(), closed);
+        before.broadcast(&Mail::Abort);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn last(mailbox: &Mailbox<Mail>) -> Option<Mail> {
+        let mut mail = Vec::new();
+        mailbox.take(&mut mail);
+        mail.pop()
+    }
+
+    #[test]
+    fn the_claim_with_the_highest_round_leads() {
+        let route = Route::new(1, 0);
+        let mailbox = route.join(1);
+        let leaders = [(7, Some(2)), (8, Some(1)), (7, None), (8, None)].map(|(member, round)| {
+            route.set_claim(member, round, Target::Remote(Arc::default()));
+            let Some(Mail::Leader(claim)) = last(&mailbox) else { panic!("no mail about the leader") };
+            claim.map(|claim| claim.member)
+        });
+        assert_eq!(leaders, [Some(7), Some(7), Some(8), None]);
+    }
+
+    #[test]
+    fn only_the_client_with_the_largest_buffers_is_aborted() {
+        let route = Route::new(1, 0);
+        let mailboxes = [1, 2].map(|client| route.join(client));
+        route.charge(1, MIN_BUFFER_BYTES);
+        route.charge(2, 1);
+        route.charge(1, 1);
+        route.charge(2, MIN_BUFFER_BYTES);
+        assert_eq!(mailboxes.map(|it| matches!(last(&it), Some(Mail::Abort))), [true, false]);
+    }
+}

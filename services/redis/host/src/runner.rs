@@ -1,0 +1,113 @@
+//! Decides which thread runs a replica's cache.
+//!
+//! | work | runs |
+//! |---|---|
+//! | a call that finds the cache free | at once, on the thread that has received it |
+//! | queued inputs, proposals, timers | in a *turn* of the cache's task, after its thread's ready connections |
+//! | loading, slow calls, large inputs | in a turn on a blocking thread, which that task awaits |
+//!
+//! Only the task waits for the cache's lock, and nobody else holds it for long.
+
+mod driver;
+mod inbox;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_cache::{Address, Input, Request};
+use tokio::task::spawn_blocking;
+
+use crate::journal::JournalHost;
+use crate::route::Route;
+use crate::shared::Shared;
+use crate::threads::yield_to_ready;
+use crate::time::Alarm;
+pub use driver::is_running_cache;
+use driver::{Driver, Next};
+pub use inbox::Inbox;
+
+/// How often a thread tries to lock the cache before it queues its call. Most calls take under a microsecond.
+const LOCK_ATTEMPTS: usize = 64;
+
+/// A follower lets entries gather for this long, which saves a wake-up for each.
+const FOLLOWER_PAUSE: Duration = Duration::from_millis(5);
+
+pub struct Runner {
+    pub inbox: Arc<Inbox>,
+    /// Why the replica cannot load its table, if that is so.
+    pub damage: Mutex<Option<String>>,
+    /// `None` once the replica has stopped.
+    driver: Mutex<Option<Driver>>,
+    is_stopping: AtomicBool,
+}
+
+impl Runner {
+    pub fn new(shared: &Arc<Shared>, route: &Arc<Route>, journal: &Arc<JournalHost>) -> Arc<Runner> {
+        Arc::new_cyclic(|runner| Runner {
+            inbox: Arc::clone(&journal.inbox),
+            damage: Mutex::default(),
+            driver: Mutex::new(Some(Driver::new(shared, route, journal, runner))),
+            is_stopping: false.into(),
+        })
+    }
+
+    /// Executes a request, or queues it. It never overtakes a queued input.
+    pub fn submit(&self, address: Address, request: Request) {
+        if matches!(&request, Request::Call(call) if call.requests.len() <= inbox::LONG_BYTES) {
+            for _ in 0..LOCK_ATTEMPTS {
+                match self.driver.try_lock().as_deref_mut() {
+                    Some(Some(driver)) if self.inbox.is_empty() => return driver.call(address, request),
+                    Some(_) => break,
+                    None => std::hint::spin_loop(),
+                }
+            }
+        }
+        self.inbox.push([Input::Request(address, request)]);
+    }
+
+    /// Returns true if the replica could stop now without leaving the outcome of a call open.
+    pub fn is_settled(&self) -> bool {
+        self.driver.try_lock().is_some_and(|driver| driver.as_ref().is_none_or(Driver::is_settled))
+    }
+
+    pub fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.inbox.due.notify_one();
+    }
+
+    /// The cache's task. An idle cache has no timer.
+    pub async fn run(self: Arc<Self>) {
+        let mut alarm = Alarm::default();
+        let mut next = Next::LongTurn;
+        while !self.is_stopping.load(Ordering::SeqCst) {
+            next = if let Next::Wait { until_ms, is_following } = next {
+                match is_following {
+                    true => tokio::time::sleep(FOLLOWER_PAUSE).await,
+                    false => yield_to_ready().await,
+                }
+                let mut due = pin!(self.inbox.due.notified());
+                poll_fn(|context| match due.as_mut().poll(context) {
+                    Poll::Pending if !alarm.poll(until_ms, context) => Poll::Pending,
+                    _ => Poll::Ready(()),
+                })
+                .await;
+                self.turn(false)
+            } else {
+                let runner = Arc::clone(&self);
+                let Ok(next) = spawn_blocking(move || runner.turn(true)).await else { break };
+                next
+            };
+        }
+        let driver = self.driver.lock().take();
+        driver.into_iter().for_each(Driver::stop);
+    }
+
+    fn turn(&self, may_take_long: bool) -> Next {
+        self.driver.lock().as_mut().expect("only the task removes the driver").turn(may_take_long)
+    }
+}

@@ -1,0 +1,315 @@
+//! Gives a [`Cache`] its inputs and limits, and carries out its outputs.
+//!
+//! A panic in a cache costs only its table and its connections. Nothing that it has half done is proposed, so
+//! a new cache can be loaded from the journal.
+
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use quorate_cache::{Address, Cache, Clock, Event, Input, Limits, Output, Request};
+use quorate_commands::Response;
+use quorate_node::replica::apply::KindHost;
+use tokio::task::{AbortHandle, spawn_blocking};
+
+use super::Runner;
+use crate::environment::MemberEnvironment;
+use crate::journal::JournalHost;
+use crate::link::{LOCAL_LINK, Message};
+use crate::route::{Mail, Route, Target};
+use crate::shared::{Shared, secret_number};
+use crate::time::monotonic_ms;
+
+/// The most that all caches of a member have proposed and uncommitted. It bounds how long they delay other
+/// groups in the log. One cache gets at most half of it, and at least `MIN_WINDOW_BYTES`.
+const MAX_PROPOSED_BYTES: usize = 4 << 20;
+const MIN_WINDOW_BYTES: usize = 16 << 10;
+
+/// How long a turn loads, before other inputs are served.
+const LOADING_TURN_MS: u64 = 10;
+
+/// How long a replica leads without a table before it transfers the leadership. The time doubles with each
+/// transfer, because the other replicas may be loading, too.
+const TRANSFER_DELAY_MS: u64 = 300;
+const MAX_DOUBLINGS: usize = 5;
+
+thread_local! {
+    static IS_RUNNING_CACHE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns true if this thread runs a cache, so that a panic will be caught.
+pub fn is_running_cache() -> bool {
+    IS_RUNNING_CACHE.get()
+}
+
+#[derive(Clone, Copy)]
+pub enum Next {
+    LongTurn,
+    /// `is_following` means that no client waits for this replica.
+    Wait {
+        until_ms: Option<u64>,
+        is_following: bool,
+    },
+}
+
+pub struct Driver {
+    cache: Box<Cache>,
+    shared: Arc<Shared>,
+    route: Arc<Route>,
+    journal: Arc<JournalHost>,
+    runner: Weak<Runner>,
+    outputs: Vec<Output>,
+    /// The round in which the cache believes that it leads.
+    round: Option<u64>,
+    /// The offset of the journal that the cache wants to read.
+    reading: Option<u64>,
+    confirmation: Option<AbortHandle>,
+    /// The time by which the next turn is certain to come.
+    turn_ms: u64,
+    /// This cache's part of [`Shared::proposed_bytes`].
+    proposed_bytes: usize,
+    is_damaged: bool,
+    transfer_ms: Option<u64>,
+    transfers: usize,
+}
+
+fn new_cache(shared: &Shared, route: &Route) -> Box<Cache> {
+    let environment = MemberEnvironment { cluster: Arc::downgrade(&shared.cluster), group: route.group };
+    Box::new(Cache::new(Limits::default(), Box::new(environment), std::array::from_fn(|_| secret_number())))
+}
+
+impl Driver {
+    pub fn new(
+        shared: &Arc<Shared>,
+        route: &Arc<Route>,
+        journal: &Arc<JournalHost>,
+        runner: &Weak<Runner>,
+    ) -> Self {
+        Driver {
+            cache: new_cache(shared, route),
+            shared: Arc::clone(shared),
+            route: Arc::clone(route),
+            journal: Arc::clone(journal),
+            runner: Weak::clone(runner),
+            outputs: Vec::new(),
+            round: None,
+            reading: None,
+            confirmation: None,
+            turn_ms: 0,
+            proposed_bytes: 0,
+            is_damaged: false,
+            transfer_ms: None,
+            transfers: 0,
+        }
+    }
+
+    /// Executes a call, and asks for a turn unless the call has left nothing to do.
+    pub fn call(&mut self, address: Address, request: Request) {
+        let position = self.cache.engine().table().position();
+        self.step(Input::Request(address, request));
+        if self.turn_ms != 0
+            && (self.cache.engine().table().position() != position
+                || self.has_long_work()
+                || self.cache.wake_ms().is_some_and(|wake_ms| wake_ms < self.turn_ms))
+        {
+            self.turn_ms = 0;
+            self.journal.inbox.due.notify_one();
+        }
+    }
+
+    pub fn turn(&mut self, may_take_long: bool) -> Next {
+        let Some(inputs) = self.journal.inbox.take(may_take_long) else { return Next::LongTurn };
+        inputs.into_iter().for_each(|input| self.step(input));
+        if may_take_long {
+            self.load();
+        }
+        self.run(Cache::flush);
+        if may_take_long && self.cache.has_slow_call() {
+            self.run(Cache::run_slow_call);
+            self.run(Cache::flush);
+        }
+        let uncommitted_bytes = self.cache.uncommitted_bytes();
+        self.set_proposed(self.round.map_or(0, |_| uncommitted_bytes.min(MAX_PROPOSED_BYTES / 2)));
+        self.transfer_without_table();
+        let until_ms = self.cache.wake_ms().into_iter().chain(self.transfer_ms).min();
+        self.turn_ms = until_ms.unwrap_or(u64::MAX);
+        match self.has_long_work() {
+            true => Next::LongTurn,
+            false => Next::Wait { until_ms, is_following: self.round.is_none() && uncommitted_bytes == 0 },
+        }
+    }
+
+    pub fn is_settled(&self) -> bool {
+        let knows_role = self.round.is_none() || self.journal.replica().leadership.is_leader();
+        knows_role && self.cache.uncommitted_bytes() == 0
+    }
+
+    pub fn stop(mut self) {
+        self.set_round(None);
+        self.set_proposed(0);
+        self.reset_clients();
+        spawn_blocking(move || drop(self.cache));
+    }
+
+    fn has_long_work(&self) -> bool {
+        self.reading.is_some() || self.cache.has_slow_call()
+    }
+
+    fn step(&mut self, input: Input) {
+        match input {
+            Input::Journal(Event::Role { round, .. }) => self.set_round(round),
+            Input::Restored => self.set_damage(None),
+            _ => {}
+        }
+        self.run(|cache, clock, out| cache.step(input, clock, out));
+    }
+
+    fn run(&mut self, work: impl FnOnce(&mut Cache, Clock, &mut Vec<Output>)) {
+        self.update_limits();
+        let was_loaded = self.cache.is_loaded();
+        let mut outputs = std::mem::take(&mut self.outputs);
+        IS_RUNNING_CACHE.set(true);
+        let outcome =
+            catch_unwind(AssertUnwindSafe(|| work(&mut self.cache, self.shared.time.clock(), &mut outputs)));
+        IS_RUNNING_CACHE.set(false);
+        if outcome.is_err() {
+            return self.replace_cache(was_loaded);
+        }
+        outputs.drain(..).for_each(|output| self.carry_out(output));
+        self.outputs = outputs;
+    }
+
+    fn update_limits(&mut self) {
+        let of_others = self.shared.proposed_bytes.load(Ordering::Relaxed) - self.proposed_bytes;
+        let limits = &mut self.cache.limits;
+        limits.memory_bytes = self.route.memory_bytes.load(Ordering::Relaxed);
+        limits.is_disk_full = self.shared.is_disk_full.load(Ordering::Relaxed);
+        limits.window_bytes = match self.journal.replica().unsaved.is_behind() {
+            true => 0,
+            false => {
+                MAX_PROPOSED_BYTES.saturating_sub(of_others).clamp(MIN_WINDOW_BYTES, MAX_PROPOSED_BYTES / 2)
+            }
+        };
+    }
+
+    fn set_proposed(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.proposed_bytes, bytes);
+        self.shared.proposed_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    }
+
+    fn carry_out(&mut self, output: Output) {
+        let replica = self.journal.replica();
+        match output {
+            Output::Respond(address, response) => self.respond(address, response),
+            Output::Propose(entries) => replica.orderer().propose(entries),
+            Output::ProposeAsLeader { round, entry } => {
+                replica.orderer().propose_as_leader(round, vec![entry])
+            }
+            Output::Confirm(id) => self.confirm(id),
+            Output::Read(offset) => self.reading = (!self.is_damaged).then_some(offset),
+            Output::Free(garbage) => drop(spawn_blocking(move || drop(garbage))),
+            Output::Damaged(damage) => self.set_damage(Some(damage.to_string())),
+        }
+    }
+
+    fn respond(&self, address: Address, response: Response) {
+        if address.link == LOCAL_LINK {
+            self.route.post(address.client, Mail::Response { attachment: address.attachment, response });
+        } else if let Some(link) = self.shared.links.read().get(&address.link) {
+            link.respond(self.route.group, address, response);
+        }
+    }
+
+    fn confirm(&mut self, id: u64) {
+        let replica = Arc::clone(self.journal.replica());
+        let inbox = Arc::clone(&self.journal.inbox);
+        let round = self.round;
+        let task = tokio::spawn(async move {
+            // A follower's reads are confirmed, too, and the news of a lost leadership may still be queued.
+            let is_confirmed = replica.confirm_read().await.is_ok()
+                && replica.leadership.is_leader()
+                && Some(replica.leadership.round()) == round;
+            inbox.push([Input::Confirmed { id, is_confirmed }]);
+        });
+        self.confirmation = Some(task.abort_handle());
+    }
+
+    fn load(&mut self) {
+        let end_ms = monotonic_ms() + LOADING_TURN_MS;
+        while let Some(offset) = self.reading.take_if(|_| monotonic_ms() < end_ms) {
+            let chunk = self.journal.state().read().read(offset);
+            match chunk {
+                Ok(chunk) => self.step(Input::Chunk(offset, chunk)),
+                Err(damage) => self.set_damage(Some(damage.to_string())),
+            }
+        }
+    }
+
+    fn set_round(&mut self, round: Option<u64>) {
+        if std::mem::replace(&mut self.round, round) != round
+            && let Some(runner) = self.runner.upgrade()
+        {
+            self.route.set_claim(self.shared.cluster.member(), round, Target::Local(runner));
+            self.shared.broadcast(&Message::Claim { group: self.route.group, round });
+        }
+    }
+
+    fn set_damage(&mut self, damage: Option<String>) {
+        self.is_damaged = damage.is_some();
+        if let Some(damage) = &damage {
+            let group = self.journal.replica().name();
+            tracing::error!(
+                group,
+                "this replica cannot load its data, and leaves the clients to the others: {damage}"
+            );
+        }
+        if let Some(runner) = self.runner.upgrade() {
+            *runner.damage.lock() = damage;
+        }
+    }
+
+    /// Offers the leadership to the other replicas in turn, as long as this one cannot serve.
+    fn transfer_without_table(&mut self) {
+        let has_table = self.cache.is_loaded() && !self.is_damaged;
+        if has_table {
+            self.transfers = 0;
+        }
+        if has_table || self.round.is_none() {
+            self.transfer_ms = None;
+            return;
+        }
+        let now_ms = monotonic_ms();
+        if self.transfer_ms.take_if(|at_ms| now_ms >= *at_ms).is_some() {
+            let replica = self.journal.replica();
+            let peers = &replica.node.peers;
+            let mut others = replica.view.replicas();
+            others.retain(|peer| peers.is_connected(*peer) && !peers.is_silent(*peer));
+            if let Some(peer) = others.iter().nth(self.transfers % others.len().max(1)) {
+                replica.orderer().transfer_leadership(*peer);
+            }
+            self.transfers += 1;
+        }
+        self.transfer_ms.get_or_insert(now_ms + (TRANSFER_DELAY_MS << self.transfers.min(MAX_DOUBLINGS)));
+    }
+
+    fn reset_clients(&self) {
+        self.route.broadcast(&Mail::Reset(self.shared.cluster.member()));
+        self.shared.broadcast(&Message::Reset { group: self.route.group });
+    }
+
+    /// Starts anew after a panic. One that has occurred during loading would only occur again.
+    fn replace_cache(&mut self, was_loaded: bool) {
+        let broken = std::mem::replace(&mut self.cache, new_cache(&self.shared, &self.route));
+        spawn_blocking(move || drop(broken));
+        self.confirmation.take().inspect(AbortHandle::abort);
+        self.reset_clients();
+        self.step(Input::Restored);
+        if !was_loaded {
+            self.reading = None;
+            self.set_damage(Some("replaying its journal has caused a panic".into()));
+        }
+        let end = self.journal.state().read().bounds().end;
+        self.step(Input::Journal(Event::Role { round: self.round, end }));
+    }
+}

@@ -1,0 +1,94 @@
+//! The inputs that wait for a cache. A connection has at most one call here, and entries are dropped when
+//! there are too many, since the cache can read them from its journal.
+
+use parking_lot::Mutex;
+use quorate_cache::{Content, Entry, Event, Input, Request};
+use tokio::sync::Notify;
+
+const MAX_ENTRY_BYTES: usize = 16 << 20;
+
+/// Inputs of more than this size take too long for a thread that serves connections.
+pub const LONG_BYTES: usize = 512 << 10;
+
+#[derive(Default)]
+pub struct Inbox {
+    queue: Mutex<Queue>,
+    /// Signals that the cache needs a turn.
+    pub due: Notify,
+}
+
+#[derive(Default)]
+struct Queue {
+    inputs: Vec<Input>,
+    entry_bytes: usize,
+    /// The size of the pieces of an unfinished batch. They are all replayed with the last one.
+    batch_bytes: usize,
+    is_long: bool,
+}
+
+impl Queue {
+    fn push(&mut self, input: Input) {
+        self.is_long |= match &input {
+            Input::Journal(Event::Appended { offset, end, entry }) => {
+                self.count((end - offset) as usize, entry)
+            }
+            Input::Request(_, Request::Call(call)) => call.requests.len() > LONG_BYTES,
+            // These may roll back or drop a table.
+            Input::Journal(Event::Role { .. }) | Input::Restored => true,
+            _ => false,
+        };
+        self.inputs.push(input);
+    }
+
+    /// Makes room for an entry. Returns true if the entries now take long to replay.
+    fn count(&mut self, bytes: usize, entry: &Entry) -> bool {
+        if self.entry_bytes > MAX_ENTRY_BYTES {
+            self.inputs.retain(|input| !matches!(input, Input::Journal(Event::Appended { .. })));
+            self.entry_bytes = 0;
+        }
+        self.entry_bytes += bytes + size_of::<Input>();
+        let is_long = self.entry_bytes + self.batch_bytes > LONG_BYTES;
+        let is_piece = matches!(entry, Entry::Numbered { content: Content::Piece(_), .. });
+        self.batch_bytes = if is_piece { self.batch_bytes + bytes } else { 0 };
+        is_long
+    }
+}
+
+impl Inbox {
+    pub fn push(&self, inputs: impl IntoIterator<Item = Input>) {
+        let mut queue = self.queue.lock();
+        inputs.into_iter().for_each(|input| queue.push(input));
+        drop(queue);
+        self.due.notify_one();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.queue.lock().inputs.is_empty()
+    }
+
+    /// Removes all inputs. Returns `None` if they would take long and must not.
+    pub fn take(&self, may_take_long: bool) -> Option<Vec<Input>> {
+        let mut queue = self.queue.lock();
+        let empty = Queue { batch_bytes: queue.batch_bytes, ..Queue::default() };
+        (may_take_long || !queue.is_long).then(|| std::mem::replace(&mut *queue, empty).inputs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_inbox_drops_only_older_entries() {
+        let appended = |offset, end| Input::Journal(Event::Appended { offset, end, entry: Entry::Noop });
+        let full = MAX_ENTRY_BYTES as u64;
+        let inbox = Inbox::default();
+        inbox.push([appended(0, full), Input::LinkClosed(1), appended(full, full + 1)]);
+        assert!(inbox.take(false).is_none());
+        let inputs = inbox.take(true).expect("the inputs");
+        assert!(matches!(
+            inputs[..],
+            [Input::LinkClosed(1), Input::Journal(Event::Appended { offset: 1.., .. })]
+        ));
+    }
+}

@@ -1,0 +1,222 @@
+//! Caches as a [`Service`] of a member.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_budget::Connections;
+use quorate_cache::Journal;
+use quorate_commands::Origin;
+use quorate_config::Config;
+use quorate_kv::{Directory, GroupKind};
+use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
+use quorate_node::groups::GroupId;
+use quorate_node::peers::tunnel::Purpose;
+use quorate_node::ports::{Frontend, GroupPorts, Listener, Port, PortOpener};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::{Cluster, Service};
+use quorate_storage::{StorageError, Store};
+
+use crate::frontend::{self, CacheFrontend};
+use crate::journal::JournalHost;
+use crate::link;
+use crate::route::Route;
+use crate::runner::Runner;
+use crate::session::{Progress, Session};
+use crate::shared::Shared;
+
+/// How long a replica that stops waits for the outcome of its last calls.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The limits of an operator's requests.
+const EXECUTE_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_REPLY_BYTES: usize = 64 << 20;
+
+/// Not all requests were answered. They may have been executed. The text says why.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unavailable(pub String);
+
+pub struct RedisBuilder;
+
+impl ServiceBuilder for RedisBuilder {
+    fn listeners(&self, _: &Config) -> Vec<Listener> {
+        Vec::new()
+    }
+
+    fn replay(&self, replay: Replay<'_>) -> ReplayResult {
+        replay.run(Journal::<Store>::default())
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        Arc::new(RedisService {
+            shared: Shared::new(cluster),
+            ports: Mutex::default(),
+            connections: OnceLock::new(),
+        })
+    }
+}
+
+pub struct RedisService {
+    shared: Arc<Shared>,
+    /// `None` while the service is not running.
+    ports: Mutex<Option<GroupPorts>>,
+    /// Created with the first port, since it takes file descriptors from the other services.
+    connections: OnceLock<Arc<Connections>>,
+}
+
+impl RedisService {
+    /// Executes encoded requests in a new session of an operator, and returns the replies in RESP2.
+    ///
+    /// # Errors
+    /// Fails if the cache has no leader, or if that is lost meanwhile.
+    pub async fn execute(&self, group: GroupId, requests: Bytes) -> Result<Bytes, Unavailable> {
+        let route = self.shared.route(group);
+        let origin = Origin { is_operator: true, ..Origin::default() };
+        let mut session = Session::new(&route, self.shared.new_id(), origin);
+        session.connection.input().extend_from_slice(&requests);
+        let replies = async { tokio::time::timeout(EXECUTE_TIMEOUT, collect_replies(session)).await };
+        match self.shared.threads().get(route.home).spawn(replies).await {
+            Ok(Ok(replies)) => replies.map_err(|why| Unavailable(why.into())),
+            Ok(Err(_)) => Err(Unavailable("the cache has not answered in time".into())),
+            Err(_) => Err(Unavailable("the member stops".into())),
+        }
+    }
+
+    /// Returns why this member's replica of a cache cannot load its data, if that is so.
+    pub fn damage(&self, group: GroupId) -> Option<String> {
+        self.runner(group)?.damage.lock().clone()
+    }
+
+    fn runner(&self, group: GroupId) -> Option<Arc<Runner>> {
+        self.shared.routes.read().get(&group)?.runner()
+    }
+
+    fn frontend(&self, route: &Arc<Route>) -> Arc<dyn Frontend> {
+        let connections = self.connections.get_or_init(|| frontend::connections(&self.shared.cluster.node));
+        Arc::new(CacheFrontend {
+            shared: Arc::clone(&self.shared),
+            route: Arc::clone(route),
+            connections: Arc::clone(connections),
+        })
+    }
+}
+
+async fn collect_replies(mut session: Session) -> Result<Bytes, &'static str> {
+    let mut replies = Vec::new();
+    session.has_input_ended = true;
+    poll_fn(|context| {
+        let progress = session.advance();
+        let before = replies.len();
+        session.connection.output().iter().for_each(|bytes| replies.extend_from_slice(bytes));
+        session.connection.on_written(replies.len() - before);
+        Poll::Ready(match progress {
+            _ if replies.len() > MAX_REPLY_BYTES => Err("the cache's replies are too large"),
+            Progress::Closed if session.connection.is_idle() => Ok(std::mem::take(&mut replies).into()),
+            Progress::Closed => Err("the cache has no leader that serves it, or has just lost it"),
+            Progress::Aborted => Err("the cache has been deleted"),
+            Progress::Waiting(until_ms) if replies.len() == before && session.park(until_ms, context) => {
+                return Poll::Pending;
+            }
+            Progress::Waiting(_) | Progress::Sent => {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        })
+    })
+    .await
+}
+
+fn await_handover(is_done: &mut dyn FnMut() -> bool) {
+    let deadline = Instant::now() + HANDOVER_TIMEOUT;
+    while !is_done() && Instant::now() < deadline {
+        std::thread::sleep(HANDOVER_INTERVAL);
+    }
+}
+
+impl Service for RedisService {
+    fn start(self: Arc<Self>, _: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
+        *self.ports.lock() =
+            Some(GroupPorts::new(GroupKind::Cache, "listen-client-urls, for a cache", false, opener));
+        let shared = Arc::clone(&self.shared);
+        let take = move |tunnel| {
+            let number = shared.new_id();
+            shared.threads().near(0, number).spawn(link::serve(Arc::clone(&shared), number, tunnel));
+        };
+        self.shared.cluster.node.peers.set_tunnels(Purpose::Sessions, Some(Box::new(take)));
+        Vec::new()
+    }
+
+    fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
+        let journal = Arc::new(JournalHost::new(new.replica, new.replica.files.restore(new.store)?));
+        let route = self.shared.route(new.replica.id);
+        route.memory_bytes.store(new.settings.quota_bytes, Ordering::Relaxed);
+        let runner = Runner::new(&self.shared, &route, &journal);
+        *route.runner.lock() = Some(Arc::clone(&runner));
+        let home = self.shared.threads().get(route.home).clone();
+        Ok(Hosted {
+            on_start: Box::new(move || drop(home.spawn(runner.run()))),
+            on_stop: Box::new(move || _ = route.runner.lock().take().inspect(|runner| runner.stop())),
+            ..Hosted::new(&journal)
+        })
+    }
+
+    /// Closes the ports and the connections of deleted caches.
+    fn before_replicas_change(&self, directory: &Directory) {
+        let deleted = self.ports.lock().as_mut().map(|ports| ports.close_deleted(directory));
+        deleted.into_iter().flatten().for_each(|name| tracing::info!(cache = name, "deleted"));
+        let listed: BTreeSet<_> = directory.of_kind(GroupKind::Cache).map(|(_, entry)| entry.id).collect();
+        let mut routes = self.shared.routes.write();
+        let unlisted = routes.extract_if(..=directory.last_id(), |group, _| !listed.contains(group));
+        unlisted.for_each(|(_, route)| route.close());
+    }
+
+    fn before_replica_stops(&self, group: GroupId) {
+        let Some((runner, replica)) = self.runner(group).zip(self.shared.cluster.first.other(group)) else {
+            return;
+        };
+        await_handover(&mut || {
+            replica.view.successor().inspect(|successor| replica.orderer().transfer_leadership(*successor));
+            !replica.leadership.is_leader() && runner.is_settled()
+        });
+    }
+
+    fn after_replicas_change(&self, directory: &Directory, _: &dyn Fn(GroupId) -> bool) {
+        for (name, entry) in directory.of_kind(GroupKind::Cache) {
+            // A member without a replica needs its links, too.
+            self.shared.threads();
+            let route = self.shared.route(entry.id);
+            let memory_bytes = entry.settings.quota_bytes;
+            if route.memory_bytes.swap(memory_bytes, Ordering::Relaxed) != memory_bytes {
+                route.runner().inspect(|runner| runner.inbox.due.notify_one());
+            }
+            if let Some(ports) = self.ports.lock().as_mut() {
+                ports.update(name, entry, &|| self.frontend(&route));
+            }
+        }
+    }
+
+    fn group_sockets(&self) -> usize {
+        self.ports.lock().as_ref().map_or(0, GroupPorts::sockets)
+    }
+
+    fn hand_over(&self) {
+        let mut runners: Vec<_> =
+            self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
+        await_handover(&mut || {
+            runners.retain(|runner| !runner.is_settled());
+            runners.is_empty() && self.shared.links.read().values().all(|link| link.is_idle())
+        });
+    }
+
+    fn stop(&self) {
+        *self.ports.lock() = None;
+        self.shared.stop();
+    }
+}

@@ -1,0 +1,154 @@
+//! Runs a [`Connection`]: sends its calls to the leader, and gives it the responses. It knows no socket.
+
+use std::sync::Arc;
+use std::task::Context;
+
+use quorate_cache::{Address, Connection, Request, Step};
+use quorate_commands::{ClientId, Origin, new_session};
+
+use crate::link::{LOCAL_LINK, Message};
+use crate::mailbox::Mailbox;
+use crate::route::{Claim, Mail, Route, Target};
+use crate::time::{Alarm, monotonic_ms};
+
+/// Buffers are charged in these units, so that small requests cost no lock.
+const CHARGE_UNIT_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// A request has been sent, and another may be due.
+    Sent,
+    /// Nothing is to be done until there is input or mail, or until this time.
+    Waiting(Option<u64>),
+    /// The remaining output is the last.
+    Closed,
+    /// The remaining output must be dropped.
+    Aborted,
+}
+
+pub struct Session {
+    pub connection: Connection,
+    /// No more input will be read.
+    pub has_input_ended: bool,
+    id: ClientId,
+    route: Arc<Route>,
+    mailbox: Arc<Mailbox<Mail>>,
+    /// A buffer for the mail, which is reused.
+    mail: Vec<Mail>,
+    leader: Option<Claim>,
+    /// The replica to which the session was last presented.
+    attached: Option<Target>,
+    alarm: Alarm,
+    charged_bytes: usize,
+    is_aborted: bool,
+}
+
+impl Session {
+    pub fn new(route: &Arc<Route>, id: ClientId, origin: Origin) -> Session {
+        Session {
+            connection: Connection::new(new_session(origin)),
+            has_input_ended: false,
+            id,
+            route: Arc::clone(route),
+            mailbox: route.join(id),
+            mail: Vec::new(),
+            leader: None,
+            attached: None,
+            alarm: Alarm::default(),
+            charged_bytes: 0,
+            is_aborted: false,
+        }
+    }
+
+    /// Takes one step. A call to a leader on this member is often answered within it.
+    pub fn advance(&mut self) -> Progress {
+        let now_ms = monotonic_ms();
+        self.take_mail(now_ms);
+        if self.is_aborted {
+            return Progress::Aborted;
+        }
+        match self.connection.poll(self.leader.as_ref().map(|claim| claim.member), now_ms) {
+            Step::Send { attachment, request, .. } => {
+                self.send(attachment, request);
+                self.take_mail(now_ms);
+                Progress::Sent
+            }
+            Step::Wait(_) if self.has_input_ended && !self.is_owed_answers() => {
+                self.connection.close();
+                self.advance()
+            }
+            Step::Wait(until_ms) => Progress::Waiting(until_ms),
+            Step::Close => Progress::Closed,
+        }
+    }
+
+    /// Decides whether a session outlives its input. A client may close its own direction, and then read.
+    fn is_owed_answers(&self) -> bool {
+        !self.connection.is_idle()
+    }
+
+    /// Has the task woken by mail, or at the given time. Returns false if either has come already.
+    pub fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
+        !self.alarm.poll(until_ms, context) && self.mailbox.park(context)
+    }
+
+    /// Charges the buffers to the cache's budget.
+    pub fn charge(&mut self) {
+        let bytes = self.connection.memory() / CHARGE_UNIT_BYTES * CHARGE_UNIT_BYTES;
+        if std::mem::replace(&mut self.charged_bytes, bytes) != bytes {
+            self.route.charge(self.id, bytes as u64);
+        }
+    }
+
+    fn take_mail(&mut self, now_ms: u64) {
+        self.mailbox.take(&mut self.mail);
+        let connection = &mut self.connection;
+        for mail in self.mail.drain(..) {
+            match mail {
+                Mail::Response { attachment, response } => {
+                    connection.on_response(attachment, response, now_ms)
+                }
+                Mail::Leader(leader) => self.leader = leader,
+                Mail::Lost(member) if connection.member() == Some(member) => connection.on_lost(now_ms),
+                Mail::Reset(member) if connection.member() == Some(member) => connection.close(),
+                Mail::Lost(_) | Mail::Reset(_) => {}
+                Mail::Drain => self.has_input_ended = true,
+                // A client that has sent nothing may be in a pool, and may need no password.
+                Mail::LoginDue => {
+                    self.is_aborted |=
+                        self.attached.is_some() && connection.is_idle() && !connection.is_authenticated();
+                }
+                Mail::Abort => self.is_aborted = true,
+            }
+        }
+    }
+
+    fn send(&mut self, attachment: u32, request: Request) {
+        if matches!(&request, Request::Call(call) if call.session.is_some()) {
+            self.attached = self.leader.as_ref().map(|claim| claim.target.clone());
+        }
+        let client = self.id;
+        match &self.attached {
+            Some(Target::Local(runner)) => {
+                runner.submit(Address { link: LOCAL_LINK, client, attachment }, request)
+            }
+            Some(Target::Remote(link)) => {
+                let message = Message::Request { group: self.route.group, client, attachment, request };
+                if !link.send(message) {
+                    self.connection.close();
+                }
+            }
+            None => {}
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.connection.close();
+        if let Step::Send { attachment, request, .. } = self.connection.poll(None, monotonic_ms()) {
+            self.send(attachment, request);
+        }
+        self.route.leave(self.id);
+    }
+}

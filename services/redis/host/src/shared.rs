@@ -1,0 +1,119 @@
+//! What all caches of a member share. None of it runs until the cluster has a cache.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use quorate_commands::ClientId;
+use quorate_node::Cluster;
+use quorate_node::disk_limits::Capacity;
+use quorate_node::groups::GroupId;
+use quorate_node::workers::Worker;
+use ring::rand::{SystemRandom, generate};
+
+use crate::link::{self, Link, Message};
+use crate::route::Route;
+use crate::threads::Threads;
+use crate::time::Time;
+
+const DISK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub struct Shared {
+    pub cluster: Arc<Cluster>,
+    pub time: Arc<Time>,
+    pub routes: RwLock<BTreeMap<GroupId, Arc<Route>>>,
+    /// The links that other members have opened, by their numbers.
+    pub links: RwLock<BTreeMap<u64, Arc<Link>>>,
+    /// The bytes that all leaders on this member have proposed, and that are not committed.
+    pub proposed_bytes: AtomicUsize,
+    pub is_disk_full: AtomicBool,
+    next_id: AtomicU64,
+    threads: OnceLock<Threads>,
+}
+
+/// Returns a number that clients cannot predict.
+pub fn secret_number() -> u64 {
+    u64::from_le_bytes(generate(&SystemRandom::new()).expect("the system has random numbers").expose())
+}
+
+impl Shared {
+    pub fn new(cluster: &Arc<Cluster>) -> Arc<Shared> {
+        Arc::new(Shared {
+            cluster: Arc::clone(cluster),
+            time: Arc::default(),
+            routes: RwLock::default(),
+            links: RwLock::default(),
+            proposed_bytes: 0.into(),
+            is_disk_full: false.into(),
+            next_id: (1 + (secret_number() >> 12)).into(),
+            threads: OnceLock::new(),
+        })
+    }
+
+    /// Returns a new id for a client or a link. Each process counts from a random one of 2^52 numbers, so
+    /// members need not agree on ranges.
+    pub fn new_id(&self) -> ClientId {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns the threads. The first call starts them, and the background tasks.
+    pub fn threads(self: &Arc<Self>) -> &Threads {
+        self.threads.get_or_init(|| {
+            let node = &self.cluster.node;
+            let threads = Threads::start(&node.runtime);
+            let spawn = |worker: Worker| _ = node.workers.spawn(threads.get(0), worker);
+            spawn(("cache-links", Box::pin(link::keep_all(Arc::clone(self)))));
+            if let Some(access) = self.cluster.volumes() {
+                let follow = Arc::clone(&self.time).follow(access.volumes);
+                node.spawn_when_ready(&access.runtime, ("cache-time", Box::pin(follow)));
+            }
+            spawn(("cache-space", Box::pin(Arc::clone(self).watch_disks())));
+            threads
+        })
+    }
+
+    /// Returns the route of a cache. It is created on demand, because a leader may announce itself before
+    /// this member's directory lists its cache.
+    pub fn route(&self, group: GroupId) -> Arc<Route> {
+        if let Some(route) = self.routes.read().get(&group) {
+            return Arc::clone(route);
+        }
+        let mut routes = self.routes.write();
+        let home = routes.last_key_value().map_or(0, |(_, last)| last.home + 1);
+        Arc::clone(routes.entry(group).or_insert_with(|| Arc::new(Route::new(group, home))))
+    }
+
+    pub fn all_routes(&self) -> Vec<Arc<Route>> {
+        self.routes.read().values().cloned().collect()
+    }
+
+    pub fn broadcast(&self, message: &Message) {
+        self.links.read().values().for_each(|link| _ = link.send(message.clone()));
+    }
+
+    async fn watch_disks(self: Arc<Self>) {
+        loop {
+            let shared = Arc::clone(&self);
+            let measure = move || {
+                let config = &shared.cluster.node.config;
+                let folders = config.wal_dir.iter().chain([&config.data_dir]);
+                let is_full = folders.filter_map(|it| Capacity::of(it)).any(|it| it.spare_bytes.is_none());
+                if !shared.is_disk_full.swap(is_full, Ordering::Relaxed) && is_full {
+                    tracing::warn!(
+                        "the disk is nearly full: the caches that this member leads take no new data"
+                    );
+                }
+            };
+            _ = tokio::task::spawn_blocking(measure).await;
+            tokio::time::sleep(DISK_INTERVAL).await;
+        }
+    }
+
+    pub fn stop(&self) {
+        self.threads.get().inspect(|threads| threads.stop());
+        let routes = std::mem::take(&mut *self.routes.write());
+        routes.values().for_each(|route| route.close());
+    }
+}
