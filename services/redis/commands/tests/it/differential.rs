@@ -1,0 +1,106 @@
+//! Sends random commands to the engine and to an *oracle*, a genuine server, and compares replies and data.
+//!
+//! The grammar comes from the oracle's `COMMAND DOCS`, so a new command is covered as soon as it is served.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `REDIS_SERVER`, `VALKEY_SERVER` | the programs of Redis 7.2 and Valkey 9.1 |
+//! | `DIFFERENTIAL_STEPS` | the number of commands or transactions to draw |
+//! | `DIFFERENTIAL_SEED` | the seed |
+//! | `DIFFERENTIAL_GROUPS` | the groups or commands to draw, such as `sorted-set,list,sort` |
+
+mod canonical;
+mod compare;
+mod draw;
+mod exceptions;
+mod frames;
+mod grammar;
+mod request;
+mod search;
+mod servers;
+mod values;
+
+use quorate_resp::Frame;
+
+use self::exceptions::{Excuse, valkey_has_changed};
+use self::grammar::Grammar;
+use self::request::Request;
+use self::search::{Options, search};
+use self::servers::{Process, Quorate, Server};
+
+fn assert_agrees(subject: &mut dyn Server, oracle: &mut Process, excuse: Option<Excuse>) {
+    let findings = search(subject, oracle, &Options { excuse, ..Options::from_environment() });
+    assert!(findings.is_empty(), "{} findings:\n\n{}", findings.len(), findings.join("\n\n"));
+}
+
+#[test]
+fn replies_and_data_are_those_of_redis() {
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    assert_agrees(&mut Quorate::new(), &mut oracle, None);
+}
+
+#[test]
+fn replies_and_data_are_those_of_valkey() {
+    let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
+    assert_agrees(&mut Quorate::new(), &mut oracle, Some(valkey_has_changed));
+}
+
+#[test]
+#[ignore = "it tests only the generator and the exceptions, so run it after changing those"]
+fn redis_agrees_with_both_oracles() {
+    let Some(mut subject) = Process::start("REDIS_SERVER") else { return };
+    for (variable, excuse) in [("REDIS_SERVER", None), ("VALKEY_SERVER", Some(valkey_has_changed as Excuse))]
+    {
+        let Some(mut oracle) = Process::start(variable) else { return };
+        assert_agrees(&mut subject, &mut oracle, excuse);
+    }
+}
+
+#[test]
+fn arities_keys_and_flags_are_those_of_redis() {
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let mut subject = Quorate::new();
+    let mut findings = Vec::new();
+    for Grammar { name, .. } in Grammar::read_all(&mut oracle) {
+        if subject.serves(&name) {
+            let ours = grammar::summary(&mut subject, &name);
+            let theirs = grammar::summary(&mut oracle, &name);
+            findings.extend((ours != theirs).then(|| format!("{name}: ours {ours}; theirs {theirs}")));
+        }
+    }
+    assert!(findings.is_empty(), "\n{}", findings.join("\n"));
+}
+
+/// An engine with one wrong reply, and one wrong effect that no reply shows.
+struct Planted(Quorate);
+
+impl Server for Planted {
+    fn serves(&self, name: &str) -> bool {
+        ["mset", "strlen", "setex"].contains(&name)
+    }
+
+    fn reset(&mut self, now_ms: u64) {
+        self.0.reset(now_ms);
+    }
+
+    fn call(&mut self, client: usize, request: &Request) -> Frame {
+        match (request.name().as_str(), self.0.call(client, request)) {
+            ("strlen", Frame::Integer(len @ 1..)) => Frame::Integer(len + 1),
+            ("setex", Frame::Status(status)) if status == b"OK" => {
+                self.0.call(client, &Request::on("PERSIST _", request.word(1)));
+                Frame::Status(status)
+            }
+            (_, reply) => reply,
+        }
+    }
+}
+
+#[test]
+fn planted_differences_are_all_found_and_shrunk() {
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let options = Options { steps: 500, ..Options::default() };
+    let findings = search(&mut Planted(Quorate::new()), &mut oracle, &options);
+    let found: Vec<_> =
+        findings.iter().map(|it| (it.split(' ').next().unwrap(), it.matches("> ").count())).collect();
+    assert_eq!(found, [("setex", 1), ("strlen", 2)], "{findings:#?}");
+}

@@ -1,0 +1,264 @@
+//! Runs one sequence on both servers, up to the first difference.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::UNIX_EPOCH;
+
+use quorate_resp::Frame;
+
+use super::canonical::agree;
+use super::draw::{Sequence, Step};
+use super::exceptions::Excuse;
+use super::frames::{blank, is_error, items, leaves, text};
+use super::request::{Method, Request};
+use super::servers::Server;
+use crate::common::show;
+
+/// A scan that takes more calls than this does not end.
+const MAX_SCAN_CALLS: usize = 10_000;
+
+enum Stop {
+    Differs(String),
+    /// The difference is a known one, but the data may differ from here on.
+    Excused,
+}
+
+type Outcome<T = ()> = Result<T, Stop>;
+
+pub struct Pair<'a> {
+    subject: &'a mut dyn Server,
+    oracle: &'a mut dyn Server,
+    excuse: Option<Excuse>,
+    /// The number of replies to each drawn command that were neither errors nor null.
+    pub successes: BTreeMap<String, usize>,
+    began_ms: u64,
+    client: usize,
+}
+
+fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
+}
+
+impl<'a> Pair<'a> {
+    pub fn new(subject: &'a mut dyn Server, oracle: &'a mut dyn Server, excuse: Option<Excuse>) -> Self {
+        Pair { subject, oracle, excuse, successes: BTreeMap::new(), began_ms: 0, client: 0 }
+    }
+
+    /// Describes the first difference, if there is one. A panic counts as one.
+    pub fn difference(&mut self, sequence: &Sequence) -> Option<String> {
+        self.began_ms = now_ms();
+        self.subject.reset(self.began_ms);
+        self.oracle.reset(self.began_ms);
+        match catch_unwind(AssertUnwindSafe(|| self.run(sequence))) {
+            Ok(Ok(()) | Err(Stop::Excused)) => None,
+            Ok(Err(Stop::Differs(text))) => Some(text),
+            Err(panic) => {
+                let message = panic.downcast_ref().map(String::as_str).or(panic.downcast_ref().copied());
+                Some(format!("  panic: {}", message.unwrap_or_default()))
+            }
+        }
+    }
+
+    fn run(&mut self, sequence: &Sequence) -> Outcome {
+        for client in [0, 1] {
+            self.client = client;
+            self.both(&Request::new(&format!("HELLO {}", sequence.protocol)));
+        }
+        for (at, step) in sequence.steps.iter().enumerate() {
+            if at == sequence.steps.len() / 2 {
+                self.subject.begin_rewrite();
+            }
+            self.step(step)?;
+        }
+        self.compare_data()?;
+        self.subject.assert_replicated();
+        Ok(())
+    }
+
+    fn step(&mut self, step: &Step) -> Outcome {
+        self.client = step.client;
+        let mut queued = Vec::new();
+        for request in &step.requests {
+            let replies = match request.method() {
+                Method::Conditional if !self.is_comparable(request) => continue,
+                Method::Plain | Method::Conditional => self.both(request),
+                Method::Sample => self.sample(request)?,
+                Method::Scan => {
+                    [scan(self.subject, self.client, request), scan(self.oracle, self.client, request)]
+                }
+                Method::StreamChoice => self.follow_stream(request),
+            };
+            match &replies[1] {
+                Frame::Status(status) if status == b"QUEUED" => queued.push(request),
+                reply => self.count(request, reply),
+            }
+            match replies {
+                [Frame::Array(ours), Frame::Array(theirs)]
+                    if !queued.is_empty() && ours.len() == theirs.len() =>
+                {
+                    for ((request, ours), theirs) in queued.iter().zip(ours).zip(theirs) {
+                        self.count(request, &theirs);
+                        self.judge(request, [ours, theirs])?;
+                    }
+                }
+                replies => drop(self.judge(request, replies)?),
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, request: &Request, reply: &Frame) {
+        if !matches!(reply, Frame::Error(_) | Frame::Null | Frame::NullArray) {
+            *self.successes.entry(request.name()).or_default() += 1;
+        }
+    }
+
+    fn both(&mut self, request: &Request) -> [Frame; 2] {
+        [self.subject.call(self.client, request), self.oracle.call(self.client, request)]
+    }
+
+    fn ask_oracle(&mut self, line: &str, key: &str) -> Frame {
+        self.oracle.call(self.client, &Request::on(line, key))
+    }
+
+    fn judge(&self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
+        let skew_ms = now_ms().abs_diff(self.began_ms);
+        let Err(times) = agree(request, &mut ours, &mut theirs, skew_ms) else { return Ok(theirs) };
+        let texts =
+            if ours == theirs { times.map(|it| format!("times {it:?}")) } else { [&ours, &theirs].map(show) };
+        let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
+        let near = |before: usize, len: usize| -> [String; 2] {
+            texts.each_ref().map(|it| it.chars().skip(common.saturating_sub(before)).take(len).collect())
+        };
+        let [ours, theirs] = near(20, 100);
+        if self.excuse.is_some_and(|excuse| excuse(request, &ours, &theirs)) {
+            return Err(Stop::Excused);
+        }
+        let [ours, theirs] = near(100, 240);
+        Err(Stop::Differs(format!("  reply to{request}\n    ours:   {ours}\n    theirs: {theirs}")))
+    }
+
+    fn read(&mut self, line: &str, key: &str) -> Outcome<Frame> {
+        let request = Request::on(line, key);
+        let replies = self.both(&request);
+        self.judge(&request, replies)
+    }
+
+    fn compare_data(&mut self) -> Outcome {
+        // These are all the databases that the pools of values name.
+        for db in ["0", "1", "15"] {
+            self.read("SELECT _", db)?;
+            for key in items(&self.read("KEYS _", "*")?).iter().map(text) {
+                let line = match text(&self.read("TYPE _", &key)?).as_str() {
+                    "list" => "LRANGE _ 0 -1",
+                    "hash" => "HGETALL _",
+                    "set" => "SMEMBERS _",
+                    "zset" => "ZRANGE _ 0 -1 WITHSCORES",
+                    "stream" => "XINFO STREAM _ FULL COUNT 0",
+                    _ => "GET _",
+                };
+                self.read(line, &key)?;
+                self.read("PEXPIRETIME _", &key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the data leave the order of the reply open, or make it very costly.
+    fn is_comparable(&mut self, request: &Request) -> bool {
+        let name = request.name();
+        let key = request.word(if name.ends_with("store") { 2 } else { 1 });
+        if name == "lcs" {
+            return ![key, request.word(2)]
+                .iter()
+                .any(|key| matches!(self.ask_oracle("STRLEN _", key), Frame::Integer(400..)));
+        }
+        if request.has("BY") {
+            return match request.after("BY").all(|pattern| pattern.contains('*')) {
+                true => !request.has("ALPHA"),
+                false => text(&self.ask_oracle("TYPE _", key)) != "set",
+            };
+        }
+        let members = leaves(&self.ask_oracle("ZRANGE _ 0 -1 WITHSCORES", key));
+        let scores: Vec<f64> = members.chunks(2).map(|pair| text(&pair[1]).parse().unwrap()).collect();
+        match request.is_lexical() {
+            true => scores.first() == scores.last(),
+            false => {
+                scores.is_sorted_by(|a, b| a < b) && scores.iter().all(|score| (1e9..5e15).contains(score))
+            }
+        }
+    }
+
+    /// Checks that our random choice was possible, and returns the shapes of both replies.
+    fn sample(&mut self, request: &Request) -> Outcome<[Frame; 2]> {
+        let name = request.name();
+        let key = request.word(1);
+        let (line, width) = match (name.as_str(), request.0.len()) {
+            ("randomkey", _) => ("KEYS *", 1),
+            ("hrandfield", 4) => ("HGETALL _", 2),
+            ("hrandfield", _) => ("HKEYS _", 1),
+            ("zrandmember", 4) => ("ZRANGE _ 0 -1 WITHSCORES", 2),
+            ("zrandmember", _) => ("ZRANGE _ 0 -1", 1),
+            _ => ("SMEMBERS _", 1),
+        };
+        let population = leaves(&self.ask_oracle(line, key));
+        let ours = self.subject.call(self.client, request);
+        let chosen = leaves(&ours);
+        let mut left: BTreeSet<_> = population.chunks(width).collect();
+        let may_repeat = request.word(2).starts_with('-');
+        if !chosen.chunks(width).all(|it| if may_repeat { left.contains(it) } else { left.remove(it) }) {
+            return Err(Stop::Differs(format!("  an impossible choice: {:.240}", show(&ours))));
+        }
+        let mut request = request.clone();
+        if name == "spop" && !chosen.is_empty() {
+            // The oracle loses our elements, and makes its own choice from a copy.
+            self.ask_oracle("COPY _ scratch", key);
+            let mut removal = Request::on("SREM _", key);
+            removal.0.extend(chosen.iter().map(text));
+            self.oracle.call(self.client, &removal);
+            request.0[1] = "scratch".into();
+        }
+        let mut replies = [ours, self.oracle.call(self.client, &request)];
+        self.ask_oracle("DEL _", "scratch");
+        replies.iter_mut().for_each(blank);
+        Ok(replies)
+    }
+
+    /// Gives the oracle the id that we chose. An approximate trim is completed by an exact one on both sides,
+    /// so the data differ only if it has removed too much.
+    fn follow_stream(&mut self, request: &Request) -> [Frame; 2] {
+        let ours = self.subject.call(self.client, request);
+        let mut explicit = request.clone();
+        if let (Some(at), Frame::Bulk(_)) = (request.position("*"), &ours) {
+            explicit.0[at] = text(&ours);
+        }
+        let mut replies = [ours, self.oracle.call(self.client, &explicit)];
+        if let Some(at) = request.position("~").filter(|_| !is_error(&replies[1])) {
+            let exact = ["XTRIM", request.word(1), request.word(at - 1), request.word(at + 1)];
+            self.both(&Request(exact.map(String::from).into()));
+            replies.iter_mut().filter(|reply| matches!(reply, Frame::Integer(_))).for_each(blank);
+        }
+        replies
+    }
+}
+
+/// Follows a cursor to its end, and returns the distinct elements in order.
+fn scan(server: &mut dyn Server, client: usize, request: &Request) -> Frame {
+    let (cursor_at, width) = match request.name().as_str() {
+        "scan" => (1, 1),
+        "sscan" => (2, 1),
+        _ => (2, 2),
+    };
+    let mut request = request.clone();
+    let mut found = BTreeSet::new();
+    for _ in 0..MAX_SCAN_CALLS {
+        let reply = server.call(client, &request);
+        let [cursor @ Frame::Bulk(_), Frame::Array(page)] = items(&reply) else { return reply };
+        found.extend(page.chunks(width).map(<[Frame]>::to_vec));
+        request.0[cursor_at] = text(cursor);
+        if request.word(cursor_at) == "0" {
+            return Frame::Array(found.into_iter().flatten().collect());
+        }
+    }
+    panic!("the scan does not end");
+}

@@ -1,0 +1,7 @@
+//! The tests of the commands, in one binary.
+
+mod common;
+mod differential;
+mod sessions;
+#[path = "../../../../../proof/harness/src/skip.rs"]
+mod skip;
