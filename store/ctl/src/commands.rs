@@ -17,6 +17,7 @@ use crate::restore::RestoreFn;
 mod access;
 mod answer;
 mod backup;
+mod cache;
 mod cluster;
 mod del;
 mod elect;
@@ -46,6 +47,7 @@ mod upgrade;
 mod user;
 mod watch;
 
+pub use cache::memory::parse_memory;
 pub use output::Output;
 use output::print;
 
@@ -68,6 +70,7 @@ pub enum Command {
     Keyspace(keyspace::Keyspaces),
     Files(files::Files),
     Topic(topic::Topics),
+    Cache(cache::Caches),
     Node(node::Nodes),
     Replicas(cluster::Replicas),
     Recover(cluster::Recover),
@@ -166,6 +169,7 @@ impl Command {
             Command::Keyspace(keyspace) => keyspace.run(context).await,
             Command::Files(files) => files.run(context).await,
             Command::Topic(topic) => topic.run(context).await,
+            Command::Cache(cache) => cache.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,
             Command::Recover(recover) => recover.run(context).await,

@@ -29,6 +29,7 @@ mod cluster;
 mod command;
 mod home;
 mod kafka;
+mod redis;
 mod s3;
 mod tls;
 
@@ -86,7 +87,8 @@ pub(crate) struct Dev {
     #[arg(long, requires = "command")]
     aws_env: bool,
     /// Run this command, and stop the cluster when the command exits. The command gets the cluster's
-    /// addresses in ETCDCTL_ENDPOINTS. For example: quorate dev -- quorate put a b
+    /// addresses in ETCDCTL_ENDPOINTS, and in REDIS_URL unless that is set. For example:
+    /// quorate dev -- quorate put a b
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -139,6 +141,7 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     }
     configs.iter().try_for_each(Config::validate).map_err(|error| error.to_string())?;
     move_members(&mut configs)?;
+    let cache_port = dev.cache_port(&configs)?;
     let mut cluster = Cluster::start(home, &endings, configs)?;
     let end = match cluster.until_ready() {
         Some(end) => end,
@@ -147,12 +150,13 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
                 cluster.stop();
                 return Err(why);
             }
+            let cache_urls = redis::provide(&cluster.nodes, cache_port);
             if dev.command.is_empty() {
-                let text = dev.text(home, &cluster.nodes, certificates.as_ref());
+                let text = dev.text(home, &cluster.nodes, &cache_urls, certificates.as_ref());
                 let _ = std::io::stdout().lock().write_all(text.as_bytes());
                 cluster.wait()
             } else {
-                let variables = dev.variables(&cluster.nodes, certificates.as_ref());
+                let variables = dev.variables(&cluster.nodes, &cache_urls, certificates.as_ref());
                 match command::run(&dev.command, variables, &mut cluster) {
                     Ok(code) => {
                         cluster.stop();
@@ -234,13 +238,19 @@ impl Dev {
     }
 
     /// Returns the environment variables by which a command finds this cluster.
-    fn variables(&self, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> command::Variables {
+    fn variables(
+        &self,
+        nodes: &[(Config, Node)],
+        cache_urls: &[String],
+        certificates: Option<&Certificates>,
+    ) -> command::Variables {
         let urls: Vec<String> =
             nodes.iter().map(|(config, _)| config.advertise_client_urls[0].to_string()).collect();
         let mut variables = certificates.map(Certificates::variables).unwrap_or_default();
         variables.push(("ETCDCTL_ENDPOINTS", Some(urls.join(",").into())));
         let server = nodes.first().and_then(|(config, _)| kafka::bootstrap_server(config));
         variables.push(("QUORATE_KAFKA_SERVER", server.map(Into::into)));
+        variables.push(("REDIS_URL", std::env::var_os("REDIS_URL").or(cache_urls.first().map(Into::into))));
         if let Some((config, _)) = nodes.first().filter(|_| self.aws_env) {
             variables.extend(s3::variables(
                 &config.files.listen_s3_urls[0],
@@ -251,14 +261,22 @@ impl Dev {
     }
 
     /// Returns the text that is printed once all members are serving.
-    fn text(&self, home: &Home, nodes: &[(Config, Node)], certificates: Option<&Certificates>) -> String {
+    fn text(
+        &self,
+        home: &Home,
+        nodes: &[(Config, Node)],
+        cache_urls: &[String],
+        certificates: Option<&Certificates>,
+    ) -> String {
         let rows: Vec<Row> = nodes
             .iter()
-            .map(|(config, node)| Row {
+            .enumerate()
+            .map(|(at, (config, node))| Row {
                 name: config.name.clone(),
                 endpoint: config.advertise_client_urls[0].to_string(),
                 s3_endpoint: config.files.listen_s3_urls[0].to_string(),
                 kafka_server: kafka::bootstrap_server(config),
+                cache_url: cache_urls.get(at).cloned(),
                 leads: node.leader() == Some(node.id()),
             })
             .collect();
@@ -276,6 +294,10 @@ impl Dev {
         let _ = write!(out, "\nS3: {}\n", s3_endpoints.join(" "));
         let kafka_server = rows.iter().find_map(|row| row.kafka_server.as_deref());
         out.extend(kafka_server.map(|server| format!("Kafka: {server}\n")));
+        let cache_urls: Vec<&str> = rows.iter().filter_map(|row| row.cache_url.as_deref()).collect();
+        if !cache_urls.is_empty() {
+            let _ = writeln!(out, "Redis: {}", cache_urls.join(" "));
+        }
         // Omit the console's URL with `--tls`, because a browser would need a client certificate.
         if let Some(row) = rows.first().filter(|_| !self.tls) {
             let _ = writeln!(out, "In a browser: {}/console/", row.endpoint);
@@ -303,6 +325,7 @@ impl Dev {
             out.push_str(&s3::examples(endpoint, certificates.map(Certificates::authority)));
         }
         out.extend(kafka_server.filter(|_| !self.tls).map(kafka::examples));
+        out.extend(cache_urls.first().map(|url| redis::examples(url, &flags)));
         out.push_str("Ctrl-C ends it.\n");
         out
     }
@@ -314,6 +337,7 @@ struct Row {
     endpoint: String,
     s3_endpoint: String,
     kafka_server: Option<String>,
+    cache_url: Option<String>,
     leads: bool,
 }
 
@@ -366,6 +390,7 @@ mod tests {
                 endpoint: url(port),
                 s3_endpoint: url(port + 7),
                 kafka_server,
+                cache_url: None,
                 leads: true,
             }]
         };

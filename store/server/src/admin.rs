@@ -7,6 +7,7 @@
 
 mod activity;
 mod buckets;
+mod caches;
 mod keys;
 mod objects;
 mod status;
@@ -27,6 +28,7 @@ use tonic::{Code, Request, Response, Status, async_trait};
 
 pub use activity::ACTIVITY;
 pub use buckets::BUCKETS;
+pub use caches::CACHES;
 pub use objects::OBJECTS;
 use quorate_etcd_host::grpc::admission::{Caller, Service};
 use quorate_etcd_host::grpc::guards::is_forced;

@@ -52,6 +52,8 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
         GroupKind::Volume => None,
         // A topic spans several shards, so `topics::plan` lists topics instead.
         GroupKind::Shard => None,
+        // Caches are not saved. `quorate backup` warns of each by its name.
+        GroupKind::Cache => None,
     }
 }
 

@@ -5,6 +5,7 @@ use quorate_etcd_host::EtcdBuilder;
 use quorate_kafka_host::KafkaBuilder;
 use quorate_kv::GroupKind;
 use quorate_node::cluster::ServiceBuilder;
+use quorate_redis_host::RedisBuilder;
 use quorate_s3_host::S3Builder;
 
 use crate::admin;
@@ -23,6 +24,7 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
                 admin::BUCKETS,
                 admin::OBJECTS,
                 admin::STREAMS,
+                admin::CACHES,
                 admin::TRANSACTIONS,
                 admin::ACTIVITY,
                 backup::BACKUPS,
@@ -31,6 +33,7 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
         }
         GroupKind::Bucket => Some(Box::new(S3Builder)),
         GroupKind::Shard => Some(Box::new(KafkaBuilder)),
+        GroupKind::Cache => Some(Box::new(RedisBuilder)),
         GroupKind::Volume => None,
     })
 }

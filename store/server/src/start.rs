@@ -30,6 +30,7 @@ pub mod running;
 pub mod services;
 mod survivors;
 mod tls;
+mod unread;
 mod waiting;
 
 #[cfg(test)]

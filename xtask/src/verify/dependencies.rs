@@ -49,6 +49,14 @@ const EDGES: &[(&str, &[&str])] = &[
             "volumes", "wire",
         ],
     ),
+    ("resp", &[]),
+    ("table", &["protocol"]),
+    ("commands", &["protocol", "resp", "table"]),
+    ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
+    (
+        "redis-host",
+        &["budget", "cache", "commands", "config", "kv", "node", "protocol", "storage", "volumes", "wire"],
+    ),
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
@@ -84,6 +92,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "paxos",
             "protocol",
             "raft",
+            "redis-host",
+            "resp",
             "s3",
             "s3-host",
             "snapshot",
@@ -110,6 +120,22 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "sim-caches",
+        &[
+            "cache",
+            "checker",
+            "commands",
+            "group",
+            "keyspace",
+            "kv",
+            "protocol",
+            "resp",
+            "sim-base",
+            "sim-nodes",
+            "table",
+        ],
+    ),
+    (
         "sim-files",
         &[
             "blocks",
@@ -127,20 +153,31 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "sim",
-        &["chord", "commit", "group", "keyspace", "kv", "protocol", "sim-base", "sim-nodes", "sim-files"],
+        &[
+            "chord",
+            "commit",
+            "group",
+            "keyspace",
+            "kv",
+            "protocol",
+            "sim-base",
+            "sim-nodes",
+            "sim-files",
+            "sim-caches",
+        ],
     ),
     ("web", &["sim"]),
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
     ("bench", &["api", "client", "tls"]),
-    ("ctl", &["api", "client"]),
+    ("ctl", &["api", "client", "resp"]),
     ("quorate", &["api", "bench", "client", "ctl", "server", "tls"]),
     ("e2e", &["quorate"]),
     ("lab", &["protocol", "ring", "sim", "figures", "search", "harness"]),
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 15] = [
+const PURE: [&str; 19] = [
     "protocol",
     "synod",
     "raft",
@@ -156,6 +193,10 @@ const PURE: [&str; 15] = [
     "directory",
     "volumes",
     "streams",
+    "resp",
+    "table",
+    "commands",
+    "cache",
 ];
 
 /// The crate that exports functions to JavaScript. Exporting needs an attribute that counts as unsafe code,
@@ -163,7 +204,7 @@ const PURE: [&str; 15] = [
 const EXPORTING: &str = "web";
 
 /// Libraries that pure crates may use.
-const PURE_LIBRARIES: [&str; 1] = ["bytes"];
+const PURE_LIBRARIES: [&str; 4] = ["bytes", "hashbrown", "sha2", "siphasher"];
 
 /// Pairs of a consensus protocol's crate and the files that may use it. No other file outside that crate may.
 const PROTOCOLS: [(&str, &[&str]); 3] = [

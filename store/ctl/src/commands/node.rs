@@ -68,12 +68,12 @@ impl Nodes {
                 done(
                     context,
                     &drained.map_err(|_| not_done(time))??,
-                    "has no replicas of keyspaces, buckets, shards or volumes",
+                    "has no replicas of keyspaces, buckets, caches, shards or volumes",
                 )
             }
             Action::Undrain { member } => {
                 let node = set(context, &member, |settings| settings.drained = false).await?;
-                done(context, &node, "may have replicas of keyspaces, buckets, shards and volumes")
+                done(context, &node, "may have replicas of keyspaces, buckets, caches, shards and volumes")
             }
             Action::Zone { member, zone } => {
                 let node = set(context, &member, |settings| settings.zone = zone).await?;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::table::{ALIASES, Effect, FLAGS, Flag, Kind};
 
 /// The names of all flags that have an effect, grouped by subject.
-const SECTIONS: [(&str, &[&str]); 13] = [
+const SECTIONS: [(&str, &[&str]); 14] = [
     ("Member", &["name", "config-file", "data-dir", "wal-dir"]),
     (
         "Addresses",
@@ -17,6 +17,7 @@ const SECTIONS: [(&str, &[&str]); 13] = [
             "listen-metrics-urls",
             "listen-client-http-urls",
             "keyspace-domain",
+            "first-client-port",
             "host-whitelist",
             "cors",
             "enable-grpc-gateway",
@@ -73,6 +74,7 @@ const SECTIONS: [(&str, &[&str]); 13] = [
         ],
     ),
     ("Topics", &["listen-kafka-urls", "advertise-kafka-urls", "kafka-auto-create"]),
+    ("Caches", &["cache-memory"]),
     (
         "Repair",
         &[

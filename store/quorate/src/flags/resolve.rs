@@ -112,6 +112,7 @@ impl Values {
             log: LogSettings { level: self.log_level(), format: self.log_format() },
             files: self.files()?,
             kafka: self.kafka()?,
+            cache_memory: self.memory("cache-memory")?,
             unsafe_no_fsync: self.truth("unsafe-no-fsync"),
             client_tls: self.client_tls(),
             peer_tls: self.peer_tls()?,
@@ -166,6 +167,7 @@ impl Values {
             enable_console: self.truth("enable-console"),
             host_whitelist: self.whitelist("host-whitelist"),
             keyspace_domain: self.get("keyspace-domain").trim_matches('.').into(),
+            first_client_port: self.optional("first-client-port")?,
             ..Config::default()
         })
     }
@@ -237,6 +239,11 @@ impl Values {
     /// Reads an optional number; an empty value counts as unset.
     fn optional<T: std::str::FromStr>(&self, name: &'static str) -> Result<Option<T>, FlagError> {
         if self.get(name).is_empty() { Ok(None) } else { self.number(name).map(Some) }
+    }
+
+    fn memory(&self, name: &'static str) -> Result<Option<u64>, FlagError> {
+        let given = Some(self.get(name)).filter(|text| !text.is_empty());
+        given.map(quorate_ctl::parse_memory).transpose().map_err(|why| self.value_error(name, &why))
     }
 
     pub(super) fn truth(&self, name: &'static str) -> bool {

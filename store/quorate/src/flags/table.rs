@@ -152,6 +152,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "the address that Kafka's clients are told, for each listener",
     ),
     honoured("kafka-auto-create", Bool, "true", "create a topic when a Kafka client first asks for it"),
+    honoured(
+        "cache-memory",
+        Text,
+        "",
+        "memory for all caches, such as 4GB; 0 for none [default: a quarter of the machine's or cgroup's]",
+    ),
+    honoured(
+        "first-client-port",
+        Text,
+        "",
+        "for members on one host: ports of keyspaces and caches are raised by the client port minus this",
+    ),
     honoured("listen-s3-urls", Urls, "", "where S3 is served; https:// with the certificates for clients"),
     honoured("s3-domains", Text, "", "an S3 client that asks for the host BUCKET.DOMAIN means that bucket"),
     honoured(

@@ -69,7 +69,7 @@ fn assemble(
     let peer_tls = tls::for_peers(&config)?;
     let Ports { runtime, clients, peers, binder } = Ports::bind(&config, &listeners)?;
     let found = asked.map_or_else(|| bootstrap(&config, protocol), Ok)?;
-    let (Opened { identity, wal, groups, promises, .. }, folder) =
+    let (Opened { identity, wal, groups, unread, promises, .. }, folder) =
         open_disks(&config, &services, protocol, found)?;
     let files_runtime = volumes::runtime(&config).map_err(io("cannot start the threads of the volumes"))?;
     let level = Arc::new(Level::new(wal.level()));
@@ -95,7 +95,7 @@ fn assemble(
     }
     cluster.workers().into_iter().for_each(|worker| _ = node.workers.spawn(&node.runtime, worker));
     let groups = Arc::new(Mutex::new(vec![first]));
-    let mut manager = ReplicaManager::new(&cluster, found, promises, &groups, start_group);
+    let mut manager = ReplicaManager::new(&cluster, found, unread, promises, &groups, start_group);
     manager.follow_or_fail();
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
     let manager = std::thread::Builder::new()

@@ -30,21 +30,22 @@
 //! state that cannot be read because of an I/O error makes the start fail. A state is set aside only if it
 //! was read and found damaged.
 
+mod restart;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_group::cluster::{DELETED, Stored};
 use quorate_group::{applied_id, membership};
 use quorate_kv::{GroupKind, Member, Meta, State, Storage};
 use quorate_protocol::{LogId, Membership, NodeId, Recovered};
 use quorate_snapshot::Revisions;
 use quorate_storage::{StorageError, Store};
-use quorate_wal::{RealDisk, Wal, WalError};
+use quorate_wal::{RealDisk, Wal};
 use quorate_wire::Roster;
 
-use super::bootstrap::{self, Bootstrap};
+use super::bootstrap::Bootstrap;
 use super::error::{StartError, io};
 use super::{leftovers, moved, private};
 use quorate_config::Config;
@@ -55,12 +56,14 @@ use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::peers::registry::PeerAddresses;
 use quorate_node::peers::registry::roster_addresses;
 use quorate_node::replica::{Replica, StateFiles};
+pub use restart::open_cache;
 
 /// How long to wait before exiting, so that the last log message gets written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The size of the storage engine's cache for a shard. Most of a shard's values are read only once, when they
-/// move into a partition's segment, so a larger cache would not help.
+/// move into a partition's segment, so a larger cache would not help. The same holds for the journal of a
+/// cache, which is read only to load its table.
 const SHARD_CACHE_BYTES: usize = 1 << 20;
 
 pub struct Opened {
@@ -68,6 +71,8 @@ pub struct Opened {
     pub wal: Wal<RealDisk>,
     /// The groups, ordered by id, so that the first group comes first.
     pub groups: Vec<OpenedGroup>,
+    /// The logs of further groups, whose states are [read later](super::unread).
+    pub unread: BTreeMap<GroupId, Recovered>,
     /// The promises (votes) of replicas that have moved away from this member.
     pub promises: BTreeMap<GroupId, Recovered>,
     /// The list of members that the others have sent, if this member is joining.
@@ -209,9 +214,6 @@ struct DataDir<'a> {
     kinds: BTreeMap<GroupId, GroupKind>,
 }
 
-/// A group's state as a restart finds it, or why it cannot be used.
-type LoadedState = Result<State<Store>, String>;
-
 impl DataDir<'_> {
     /// Creates the data directory of an initial member. The first group's state is made durable before the
     /// log is created. Only that state lists the initial members, so a crash must not leave a log without it.
@@ -263,130 +265,12 @@ impl DataDir<'_> {
         let (wal, mut recovered) = self.log(identity, &BTreeMap::new(), false)?;
         let recovered = recovered.remove(&FIRST_GROUP).unwrap_or_default();
         let groups = vec![self.opened(FIRST_GROUP, state, recovered, peers)];
-        Ok(Opened { identity, wal, groups, promises: BTreeMap::new(), roster: None })
-    }
-
-    fn restart(mut self, identity: Identity) -> Result<Opened, StartError> {
-        let mut states: BTreeMap<GroupId, LoadedState> = BTreeMap::new();
-        for id in leftovers::groups(self.config)? {
-            let state = match self.load(id) {
-                Ok(state) => Ok(state),
-                Err(error) if error.is_damage() => Err(error.to_string()),
-                Err(error) => return Err(error.into()),
-            };
-            let listed = state.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());
-            self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
-            states.insert(id, state);
-        }
-        // Tell the log which entries each state has applied. Damage to those entries does not matter, because
-        // they are not needed again.
-        let applied =
-            |state: &LoadedState| state.as_ref().map_or(LogId::default(), |state| applied_id(state.meta()));
-        let applied: BTreeMap<_, _> = states.iter().map(|(id, state)| (*id, applied(state))).collect();
-        let is_alone = states[&FIRST_GROUP].as_ref().is_ok_and(|state| state.members().len() == 1);
-        let (mut wal, mut recovered) = match self.log(identity, &applied, is_alone) {
-            Err(StartError::Log(error)) if bootstrap::is_damage(&error) && self.config.replace_lost_disk => {
-                drop(states);
-                return self.replace_directory(&error);
-            }
-            found => found?,
-        };
-        // A group that was deleted has left a mark in the log, and perhaps files.
-        let is_forgotten = |id: &GroupId| recovered.get(id).is_some_and(|found| found.base == DELETED);
-        for (id, _) in states.extract_if(.., |id, _| is_forgotten(id)) {
-            remove_state(&self.files(id))?;
-        }
-        recovered.retain(|_, found| found.base != DELETED);
-        // A replica that has moved to other members has left only its promises (votes) in the log.
-        let has_left = |id: &GroupId, found: &mut Recovered| {
-            *id != FIRST_GROUP && Stored::of(found, states.contains_key(id)) == Stored::Promises
-        };
-        let promises: BTreeMap<_, _> = recovered.extract_if(.., has_left).collect();
-        for &id in recovered.keys().filter(|id| !applied.contains_key(id)) {
-            states.insert(id, Ok(self.load(id)?));
-        }
-        let check = |(id, state): (GroupId, LoadedState)| {
-            let recovered = recovered.remove(&id).unwrap_or_default();
-            (id, state.and_then(|state| check_continuous(state, &recovered)), recovered)
-        };
-        let found: Vec<(GroupId, LoadedState, Recovered)> = states.into_iter().map(check).collect();
-        if self.config.replace_lost_disk && found.iter().all(|(_, state, _)| state.is_ok()) {
-            return Err(StartError::NotLost { directory: self.config.data_dir.clone() });
-        }
-        // Find the peers before anything is touched, so that nothing has changed if no member answers.
-        let peers = self.find_peers(identity, &found)?;
-        let mut groups = Vec::new();
-        for (id, state, recovered) in found {
-            groups.push(match state {
-                Ok(state) => self.opened(id, state, recovered, peers.clone()),
-                Err(why) => self.without_state(id, &mut wal, &why, peers.clone())?,
-            });
-        }
-        Ok(Opened { identity, wal, groups, promises, roster: None })
-    }
-
-    /// Asks the other members for the peers' addresses, if the first group's state has no members table. The
-    /// table is missing if the state is unusable, or if this member was stopped before a leader sent it
-    /// anything. If the state has the table, no member is asked and the result is empty.
-    fn find_peers(
-        &self,
-        identity: Identity,
-        found: &[(GroupId, LoadedState, Recovered)],
-    ) -> Result<PeerAddresses, StartError> {
-        let has_members =
-            |state: &LoadedState| state.as_ref().is_ok_and(|state| state.meta().applied_index > 0);
-        if found.iter().all(|(id, state, _)| *id != FIRST_GROUP || has_members(state)) {
-            return Ok(PeerAddresses::new());
-        }
-        let roster = bootstrap::roster(self.config, self.protocol, identity).inspect_err(|_| {
-            for why in found.iter().filter_map(|(_, state, _)| state.as_ref().err()) {
-                tracing::error!(
-                    "the state cannot be used, and it can only be restored from the other members: {why}"
-                );
-            }
-        })?;
-        Ok(roster_addresses(&roster))
-    }
-
-    /// Opens a group whose state is unusable, so that the leader can send the state anew. Only the group's
-    /// promises (votes) in the log are kept.
-    fn without_state(
-        &self,
-        id: GroupId,
-        wal: &mut Wal<RealDisk>,
-        why: &str,
-        peers: PeerAddresses,
-    ) -> Result<OpenedGroup, StartError> {
-        let files = self.files(id);
-        // If an earlier start was interrupted in this function, it has already set the damaged state
-        // aside and left an empty one. Do not set the empty state aside, because it would overwrite
-        // the damaged one.
-        let is_empty = self.load(id).is_ok_and(|state| state.meta().applied_index == 0);
-        let aside = if is_empty { None } else { quorate_storage::set_aside(&files.directory)? };
-        tracing::warn!(
-            ?aside,
-            "the state cannot be used, is set aside, and will be sent anew by the leader: {why}"
-        );
-        // Drop the log's entries, too: the leader's snapshot may end before the first of them, which
-        // would leave a gap.
-        let recovered = wal.start_over(id)?;
-        let state = self.load(id)?;
-        Ok(self.opened(id, state, recovered, peers))
-    }
-
-    /// Rejoins as a new member. Used when the log is damaged beyond repair and `--replace-lost-disk` is set.
-    fn replace_directory(self, error: &WalError) -> Result<Opened, StartError> {
-        tracing::warn!("the log cannot be used: {error}");
-        let bootstrap = bootstrap::replace_member(self.config, self.protocol)?;
-        let Bootstrap::Join(identity, roster) = bootstrap else { unreachable!("a replaced member joins") };
-        leftovers::move_aside(self.config)?;
-        make_directory(self.config)?;
-        self.join(identity, &roster)
+        Ok(Opened { identity, wal, groups, unread: BTreeMap::new(), promises: BTreeMap::new(), roster: None })
     }
 
     fn files(&self, id: GroupId) -> StateFiles {
         let mut files = files(self.config, id);
-        if self.kinds.get(&id) == Some(&GroupKind::Shard) {
+        if matches!(self.kinds.get(&id), Some(GroupKind::Shard | GroupKind::Cache)) {
             files.options.cache_bytes = SHARD_CACHE_BYTES;
         }
         files
@@ -403,12 +287,12 @@ impl DataDir<'_> {
     }
 
     /// Opens the log, and reports any damage in a warning. Entries up to `applied` need not be readable.
-    /// `is_alone` means that this is the only member, so that lost entries cannot be fetched from others.
+    /// With `refuses_losses` it fails, and changes nothing, if entries are lost.
     fn log(
         &self,
         identity: Identity,
         applied: &BTreeMap<GroupId, LogId>,
-        is_alone: bool,
+        refuses_losses: bool,
     ) -> Result<(Wal<RealDisk>, BTreeMap<GroupId, Recovered>), StartError> {
         leftovers::link_log(self.config)?;
         let mut disk = RealDisk::open(self.config.data_dir.join("wal"))?;
@@ -426,7 +310,7 @@ impl DataDir<'_> {
             segment_bytes: self.config.wal_segment_bytes,
             spares: MAX_PINNED_SEGMENTS,
         };
-        let is_only_copy = is_alone && !self.config.force_new_cluster;
+        let is_only_copy = refuses_losses && !self.config.force_new_cluster;
         let (wal, groups) = Wal::open_copy(disk, options, &owner, applied, is_only_copy)?;
         for damage in wal.damage() {
             tracing::warn!(
@@ -457,18 +341,6 @@ impl DataDir<'_> {
         }
         let recovered = Recovered { applied, membership, ..recovered };
         OpenedGroup { id, state, files: self.files(id), unconfirmed_peers, recovered }
-    }
-}
-
-/// Returns the state if no entries are missing between its applied index and the start of the log.
-fn check_continuous(state: State<Store>, log: &Recovered) -> LoadedState {
-    let applied = state.meta().applied_index;
-    let is_empty = log.base.index.0 == 0 && log.entries.is_empty() && log.held.index.0 == 0;
-    match applied >= log.base.index.0 && (applied > 0 || is_empty) {
-        true => Ok(state),
-        false => {
-            Err(format!("it ends at index {applied}, and the log begins after index {}", log.base.index))
-        }
     }
 }
 

@@ -6,7 +6,9 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use quorate_group::cluster::election_priority;
 use quorate_group::orderer::{Limits, Orderer, Resting};
+use quorate_kv::GroupKind;
 use quorate_node::cluster::{Hosted, Job};
+use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 use quorate_node::{Cluster, entropy};
 use quorate_protocol::{self as protocol, NodeId, Random, Recovered};
 use tokio::task::AbortHandle;
@@ -19,6 +21,9 @@ use quorate_node::replica::{Replica, checkpoint, consensus_handle};
 
 /// Time without requests after which a leader quiesces its group.
 const IDLE_MS: u64 = 2_000;
+
+/// The memory that a retained entry takes even if it holds next to nothing.
+const SMALL_ENTRY_BYTES: usize = 256;
 
 /// A replica with its threads and tasks.
 pub struct RunningGroup {
@@ -48,11 +53,8 @@ impl RunningGroup {
         let Hosted { host, machine, threads: own_threads, workers, on_start, on_stop } = hosted;
         let (node, is_first) = (&replica.node, replica.is_first());
         let core = C::recover(core_config(&replica, &recovered), recovered, Random::new(entropy()));
-        let core = consensus_handle::connect(
-            &replica,
-            Orderer::new(core, limits(&node.config, is_first, is_first_leader)),
-            &machine,
-        );
+        let limits = with_cache_retention(cluster, &replica, limits(&node.config, is_first, is_first_leader));
+        let core = consensus_handle::connect(&replica, Orderer::new(core, limits), &machine);
 
         let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
         let applier = Arc::clone(&machine);
@@ -145,6 +147,19 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
         resting: (!is_first).then_some(resting),
         ..Limits::default()
     }
+}
+
+/// Lets a cache retain a tenth of its memory for followers, since one that lacks more gets the whole journal.
+/// That must stay well within the segments that a group may pin, or the log would keep rewriting it.
+fn with_cache_retention(cluster: &Cluster, replica: &Replica, limits: Limits) -> Limits {
+    let directory = cluster.directory();
+    let Some((_, cache)) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == replica.id)
+    else {
+        return limits;
+    };
+    let most = cluster.node.config.wal_segment_bytes.saturating_mul(MAX_PINNED_SEGMENTS as u64) / 2;
+    let retain_bytes = usize::try_from(most.min(cache.settings.quota_bytes / 10)).unwrap_or(usize::MAX);
+    Limits { retain_bytes, retain_entries: retain_bytes / SMALL_ENTRY_BYTES, ..limits }
 }
 
 #[cfg(test)]

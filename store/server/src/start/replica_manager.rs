@@ -22,7 +22,9 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroups, StartGroup};
+use super::unread::Unread;
 use super::waiting::Waiting;
+use crate::caches::memory;
 use quorate_node::Cluster;
 use quorate_node::cluster::NewReplica;
 use quorate_node::groups::GroupId;
@@ -49,6 +51,7 @@ pub struct ReplicaManager {
     directory: Arc<Directory>,
     /// Groups that were found in the data directory and are not started yet.
     found: BTreeMap<GroupId, OpenedGroup>,
+    unread: Unread,
     waiting: Waiting,
     /// The promises (votes) of replicas that have moved away from this member.
     promises: BTreeMap<GroupId, Recovered>,
@@ -62,14 +65,16 @@ impl ReplicaManager {
     pub fn new(
         cluster: &Arc<Cluster>,
         found: impl Iterator<Item = OpenedGroup>,
+        unread: BTreeMap<GroupId, Recovered>,
         promises: BTreeMap<GroupId, Recovered>,
         groups: &RunningGroups,
         start_group: StartGroup,
     ) -> Self {
         let found: BTreeMap<_, _> = found.map(|group| (group.id, group)).collect();
         let stored = found.values().map(|group| (group.id, Stored::of(&group.recovered, true)));
+        let stored = stored.chain(unread.iter().map(|(id, log)| (*id, Stored::of(log, true))));
         cluster.node.threads.measure();
-        cluster.node.descriptors.set_of_groups(found.len());
+        cluster.node.descriptors.set_of_groups(found.len() + unread.len());
         ReplicaManager {
             cluster: Arc::clone(cluster),
 
@@ -82,6 +87,7 @@ impl ReplicaManager {
             balancer: Balancer::default(),
             directory: Arc::default(),
             found,
+            unread: Unread::new(unread),
             waiting: Waiting::default(),
             promises,
 
@@ -98,7 +104,8 @@ impl ReplicaManager {
         let mut taken = Vec::new();
         let (mut next_balance, mut next_follow) = (Instant::now(), Instant::now());
         loop {
-            inputs.take_all(&mut taken, (!self.directory.is_empty()).then(|| next_balance.min(next_follow)));
+            let has_work = !self.directory.is_empty() || !self.directory.caches().is_empty();
+            inputs.take_all(&mut taken, has_work.then(|| next_balance.min(next_follow)));
             let (has_changed, mut has_caught_up) = (!taken.is_empty(), false);
             for input in taken.drain(..) {
                 match input {
@@ -122,6 +129,7 @@ impl ReplicaManager {
                 // keyspace does not exist.
                 self.cluster.node.readiness.set();
             }
+            self.record_cache_memory();
             if has_changed || Instant::now() >= next_balance {
                 next_balance = Instant::now() + self.balance();
             }
@@ -162,6 +170,7 @@ impl ReplicaManager {
                 Action::Delete => self.delete(id)?,
             }
         }
+        self.read_states()?;
         self.start_waiting(&names)?;
         for (id, rebuild) in directory.recovery().rebuilds.iter().filter(|(_, it)| it.member == own) {
             let is_behind = |replica: &Arc<Replica>| replica.view.last_index().0 < rebuild.index;
@@ -185,6 +194,31 @@ impl ReplicaManager {
         Ok(())
     }
 
+    /// Takes over a state that has been read in the background, and begins to read the next.
+    fn read_states(&mut self) -> Result<(), StartError> {
+        if let Some((id, outcome)) = self.unread.take_finished() {
+            match outcome? {
+                Some(opened) => _ = self.found.insert(id, opened),
+                // The replica then starts with its promises and an empty state.
+                None => self.keep_only_promises(id)?,
+            }
+        }
+        self.unread.read_next(&self.cluster.node)
+    }
+
+    /// Keeps the directory's record of this member's memory for caches right, once there are such records.
+    fn record_cache_memory(&mut self) {
+        let member = self.cluster.member();
+        let recorded = &self.directory.caches().memory;
+        if recorded.is_empty() || !self.cluster.node.readiness.is_set() {
+            return;
+        }
+        let bytes = memory::given(&self.cluster.node.config);
+        if recorded.get(&member) != Some(&bytes) && self.cluster.members().voters().any(|id| id == member) {
+            self.propose(DirectoryChange::CacheMemory { member, bytes });
+        }
+    }
+
     /// Starts as many of the waiting replicas as the free threads and descriptors allow.
     fn start_waiting(
         &mut self,
@@ -200,6 +234,9 @@ impl ReplicaManager {
             if !node.threads.has_room_for_replica() {
                 shortage = Some(Shortage::Threads);
                 break;
+            }
+            if self.unread.contains(id) {
+                continue;
             }
             self.count_descriptors();
             let is_open = origin == Origin::Stored;
@@ -230,7 +267,7 @@ impl ReplicaManager {
     /// each port of a group.
     fn count_descriptors(&self) {
         let listeners: usize = self.cluster.services().iter().map(|service| service.group_sockets()).sum();
-        let states = self.cluster.first.others.read().len() + self.found.len();
+        let states = self.cluster.first.others.read().len() + self.found.len() + self.unread.count();
         self.cluster.node.descriptors.set_of_groups(states + listeners);
     }
 
@@ -286,6 +323,10 @@ impl ReplicaManager {
         let group = self.cluster.node.groups.name_of(id);
         self.end(id);
         tracing::info!(group, id, "other members have it now");
+        self.keep_only_promises(id)
+    }
+
+    fn keep_only_promises(&mut self, id: GroupId) -> Result<(), StartError> {
         let (node, (kept, promises)) = (&self.cluster.node, crossbeam_channel::bounded(1));
         node.log.send(LogInput::Leave { group: id, kept });
         while !node.stop_signal.has_failed() {
@@ -301,6 +342,7 @@ impl ReplicaManager {
     /// Stops the replica of a group, whether it is running or has only been opened.
     fn end(&mut self, id: GroupId) {
         self.found.remove(&id);
+        self.unread.remove(id);
         self.waiting.remove(id);
         self.cluster.services().iter().for_each(|service| service.before_replica_stops(id));
         self.cluster.remove_host(id);
@@ -369,7 +411,7 @@ impl ReplicaManager {
                 Ok(Err(error)) => error.to_string(),
                 Err(error) => error.to_string(),
             };
-            tracing::warn!("replicas of keyspaces are moved later: {why}");
+            tracing::warn!("the directory is changed later: {why}");
         }));
     }
 }

@@ -39,7 +39,7 @@ const FAREWELL_HEARTBEATS: u32 = 3;
 
 pub struct Node {
     pub(super) node: Arc<NodeContext>,
-    pub(super) cluster: Arc<Cluster>,
+    pub(crate) cluster: Arc<Cluster>,
     pub(super) groups: RunningGroups,
     pub(super) volumes: RunningVolumes,
     pub(super) runtime: Option<Runtime>,
@@ -211,6 +211,7 @@ impl Node {
         }
         let transferred = self.transfer_leadership();
         self.drain_clients();
+        self.cluster.services().iter().for_each(|service| service.hand_over());
         self.volumes.stop();
         if let Some(at) = transferred {
             let heartbeat = Duration::from_millis(self.node.config.heartbeat_interval_ms);

@@ -85,6 +85,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (10, "quorate: another load has begun, or the snapshot is damaged: load it again"),
     (14, "quorate: no member that has the keyspace can be reached"),
     (14, "quorate: the keyspace now requires other users: watch again"),
+    (8, "quorate: a member lacks the memory for the cache"),
     (9, "quorate: only the default keyspace serves this"),
     (1, "context canceled"),
     (4, "context deadline exceeded"),

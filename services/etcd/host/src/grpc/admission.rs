@@ -133,6 +133,11 @@ unary! {
         ShardsResetRequest,
 }
 
+unary! {
+    quorate, writes: CacheCreateRequest, CacheExecuteRequest;
+    others: CacheListRequest, CacheSetRequest, CacheDeleteRequest,
+}
+
 unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }
 
 impl UnaryRequest for proto::quorate::ActivityListRequest {

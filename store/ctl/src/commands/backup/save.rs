@@ -66,6 +66,7 @@ struct Job {
 pub fn run(session: &Session, path: &Path) -> Result<()> {
     let begun_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     let pb::BackupPlanResponse { settings, mut groups } = session.plan()?;
+    warn_of_caches(session)?;
     let (pb::TopicsPlanResponse { topics, shards }, unlisted) = plan_topics(session)?;
     groups.extend(topics.iter().cloned());
     let topic_of =
@@ -114,6 +115,13 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         return shown;
     }
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
+}
+
+fn warn_of_caches(session: &Session) -> Result<()> {
+    for cache in session.call(&pb::CacheListRequest::default())?.caches {
+        session.warn(format_args!("cache {} is not saved: backups do not include caches", cache.name));
+    }
+    Ok(())
 }
 
 /// Lists the topics. If the catalog cannot be read, returns an empty list and one manifest entry that records

@@ -17,7 +17,7 @@ use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Recover keyspaces, buckets and shards of topics that have permanently lost a majority of their replicas
+/// Recover keyspaces, buckets, caches and shards of topics that have lost most of their replicas for good
 ///
 /// Without --apply, this only prints the plan. Each of them that has no majority continues from its most
 /// up-to-date remaining replica. Writes that only the lost members had are gone.
@@ -112,9 +112,14 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         lines.push(format!("A minority of the copies is left of {volumes}"));
     }
     if plan.groups.is_empty() {
-        lines.push("Every keyspace, bucket, shard and volume has a majority".into());
+        lines.push("Every keyspace, bucket, cache, shard and volume has a majority".into());
     }
     lines.extend(of_topics(plan).into_iter().map(String::from));
+    if with_fate(plan, Fate::Lost).any(|group| group.kind == "cache") {
+        lines.push(
+            "After the recovery, `quorate cache delete` frees the name and port of a lost cache".into(),
+        );
+    }
     lines
 }
 

@@ -50,6 +50,7 @@ fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuild
         GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[])?)),
         GroupKind::Bucket => Some(Box::new(RecordsBuilder)),
         GroupKind::Shard => Some(Box::new(quorate_kafka_host::KafkaBuilder)),
+        GroupKind::Cache => Some(Box::new(quorate_redis_host::RedisBuilder)),
         GroupKind::Volume => None,
     })
 }

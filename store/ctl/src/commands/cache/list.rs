@@ -1,0 +1,106 @@
+//! `quorate cache list`: the directory's entry of each cache, with the figures of its `INFO`.
+
+use quorate_api::proto::quorate as pb;
+use quorate_client::{Client, ClientError};
+use quorate_resp::Frame;
+use serde_json::{Value, json};
+
+use super::memory::format_memory;
+use super::{reply, request, unfinished};
+use crate::commands::names::Names;
+use crate::commands::output::with_commas;
+use crate::commands::{Context, incomplete, keyspace};
+
+/// How many caches are asked at a time.
+const WINDOW: usize = 32;
+
+/// The text of `INFO`. It is empty if the cache has not answered.
+#[derive(Default)]
+struct Info(String);
+
+impl Info {
+    async fn read(client: Client, cache: pb::Cache) -> Info {
+        let answer = match cache.leader {
+            0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
+            _ => client.read(&request(cache.id, &["INFO"])).await,
+        };
+        let error = match answer.and_then(|answer| reply(&answer)) {
+            Ok(Frame::Bulk(text)) => return Info(String::from_utf8_lossy(&text).into_owned()),
+            Ok(_) => incomplete("text"),
+            Err(error) => error,
+        };
+        eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
+        Info::default()
+    }
+
+    fn field(&self, name: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    fn used_bytes(&self) -> Option<u64> {
+        self.field("used_memory")?.parse().ok()
+    }
+
+    fn keys(&self) -> Option<u64> {
+        let count =
+            |line: &str| line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse().ok();
+        (!self.0.is_empty()).then(|| self.0.lines().filter_map(count).fold(0, u64::saturating_add))
+    }
+}
+
+pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), ClientError> {
+    let names = Names::for_table(context).await?;
+    let mut rows = Vec::new();
+    let mut objects = Vec::new();
+    for window in caches.chunks(WINDOW) {
+        let ask = |cache: &pb::Cache| tokio::spawn(Info::read(context.client.clone(), cache.clone()));
+        for (cache, asked) in window.iter().zip(Vec::from_iter(window.iter().map(ask))) {
+            let info = asked.await.unwrap_or_default();
+            if !cache.settings.unwrap_or_default().complete {
+                eprintln!("quorate: {}", unfinished(&cache.name));
+            }
+            rows.push(row(cache, &info, &names));
+            let mut json = in_json(cache);
+            json["leader"] = cache.leader.into();
+            json["used_bytes"] = info.used_bytes().into();
+            json["keys"] = info.keys().into();
+            json["durability"] = info.field("durability").into();
+            json["eviction"] = info.field("maxmemory_policy").into();
+            objects.push(json);
+        }
+    }
+    let columns = ["NAME", "PORT", "USED", "MEMORY", "KEYS", "DURABILITY", "EVICTION", "LEADER", "REPLICAS"];
+    context.output.show_rows(&json!({ "caches": objects }), &columns, &rows, with_commas)
+}
+
+fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
+    let settings = cache.settings.unwrap_or_default();
+    let durability = if settings.complete { info.field("durability") } else { Some("(incomplete)") };
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
+    vec![
+        cache.name.clone(),
+        settings.port.to_string(),
+        or_dash(info.used_bytes().map(format_memory)),
+        format_memory(settings.memory_bytes),
+        or_dash(info.keys().map(|keys| keys.to_string())),
+        or_dash(durability.map(String::from)),
+        or_dash(info.field("maxmemory_policy").map(String::from)),
+        or_dash((cache.leader != 0).then(|| names.of(cache.leader))),
+        keyspace::replicas(names, &cache.replicas, &cache.joining, &cache.leaving),
+    ]
+}
+
+pub(super) fn in_json(cache: &pb::Cache) -> Value {
+    let settings = cache.settings.unwrap_or_default();
+    json!({
+        "name": cache.name,
+        "id": cache.id,
+        "port": settings.port,
+        "url": cache.urls.first(),
+        "memory_bytes": settings.memory_bytes,
+        "complete": settings.complete,
+        "replicas": cache.replicas,
+        "joining": cache.joining,
+        "leaving": cache.leaving,
+    })
+}

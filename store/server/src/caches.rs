@@ -1,0 +1,190 @@
+//! Prepares the changes of the directory that create and resize caches, and says why one does not fit.
+//!
+//! The directory records the memory that each member gives to caches, but only once a cache is wanted. The
+//! member that is asked for the first one records its own, and the others follow when they see that.
+
+pub mod memory;
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_api::ApiError;
+use quorate_group::cluster::placement;
+use quorate_kv::{CacheSettings, Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
+use quorate_node::Cluster;
+use quorate_protocol::NodeId;
+use quorate_redis_host::RedisService;
+use tonic::Status;
+
+use crate::Node;
+
+/// The buffers of clients count towards a cache's memory, and would leave no room for data in less than this.
+const MIN_MEMORY_BYTES: u64 = 8 << 20;
+
+/// How long a creation waits for the running members to record their memory.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+pub fn not_found() -> Status {
+    Status::not_found("quorate: cache not found")
+}
+
+/// Converts a refusal of the directory, whose own texts speak of keyspaces.
+pub fn status_of(error: quorate_kv::Error) -> Status {
+    let error = ApiError::from(error);
+    let text = match error {
+        ApiError::KeyspacePortTaken => {
+            "quorate: the port belongs to a keyspace or to another cache".to_owned()
+        }
+        _ => error.text().replace("keyspace", "cache"),
+    };
+    Status::new(error.code(), text)
+}
+
+async fn propose(cluster: &Cluster, change: DirectoryChange) -> Result<(), Status> {
+    let applied = cluster.propose(&Command::Keyspace(change)).await;
+    applied.map_err(|error| Status::unavailable(error.0))?.outcome.map(drop).map_err(status_of)
+}
+
+async fn record_memory(cluster: &Cluster) -> Result<(), Status> {
+    let member = cluster.member();
+    let own = DirectoryChange::CacheMemory { member, bytes: memory::given(&cluster.node.config) };
+    if !cluster.wait_for_level(&Command::Keyspace(own.clone())).await {
+        return Err(ApiError::NeedsLevel6.into());
+    }
+    let is_recorded = |member| cluster.directory().caches().memory.contains_key(&member);
+    if !is_recorded(member) {
+        propose(cluster, own).await?;
+    }
+    let is_awaited = |member| !is_recorded(member) && cluster.node.peers.is_connected(NodeId(member));
+    let begun = Instant::now();
+    while begun.elapsed() < RECORD_TIMEOUT && cluster.members().voters().any(is_awaited) {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn no_memory(cluster: &Cluster, need: &str, among: &[u64]) -> Status {
+    let directory = cluster.directory();
+    let figures = among.iter().filter(|member| !directory.is_drained(**member)).map(|member| {
+        let name = cluster.members().name_of(*member);
+        let Some(given) = directory.caches().memory.get(member) else {
+            return format!("{name} has not reported its memory");
+        };
+        let free = given.saturating_sub(directory.cache_memory_taken(*member));
+        format!("{name} has {}MB free of {}MB", free >> 20, given >> 20)
+    });
+    Status::resource_exhausted(format!(
+        "quorate: the cache needs {need}, but {}: ask for less memory or fewer replicas, or raise the \
+         members' --cache-memory",
+        Vec::from_iter(figures).join(", ")
+    ))
+}
+
+fn place(cluster: &Cluster, settings: &GroupSettings, current: &[u64]) -> Result<Vec<u64>, Status> {
+    let directory = cluster.directory();
+    let members = cluster.members();
+    placement::choose_for_cache(&members, &directory, settings, current).ok_or_else(|| {
+        let voters = Vec::from_iter(members.voters());
+        let replicas = directory.replicas_for(settings).min(voters.len());
+        let need = format!("{}MB on {replicas} of the members", settings.quota_bytes.div_ceil(1 << 20));
+        no_memory(cluster, &need, &voters)
+    })
+}
+
+fn validate(cluster: &Cluster, settings: &GroupSettings) -> Result<(), Status> {
+    let config = &cluster.node.config;
+    let listeners = config.client_listeners();
+    let mut urls = listeners.iter().flat_map(|(_, urls)| *urls).chain(&config.listen_peer_urls);
+    let why = match settings.port {
+        0 => "a cache needs a port from 1 to 65535".to_owned(),
+        port if urls.any(|url| url.port() == port) => format!("the member itself listens on port {port}"),
+        _ if settings.quota_bytes < MIN_MEMORY_BYTES => {
+            format!("a cache needs at least {}MB of memory", MIN_MEMORY_BYTES >> 20)
+        }
+        _ => return Ok(()),
+    };
+    Err(Status::invalid_argument(format!("quorate: {why}")))
+}
+
+/// Returns the change that creates a cache on members that have room for it.
+pub async fn creation(
+    cluster: &Cluster,
+    name: &str,
+    settings: GroupSettings,
+    cache: CacheSettings,
+) -> Result<DirectoryChange, Status> {
+    validate(cluster, &settings)?;
+    if cluster.directory().get(&GroupKind::Cache.name(name)).is_some() {
+        return Err(status_of(quorate_kv::Error::KeyspaceExists));
+    }
+    record_memory(cluster).await?;
+    let replicas = place(cluster, &settings, &[])?;
+    let room = cluster.check_room(&replicas).await;
+    room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
+    let write_quorum = cluster.first.view.write_quorum();
+    Ok(DirectoryChange::CreateCache { name: name.into(), settings, cache, write_quorum, replicas })
+}
+
+/// Checks that the members have the memory for the new settings of a cache.
+pub fn check_change(
+    cluster: &Cluster,
+    entry: &DirectoryEntry,
+    settings: &GroupSettings,
+) -> Result<(), Status> {
+    validate(cluster, settings)?;
+    let directory = cluster.directory();
+    let growth = settings.quota_bytes.saturating_sub(entry.settings.quota_bytes);
+    let lacks_memory = |member: &u64| {
+        let given = directory.caches().memory.get(member);
+        given.is_some_and(|given| given.saturating_sub(directory.cache_memory_taken(*member)) < growth)
+    };
+    if entry.replicas.iter().any(lacks_memory) {
+        let need = format!("{}MB more on each of its members", growth.div_ceil(1 << 20));
+        return Err(no_memory(cluster, &need, &entry.replicas));
+    }
+    if directory.replicas_for(settings) > directory.replicas_for(&entry.settings) {
+        place(cluster, settings, &entry.replicas)?;
+    }
+    Ok(())
+}
+
+/// Runs encoded requests on an operator's session, and returns the encoded replies.
+pub async fn execute(cluster: &Cluster, id: u32, requests: Bytes) -> Result<Bytes, Status> {
+    let service: Arc<dyn Any + Send + Sync> = cluster.service(GroupKind::Cache).ok_or(ApiError::Stopped)?;
+    let service: Arc<RedisService> = service.downcast().map_err(|_| ApiError::Stopped)?;
+    service.execute(id, requests).await.map_err(|why| Status::unavailable(format!("quorate: {}", why.0)))
+}
+
+impl Node {
+    /// Makes sure that a cache of this name answers, and has this port. A new one has no password, and
+    /// `memory_bytes` or all that this member gives to caches, whichever is less.
+    ///
+    /// # Errors
+    /// Fails if the cluster refuses the cache, or does not answer.
+    pub fn provide_cache(&self, name: &str, port: u16, memory_bytes: u64) -> Result<(), Status> {
+        let cluster = &*self.cluster;
+        let runtime = &cluster.node.runtime;
+        let find = || cluster.directory().get(&GroupKind::Cache.name(name)).cloned();
+        if find().is_none() {
+            let quota_bytes = memory_bytes.min(memory::given(&cluster.node.config));
+            let settings = GroupSettings { port, quota_bytes, ..GroupSettings::default() };
+            let change = runtime.block_on(creation(cluster, name, settings, CacheSettings::default()))?;
+            runtime.block_on(propose(cluster, change))?;
+        }
+        let DirectoryEntry { id, settings, .. } = find().ok_or_else(not_found)?;
+        let cache = cluster.directory().cache_settings(id);
+        let words: &[&str] =
+            if cache.is_complete { &["DBSIZE"] } else { &["CONFIG", "SET", "requirepass", ""] };
+        let mut request = Vec::new();
+        quorate_resp::encode_request(words, &mut request);
+        if let [b'-', why @ ..] = &*runtime.block_on(execute(cluster, id, request.into()))? {
+            return Err(Status::unavailable(String::from_utf8_lossy(why).trim_end()));
+        }
+        let settings = GroupSettings { port, ..settings };
+        let cache = CacheSettings { is_complete: true, ..cache };
+        runtime.block_on(propose(cluster, DirectoryChange::SetCache { id, settings, cache }))
+    }
+}
