@@ -120,7 +120,8 @@ impl Driver {
         self.settle();
     }
 
-    /// Sends the [`words`] of a line, and returns all replies as [`show`] writes them. A blocked call has none.
+    /// Sends the [`words`] of a line, and returns all replies as [`show`] writes them.
+    /// A blocked call has none.
     pub fn ask(&mut self, client: ClientId, line: &str) -> String {
         self.send(client, &words(line));
         show_all(&self.replies(client))

@@ -12,7 +12,9 @@ use super::values::{self, JUNK, KEYS, one_of, pick};
 /// The number of drawn steps in a sequence.
 pub const STEPS: usize = 50;
 
-const SCRIPTS: &str = "return redis.pcall(unpack(ARGV))|return redis.call(unpack(ARGV))|redis.setresp(3) return redis.pcall(unpack(ARGV))";
+const SCRIPTS: &str = "return redis.pcall(unpack(ARGV))|\
+    return redis.call(unpack(ARGV))|\
+    redis.setresp(3) return redis.pcall(unpack(ARGV))";
 
 /// A placeholder for one end of a range, whose syntax depends on later arguments.
 const BOUND: &str = "<bound>";

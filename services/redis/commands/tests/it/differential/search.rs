@@ -36,7 +36,7 @@ impl Options {
     }
 }
 
-/// Returns one example for each command that differs. Such a command is not sent again, so it hides no others.
+/// Returns one example for each command that differs. It is not sent again, so it hides no others.
 pub fn search(subject: &mut dyn Server, oracle: &mut dyn Server, options: &Options) -> Vec<String> {
     let mut grammars = Grammar::read_all(oracle);
     grammars.retain(|grammar| subject.serves(&grammar.name));
