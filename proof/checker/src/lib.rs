@@ -10,6 +10,7 @@
 //! | Linearizability | [`linearizable`] | client operations | Herlihy & Wing 1990; search after Wing & Gong 1993 |
 //! | Linearizability of a bucket | [`objects`] | changes, reads and listings of objects | the same |
 //! | RecordSent … CommitKept | [`topics`] | what producers and consumers have seen | Kafka's delivery guarantees; KIP-98 |
+//! | AtMostOnce … Linearizability of a cache | [`caches`] | appends and reads | Kingsbury & Alvaro 2020 |
 //! | RevisionOrder | [`revision_order`] | client operations | etcd API guarantees (revisions) |
 //! | EventHistory | [`events`] | the store's events | etcd data model (revision, version) |
 //! | Acknowledged | [`acknowledged`] | operations and events | etcd API guarantees (durability) |
@@ -51,6 +52,7 @@ extern crate alloc;
 
 pub mod acknowledged;
 pub mod atomic_commit;
+pub mod caches;
 pub mod chord_ring;
 pub mod chosen;
 pub mod committed;

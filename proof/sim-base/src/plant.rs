@@ -17,6 +17,7 @@
 //! | the rules of Raft, Paxos, Zab, atomic commit, Chord | `raft`, `paxos`, `zab`, `commit`, `chord` |
 //! | the object store | the host in `quorate-sim-files` |
 //! | topics | `shard`, and the hosts in `quorate-sim-files` |
+//! | caches | the rules in `quorate-sim-caches` |
 //!
 //! # Mistakes that are not planted
 //!
@@ -80,7 +81,8 @@ thread_local! {
     static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) };
 }
 
-fn is_planted(plant: Plant) -> bool {
+/// Returns true if the run on this thread has this bug.
+pub fn is_planted(plant: Plant) -> bool {
     PLANTED.get() == Some(plant)
 }
 
@@ -130,5 +132,19 @@ pub fn altered_message<M: Encode + Decode>(
         Some(Plant::ApplyUnmatched) => raft::with_commit(message, commit()),
         Some(Plant::ForwardRenamed) => raft::renamed_forward(message, commit()),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_unique() {
+        for (at, plant) in Plant::ALL.iter().enumerate() {
+            assert_eq!(*plant as usize, at);
+            assert_eq!(Plant::named(plant.name()), Some(*plant));
+            assert!(!plant.protocols().is_empty(), "{}", plant.name());
+        }
     }
 }

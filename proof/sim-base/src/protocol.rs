@@ -21,10 +21,12 @@ pub enum Protocol {
     Files,
     /// Kafka topics in addition to the object store. Shards use the same consensus protocol as buckets.
     Topics,
+    /// A cache with Redis's protocol, whose journal uses one of the consensus protocols.
+    Caches,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 8] = [
+    pub const ALL: [Protocol; 9] = [
         Protocol::Raft,
         Protocol::Paxos,
         Protocol::Zab,
@@ -33,6 +35,7 @@ impl Protocol {
         Protocol::Chord,
         Protocol::Files,
         Protocol::Topics,
+        Protocol::Caches,
     ];
 
     pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
@@ -49,6 +52,7 @@ impl Protocol {
             Protocol::Chord => "chord",
             Protocol::Files => "files",
             Protocol::Topics => "topics",
+            Protocol::Caches => "caches",
         }
     }
 
@@ -60,6 +64,12 @@ impl Protocol {
     /// Returns true if the world has an object store.
     pub fn has_files(self) -> bool {
         matches!(self, Protocol::Files | Protocol::Topics)
+    }
+
+    /// Returns true if the world runs a service on top of consensus. Such a world cannot be run
+    /// interactively, and is not a part of the lab in the browser.
+    pub fn is_service(self) -> bool {
+        self.has_files() || self == Protocol::Caches
     }
 
     /// Returns true if the size of write quorums can be configured.

@@ -8,6 +8,7 @@
 //! | `--faults`, `--set`, `--actions`: changes to what the seed draws | `plan`, with `allowed` and `knobs` |
 
 pub mod allowed;
+mod caches;
 pub mod chord;
 pub mod commit;
 pub mod file_faults;

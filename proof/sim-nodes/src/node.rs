@@ -58,6 +58,7 @@ use disk_faults::{DiskFault, DiskFaults, Operations};
 use durable::Durable;
 use host::Host;
 use ids::node_id;
+use service::NewService;
 
 /// A bit flip that is meant to damage recent entries is placed at most this many bytes before the log's last
 /// frame.
@@ -68,6 +69,8 @@ pub struct Node<C: Consensus> {
     /// The node's index in the list of all nodes. Its id is `place + 1`.
     pub place: usize,
     pub life: u64,
+    /// If set, the first group has this service, and is not a keyspace.
+    pub first_service: Option<NewService>,
     stall: Stall,
     pub disk_faults: DiskFaults,
     tick_us: u64,
@@ -90,6 +93,7 @@ impl<C: Consensus> Node<C> {
         Node {
             place,
             life: 0,
+            first_service: None,
             stall: Stall::default(),
             disk_faults,
             tick_us: env.swarm.tick_us * permille / 1000,
@@ -165,7 +169,8 @@ impl<C: Consensus> Node<C> {
             Ok(opened) => {
                 self.disk_faults.take_silent();
                 let faults = self.disk_faults.clone();
-                let host = Host::start(self.place, self.life, durable, opened, faults, env);
+                let host =
+                    Host::start(self.place, self.life, durable, opened, faults, self.first_service, env);
                 self.up = Some(Box::new(host));
                 env.reset_links(self.place);
                 self.next_tick = env.now + env.random.host.below(self.tick_us);

@@ -16,6 +16,7 @@
 //! | crate | subject |
 //! |---|---|
 //! | `quorate-sim` | one run, many runs, shrinking a failed run; interactive worlds for the lab |
+//! | `quorate-sim-caches` | a cache on a cluster of replicas |
 //! | `quorate-sim-files` | the object store on a cluster of replicas |
 //! | `quorate-sim-nodes` | nodes with replicas, and Chord nodes, with their operators, clients and worlds |
 //! | `quorate-sim-base` | event loop, network, nemesis, settings, checks, traces; the tables of faults and of bugs |

@@ -28,7 +28,7 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
             Some(plant) => plant::with(plant, || run_chord::<plant::chord::Broken>(options, sink)),
             None => run_chord::<plant::chord::Corrected>(options, sink),
         },
-        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics => {
+        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics | Protocol::Caches => {
             unreachable!("their groups use consensus")
         }
     })
@@ -47,6 +47,10 @@ fn run_core<C: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
         #[cfg(not(target_arch = "wasm32"))]
         None if options.protocol.has_files() => {
             simulate(quorate_sim_files::FilesWorld::<C>::new(options, trace), options, sink)
+        }
+        #[cfg(not(target_arch = "wasm32"))]
+        None if options.protocol == Protocol::Caches => {
+            simulate(quorate_sim_caches::CachesWorld::<C>::new(options, trace), options, sink)
         }
         Some(_) => simulate(CommitWorld::<C>::new(options, trace), options, sink),
         None if options.swarm().operations > 0 => {

@@ -1,6 +1,7 @@
 //! All integration tests of the crate in one program, which is quicker to build than one for each file.
 
 mod atomic_commit;
+mod caches;
 mod chord_ring;
 mod common;
 mod isolation;

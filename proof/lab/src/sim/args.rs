@@ -23,13 +23,13 @@ pub(crate) struct SimArgs {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// The protocol to simulate: raft, paxos, zab, two-phase, three-phase, chord, files (the object store),
-    /// or topics (beside the object store). "consensus" runs raft, paxos and zab in turn; "all" runs every
-    /// protocol [default: raft]
+    /// topics (beside the object store), or caches. "consensus" runs raft, paxos and zab in turn; "all" runs
+    /// every protocol [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(super) protocol: Option<String>,
     /// The consensus protocol (raft, paxos or zab) that replicates each site (transaction participant or
-    /// coordinator) with --protocol two-phase or three-phase, or each bucket and shard with --protocol files
-    /// or topics. With "none", each site is a single process [default: drawn from the seed]
+    /// coordinator) with --protocol two-phase or three-phase, or each group with --protocol files, topics
+    /// or caches. With "none", each site is a single process [default: drawn from the seed]
     #[arg(long, value_name = "NAME")]
     pub(super) groups: Option<String>,
     /// The number of nodes; with two-phase and three-phase, the number of sites (see --groups) [default:
@@ -72,8 +72,8 @@ pub(super) enum Mistake {
     Protocol(String),
     /// The value of `--groups` is neither a consensus protocol nor `none`.
     Groups(String),
-    /// `--groups none` was given with `--protocol files`, but buckets are always replicated.
-    UnreplicatedBuckets,
+    /// `--groups none` was given for the world of a service, whose groups are always replicated.
+    UnreplicatedService,
     /// More nodes than a world of this protocol can have.
     Nodes(Protocol),
     /// No such bug.
@@ -95,9 +95,9 @@ impl fmt::Display for Mistake {
                 let known = Sites::ALL.map(Sites::name).join(", ");
                 write!(f, "no site is replicated by {name:?}: choose one of {known}")
             }
-            Mistake::UnreplicatedBuckets => {
+            Mistake::UnreplicatedService => {
                 let known = names(&Protocol::CONSENSUS);
-                write!(f, "buckets are always replicated: choose one of {known} for --groups")
+                write!(f, "services are always replicated: choose one of {known} for --groups")
             }
             Mistake::Nodes(protocol) if protocol.is_atomic() => f.write_str(
                 "no world has so few or so many sites: choose from 2, to 50 processes or 16 groups",
@@ -206,11 +206,11 @@ impl SimArgs {
         let seed = self.seed.unwrap_or(self.start);
         let nodes = self.nodes.map(usize::from);
         let sites = self.sites()?;
-        if self.is_files() && sites == Some(Sites::Processes) {
-            return Err(Mistake::UnreplicatedBuckets);
+        if matches!(protocols[..], [only] if only.is_service()) && sites == Some(Sites::Processes) {
+            return Err(Mistake::UnreplicatedService);
         }
         let of = |protocol: Protocol| {
-            let sites = sites.filter(|sites| !protocol.has_files() || *sites != Sites::Processes);
+            let sites = sites.filter(|sites| !protocol.is_service() || *sites != Sites::Processes);
             Options { protocol, seed, nodes, sites, plant, plan: plan.clone() }
         };
         let worlds: Vec<Options> = protocols.into_iter().map(of).collect();

@@ -44,7 +44,7 @@ pub(super) fn tell(failure: &Failure, effort: Option<Effort>) {
     }
     print!("{}", drawn(&shown));
     println!("{}", shown.detail);
-    if shown.at_us <= LONGEST_US && !shown.options.protocol.has_files() {
+    if shown.at_us <= LONGEST_US && !shown.options.protocol.is_service() {
         println!("\nTo watch it in a browser, run `cargo xtask lab` and open\n{}", link(&shown));
     }
 }

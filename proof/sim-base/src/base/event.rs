@@ -30,7 +30,7 @@ pub enum Event {
     EndFaults,
     /// Check how far the world has recovered.
     CheckRecovery,
-    /// A timer of the object store's tasks is due.
+    /// A timer of the object store's tasks, or of the world of caches, is due.
     Timer,
 }
 

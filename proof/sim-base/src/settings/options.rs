@@ -18,7 +18,7 @@ pub struct Options {
     /// The number of replicas, or of sites of atomic commit; by default drawn from the seed.
     pub nodes: Option<usize>,
     /// In a world of atomic commit, this says whether each site is a single process or a replicated group. In
-    /// the object store's world, it selects the consensus protocol of the buckets. By default it is drawn
+    /// the world of a service, it selects the consensus protocol of all groups. By default it is drawn
     /// from the seed.
     pub sites: Option<Sites>,
     /// The planted bug, if any.
@@ -55,7 +55,8 @@ impl Options {
             swarm.restrict_to_files();
             return swarm;
         }
-        let mut swarm = Swarm::draw(Random::new(self.seed).fork(), self.nodes);
+        let draw = if self.protocol == Protocol::Caches { Swarm::with_cache } else { Swarm::draw };
+        let mut swarm = draw(Random::new(self.seed).fork(), self.nodes);
         if self.protocol == Protocol::Chord {
             super::chord::adapt(&mut swarm, Random::new(!self.seed), self.nodes);
         }
@@ -91,7 +92,7 @@ impl Options {
     /// Returns the consensus protocol that replicates each group.
     pub fn consensus(&self) -> Protocol {
         match self.protocol {
-            Protocol::Files | Protocol::Topics => {
+            Protocol::Files | Protocol::Topics | Protocol::Caches => {
                 let drawn = || one_of(&mut Random::new(!self.seed), &Protocol::CONSENSUS);
                 self.sites.map_or_else(drawn, Sites::consensus)
             }

@@ -38,7 +38,7 @@ pub struct Stats {
     /// Writes that a quota has refused.
     pub over_quota: u64,
     pub doubts: Doubts,
-    /// Counters of what the object store has done, by the counter's name.
+    /// Counters of what a service has done, by the counter's name.
     pub files: BTreeMap<&'static str, u64>,
     pub faults: [u64; Fault::ALL.len()],
 }

@@ -16,7 +16,7 @@ use super::config::timing;
 use super::host::Host;
 use super::keyspace::KeyspaceService;
 use super::process::{DIRECTORY_READ, Mail, Process};
-use super::replica::Replica;
+use super::replica::{Replica, service_of};
 use super::service::{Cx, Work};
 use crate::base::env::Env;
 use crate::base::event::NodeEvent;
@@ -216,7 +216,7 @@ impl<C: Consensus> Host<C> {
         });
         let (name, _) = directory.iter().find(|(_, listed)| listed.id == group).expect("it is listed");
         let cx = &mut Cx { group, process: &mut self.process, env };
-        let replica = Replica::start(GroupKind::of(name), found, leads_first, cx);
+        let replica = Replica::start(service_of(GroupKind::of(name), cx), found, leads_first, cx);
         self.replicas.insert(group, replica);
     }
 

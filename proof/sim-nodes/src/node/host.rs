@@ -22,8 +22,8 @@ use super::ids::{FILES, NOTICES, SITES, node_id};
 use super::images::{self, Incoming};
 use super::ledger::LedgerService;
 use super::process::{Mail, Process};
-use super::replica::Replica;
-use super::service::{Cx, Work};
+use super::replica::{Replica, service_of};
+use super::service::{Cx, NewService, Work};
 use super::transactions::PendingTxns;
 use crate::base::env::Env;
 use crate::base::event::{NodeEvent, Request, Waiter};
@@ -51,12 +51,14 @@ impl<C: Consensus> Host<C> {
         durable: Durable,
         (wal, mut groups): Opened,
         faults: DiskFaults,
+        first_service: Option<NewService>,
         env: &mut Env,
     ) -> Self {
         let mut process = Process::new(place, life, durable, wal, faults, env);
         let (_, found) = groups.remove(&FIRST_GROUP).expect("every node has the first group");
         let cx = &mut Cx { group: FIRST_GROUP, process: &mut process, env };
-        let first = Replica::start(GroupKind::Keyspace, found, false, cx);
+        let service = first_service.map_or_else(|| service_of(GroupKind::Keyspace, cx), |new| new());
+        let first = Replica::start(service, found, false, cx);
         env.lives.insert(place, life);
         Host {
             directory: Follower::new(groups, &mut process, env),

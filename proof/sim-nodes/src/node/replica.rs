@@ -50,10 +50,25 @@ pub struct Replica<C: Consensus> {
     pub staged: Option<MemoryStorage>,
 }
 
+pub(super) fn service_of(kind: GroupKind, cx: &Cx<'_>) -> Box<dyn Service> {
+    match kind {
+        _ if cx.env.swarm.is_atomic() => Box::new(LedgerService::new(cx)),
+        // The browser build runs no buckets or shards, and is smaller without their code.
+        GroupKind::Bucket if cfg!(not(target_arch = "wasm32")) => Box::new(BucketService::default()),
+        GroupKind::Shard if cfg!(not(target_arch = "wasm32")) => Box::new(ShardService::new(cx)),
+        _ => Box::new(KeyspaceService::new(cx)),
+    }
+}
+
 impl<C: Consensus> Replica<C> {
     /// Starts a replica from the group's checkpoint and the data recovered from the log. If `leads_first` is
     /// true, the replica tries to become the first leader of a new group.
-    pub fn start(kind: GroupKind, found: Recovered, leads_first: bool, cx: &mut Cx<'_>) -> Self {
+    pub fn start(
+        mut service: Box<dyn Service>,
+        found: Recovered,
+        leads_first: bool,
+        cx: &mut Cx<'_>,
+    ) -> Self {
         let checkpoint = cx.process.durable.checkpoints.entry(cx.group).or_default().clone();
         let meta = checkpoint.meta();
         let found = Recovered { applied: applied_id(&meta), membership: membership(&meta), ..found };
@@ -62,13 +77,6 @@ impl<C: Consensus> Replica<C> {
         cx.env.checks.restarted(cx.id(), &found);
         let found = plant::recovered(cx.env.plant, found);
         let core = C::recover(config(cx.process.id(), cx.group, cx.env), found, cx.env.random.host.fork());
-        let mut service: Box<dyn Service> = match kind {
-            _ if cx.env.swarm.is_atomic() => Box::new(LedgerService::new(cx)),
-            // The browser build runs no buckets or shards, and is smaller without their code.
-            GroupKind::Bucket if cfg!(not(target_arch = "wasm32")) => Box::new(BucketService::default()),
-            GroupKind::Shard if cfg!(not(target_arch = "wasm32")) => Box::new(ShardService::new(cx)),
-            _ => Box::new(KeyspaceService::new(cx)),
-        };
         service.work(Work::Restore(checkpoint), cx);
         Replica {
             orderer: Orderer::new(core, limits(cx.group, leads_first, cx.env)),

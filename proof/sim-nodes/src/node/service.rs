@@ -80,6 +80,9 @@ pub trait Service: Any {
     fn work(&mut self, work: Work, cx: &mut Cx<'_>);
 }
 
+/// Creates a service of a kind that another crate defines.
+pub type NewService = fn() -> Box<dyn Service>;
+
 pub type Outputs<K> = Vec<Output<<K as Kind>::Output>>;
 
 /// A replica's `Machine`, with the state to which it applies entries.

@@ -198,7 +198,8 @@ impl<C: Consensus> Cluster<C> {
     /// Starts a new node with an empty disk.
     pub(super) fn add_node(&mut self, group: usize) -> NodeId {
         let place = self.base.nodes.len();
-        let new = Node::new(place, group, MemoryStorage::new(), &mut self.base.env);
+        let mut new = Node::new(place, group, MemoryStorage::new(), &mut self.base.env);
+        new.first_service = self.base.nodes[0].first_service;
         self.base.nodes.push(new);
         self.base.env.node_count = self.base.nodes.len();
         self.base.env.schedule_node(1_000, place, 0, NodeEvent::Start);

@@ -19,7 +19,7 @@ fn in_steps(options: &Options, step_us: usize) -> ((u64, u64), Vec<u8>) {
 
 #[test]
 fn the_steps_do_not_matter() {
-    for protocol in Protocol::ALL.into_iter().filter(|protocol| !protocol.has_files()) {
+    for protocol in Protocol::ALL.into_iter().filter(|protocol| !protocol.is_service()) {
         let options = options(protocol, 7);
         let (digest, lines) = in_steps(&options, 1_000_000);
         assert!(digest.0 > 100, "{}: {digest:?}", protocol.name());
