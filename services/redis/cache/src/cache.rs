@@ -105,7 +105,7 @@ impl<R: Rules> Cache<R> {
             now_ms: 0,
             unix: None,
             elected_at_offset: 0,
-            confirmations: 0,
+            confirmations: 1,
             nonce: entropy[1],
             seed: (entropy[2], entropy[3]),
             rules: PhantomData,

@@ -61,6 +61,7 @@ pub struct Connection {
     member: Option<u64>,
     attachment: u32,
     is_calling: bool,
+    called_ms: u64,
     is_closed: bool,
     /// The time at which the first unanswered request became due.
     due_ms: Option<u64>,
@@ -176,6 +177,8 @@ impl Connection {
         let Some(member) = self.member.take() else { return };
         let is_subscribed = self.last.as_ref().is_some_and(|last| last.is_subscribed);
         self.is_closed |= is_subscribed || self.is_calling && !is_repeatable(&self.requests);
+        // The time for which a read was blocked at its leader is not a part of the search for the next.
+        self.searching_ms.take_if(|_| now_ms >= self.called_ms + LEADER_TIMEOUT_MS / 2);
         self.is_calling = false;
         self.declined = Some((member, now_ms, Reason::NotServing));
     }
@@ -196,8 +199,8 @@ impl Connection {
                 if now_ms < deadline_ms {
                     return Step::Wait(Some(deadline_ms));
                 }
-                self.searching_ms = self.deposed_ms.filter(|_| leader.is_none());
                 self.on_lost(now_ms);
+                self.searching_ms = self.deposed_ms.filter(|_| leader.is_none());
                 return detach(member);
             }
             Some(member) if leader.is_some() => {
@@ -234,6 +237,7 @@ impl Connection {
         let session = self.member.replace(member).is_none().then(|| Bytes::copy_from_slice(&self.session));
         self.attachment += u32::from(session.is_some());
         self.is_calling = true;
+        self.called_ms = now_ms;
         let requests = if self.is_paused() { Bytes::new() } else { self.requests.clone() };
         let request = Request::Call(Call { session, requests, waited_ms });
         Step::Send { member, attachment: self.attachment, request }

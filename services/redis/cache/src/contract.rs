@@ -102,7 +102,7 @@ pub enum Output {
     Propose(Vec<Bytes>),
     /// Propose this entry only if the replica still leads in this round.
     ProposeAsLeader { round: u64, entry: Bytes },
-    /// Confirm a linearizable read in the group.
+    /// Confirm a linearizable read in the group. The id is never 0, which the orderer uses itself.
     Confirm(u64),
     /// [Read](crate::JournalState::read) the journal from this offset.
     Read(u64),

@@ -21,9 +21,10 @@ pub trait Rules {
         requested_ms
     }
 
-    /// Returns how long a new leader waits for the last lease to end. It allows for a drift of 10 %.
+    /// Returns how long a new leader waits for the last lease to end. It allows for a drift of 10 %, and
+    /// for clocks that are rounded to milliseconds.
     fn takeover_delay_ms(lease_ms: u64) -> u64 {
-        lease_ms + lease_ms / 10
+        lease_ms + lease_ms / 10 + 1
     }
 
     /// Restores the committed state when a leadership ends.
