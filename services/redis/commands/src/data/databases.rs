@@ -14,8 +14,8 @@ use crate::command::{Args, Command, Keys, data};
 use crate::database::Database;
 use crate::error::{Result, SYNTAX};
 
-/// After drawing this many keys that have expired, `RANDOMKEY` searches for any that has not.
-const MAX_DRAWS: usize = 100;
+/// A search deletes at most this many of the expired keys that it meets. It skips the others.
+const MAX_EXPIRED: usize = 100;
 
 const REPLACE: u32 = WRITE | ANY_KEY | DANGEROUS;
 
@@ -60,19 +60,27 @@ fn scan(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     db.spend(options.count.min(db.table.len(db.selected)))?;
     let mut entries = Vec::new();
     let next = db.table.scan(db.selected, cursor, options.count, &mut |entry| entries.push(entry));
+    let expired = entries.iter().filter(|entry| db.is_expired(entry.expires_ms));
+    let expired: Vec<Vec<u8>> = expired.take(MAX_EXPIRED).map(|entry| entry.key.to_vec()).collect();
     entries.retain(|entry| options.type_name.is_none_or(|name| is(name, type_name(entry.value))));
     reply_with_cursor(next, reply);
-    reply_with_keys(db, &mut entries.into_iter(), options.pattern, reply)
+    reply_with_keys(db, &mut entries.into_iter(), options.pattern, reply)?;
+    expired.iter().for_each(|key| db.expire(db.selected, key));
+    Ok(())
 }
 
 fn randomkey(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
-    let is_live = |entry: &Entry| !db.is_expired(entry.expires_ms);
-    let mut found = (0..MAX_DRAWS).map_while(|_| db.table.random_key(db.selected, db.random())).find(is_live);
-    if found.is_none() {
-        db.spend(db.table.len(db.selected))?;
-        found = db.table.iter(db.selected).find(is_live);
+    for _ in 0..MAX_EXPIRED {
+        let Some(entry) = db.table.random_key(db.selected, db.random()) else { break };
+        db.spend_bytes(entry.key.len())?;
+        let key = entry.key.to_vec();
+        if db.open(db.selected, &key, false) {
+            reply.bulk(&key);
+            return Ok(());
+        }
     }
-    let key = found.map(|entry| entry.key);
+    db.spend(db.table.len(db.selected))?;
+    let key = db.table.iter(db.selected).find(|entry| !db.is_expired(entry.expires_ms)).map(|it| it.key);
     db.spend_bytes(key.map_or(0, <[u8]>::len))?;
     reply.bulk_or_null(key);
     Ok(())

@@ -221,3 +221,10 @@ fn a_client_can_be_muted_and_killed() {
     expect(&mut driver, OPERATOR, "CLIENT KILL TYPE normal => 1");
     assert!(driver.is_closed(client));
 }
+
+#[test]
+fn searches_delete_the_expired_keys_that_they_meet() {
+    let (mut driver, client) = connected();
+    expect(&mut driver, client, "SET a 1 EXAT 1 => OK\n SCAN 0 => ['0' []]\n DBSIZE => 0");
+    expect(&mut driver, client, "SET a 1 EXAT 1 => OK\n RANDOMKEY => nil\n DBSIZE => 0");
+}
