@@ -1,5 +1,6 @@
 //! A cluster of members, each a process.
 
+mod caches;
 mod files;
 mod operator;
 mod topics;
@@ -35,6 +36,8 @@ pub struct Setup {
     pub s3_scheme: Option<&'static str>,
     /// The scheme of the Kafka ports; `None` if the members have none.
     pub kafka_scheme: Option<&'static str>,
+    /// If true, each member serves a cache or a keyspace on a port of its own.
+    pub shifts_ports: bool,
 }
 
 impl Setup {
@@ -51,6 +54,7 @@ impl Setup {
             peer_scheme: "http",
             s3_scheme: None,
             kafka_scheme: None,
+            shifts_ports: false,
         }
     }
 
@@ -174,6 +178,7 @@ impl Cluster {
         ];
         words.extend(self.setup.s3_scheme.map(|_| format!("--listen-s3-urls={}", self.s3_url(at))));
         words.extend(self.setup.kafka_scheme.map(|_| self.kafka_flag(at)));
+        words.extend(self.setup.shifts_ports.then(|| format!("--first-client-port={}", self.port)));
         words.extend(self.setup.flags.iter().cloned());
         words
     }

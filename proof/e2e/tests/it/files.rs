@@ -17,7 +17,7 @@ mod lifecycle;
 mod listings;
 mod lost_members;
 mod moves;
-mod outages;
+pub mod outages;
 mod packs;
 pub mod released;
 mod repair;

@@ -6,6 +6,7 @@
 mod auth;
 mod auth_genuine;
 mod bad_input;
+mod caches;
 mod chaos;
 mod client;
 mod client_errors;

@@ -18,7 +18,7 @@ quorate_harness::under_each_protocol!(
 );
 
 /// Returns the directories of all available releases.
-fn releases() -> Vec<PathBuf> {
+pub fn releases() -> Vec<PathBuf> {
     let Some(root) = std::env::var_os("QUORATE_RELEASED") else {
         quorate_harness::skip("QUORATE_RELEASED names no directory with earlier releases");
         return Vec::new();
