@@ -163,18 +163,17 @@ impl<R: Rules> Cache<R> {
         self.replay.read_on(out);
     }
 
-    /// Does what is due: resumes calls, expires keys, and proposes entries.
+    /// Does what is due: expires keys, resumes calls, and proposes entries.
     pub fn flush(&mut self, clock: Clock, out: &mut Vec<Output>) {
         self.set_clock(clock);
         self.propose_begin(out);
-        self.resume_calls(out);
-        if self.is_serving() {
-            if let Some(conditions) = self.conditions(false) {
-                self.engine.tick(conditions);
-                self.send_responses(out);
-            }
-            self.propose_batches(out);
+        // Expiry comes first, because the waiting writes may fill the window again.
+        if let Some(conditions) = self.conditions(false).filter(|_| self.is_serving()) {
+            self.engine.tick(conditions);
+            self.send_responses(out);
         }
+        self.resume_calls(out);
+        self.propose_batches(out);
         out.extend(self.engine.table_mut().take_garbage().map(Output::Free));
     }
 

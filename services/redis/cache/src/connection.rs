@@ -20,6 +20,7 @@ use crate::contract::{Call, LEADER_TIMEOUT_MS, Request};
 
 /// The pause before a member that has declined a call is asked again.
 const RETRY_MS: u64 = 10;
+const IDLE_RETRY_MS: u64 = 250;
 
 /// The most input that is buffered for a client that has not logged in.
 const MAX_STRANGER_BYTES: usize = 16 << 10;
@@ -210,14 +211,22 @@ impl Connection {
             _ => {}
         }
         self.deposed_ms = None;
-        if self.is_calling || !self.needs_call() {
+        if self.is_calling {
             return Step::Wait(None);
         }
-        self.call(leader, now_ms)
+        if self.needs_call() {
+            return self.call(leader, now_ms);
+        }
+        // An idle client attaches too, so that `CLIENT KILL` finds it, but it waits for a leader without limit.
+        self.searching_ms = None;
+        match leader.filter(|_| self.member.is_none() && self.is_authenticated()) {
+            Some(member) => self.call_member(member, IDLE_RETRY_MS, now_ms),
+            None => Step::Wait(None),
+        }
     }
 
     fn call(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
-        let waited_ms = now_ms.saturating_sub(*self.due_ms.get_or_insert(now_ms));
+        self.due_ms.get_or_insert(now_ms);
         let deadline_ms = *self.searching_ms.get_or_insert(now_ms) + LEADER_TIMEOUT_MS;
         if now_ms >= deadline_ms {
             self.is_closed = self.requests.is_empty();
@@ -228,17 +237,22 @@ impl Connection {
             return self.poll(leader, now_ms);
         }
         let Some(member) = leader else { return Step::Wait(Some(deadline_ms)) };
+        self.call_member(member, RETRY_MS, now_ms)
+    }
+
+    fn call_member(&mut self, member: u64, retry_ms: u64, now_ms: u64) -> Step {
         if let Some((declining, declined_ms, _)) = self.declined
             && declining == member
-            && now_ms < declined_ms + RETRY_MS
+            && now_ms < declined_ms + retry_ms
         {
-            return Step::Wait(Some(declined_ms + RETRY_MS));
+            return Step::Wait(Some(declined_ms + retry_ms));
         }
         let session = self.member.replace(member).is_none().then(|| Bytes::copy_from_slice(&self.session));
         self.attachment += u32::from(session.is_some());
         self.is_calling = true;
         self.called_ms = now_ms;
         let requests = if self.is_paused() { Bytes::new() } else { self.requests.clone() };
+        let waited_ms = self.due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
         let request = Request::Call(Call { session, requests, waited_ms });
         Step::Send { member, attachment: self.attachment, request }
     }

@@ -26,6 +26,10 @@ const ANSWER_BYTES: usize = 256 << 10;
 /// A reply may always have this size, however small the cache is.
 const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
+/// A write that leaves a longer log waits for its commit under any durability, because a leader that steps
+/// down hands over only a few megabytes.
+const MAX_UNAWAITED_BYTES: usize = 2 << 20;
+
 pub struct Engine {
     pub(crate) db: Database,
     /// The client whose call is being executed is taken out of its place meanwhile.
@@ -210,6 +214,7 @@ impl Engine {
         let has_written = position != began_at;
         let needs = match self.settings.durability {
             _ if self.db.system_changed_at > began_at => position,
+            _ if has_written && self.db.table.log_len() > MAX_UNAWAITED_BYTES => position,
             Durability::Sync if has_written => position,
             Durability::Sync => self.db.needs.max(self.db.system_changed_at),
             Durability::Async | Durability::None => 0,

@@ -102,6 +102,10 @@ impl Framer {
                 Ok(false) | Err(_) => break,
             }
         }
+        if whole == 0 {
+            // An empty part of the buffer would share it, and a shared buffer is copied whenever it grows.
+            return Ok(Bytes::new());
+        }
         self.at -= whole;
         let batch = self.input.split_to(whole).freeze();
         if whole > 4 * BATCH_BYTES {

@@ -74,3 +74,12 @@ fn numbers_have_one_form() {
     let texts = [1e17, 1e30, 0.1, 1e-7, -0.0, f64::NEG_INFINITY].map(format_double);
     assert_eq!(texts, ["100000000000000000", "1e+30", "0.1", "1e-7", "-0", "-inf"]);
 }
+
+#[test]
+fn an_incomplete_request_does_not_share_its_buffer() {
+    let mut framer = Framer::default();
+    framer.input().extend_from_slice(b"*1\r\n$900\r\nabc");
+    let batch = framer.next_batch().expect("a valid beginning");
+    assert!(std::mem::take(framer.input()).freeze().is_unique(), "it would be copied whenever it grows");
+    assert!(batch.is_empty());
+}

@@ -32,14 +32,19 @@ impl Engine {
         }
         while self.is_full() {
             self.db.spend(8)?;
-            if !self.evict_one() {
+            if !self.free_one() {
                 return Err(OUT_OF_MEMORY);
             }
         }
         Ok(())
     }
 
-    fn evict_one(&mut self) -> bool {
+    /// Deletes a key that has expired, or else evicts one.
+    fn free_one(&mut self) -> bool {
+        if let Some((db, key)) = self.db.table.expired(self.db.conditions.time.expiry_ms, 1).pop() {
+            self.db.expire(db, &key);
+            return true;
+        }
         let victim = self.db.table.victim(self.settings.eviction, self.db.random());
         victim.map(|(db, key)| self.db.evict(db, &key)).is_some()
     }
@@ -54,7 +59,7 @@ impl Engine {
         for (db, key) in self.db.table.expired(conditions.time.expiry_ms, ROUND_KEYS) {
             self.db.expire(db, &key);
         }
-        let is_evicting = (0..ROUND_KEYS).all(|_| self.is_full() && self.evict_one());
+        let is_evicting = (0..ROUND_KEYS).all(|_| self.is_full() && self.free_one());
         let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();

@@ -2,6 +2,7 @@
 
 mod common;
 mod differential;
+mod pressure;
 mod sessions;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;

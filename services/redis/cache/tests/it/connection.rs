@@ -1,0 +1,124 @@
+//! The limits of a connection, and what it does when leaders fail.
+
+use bytes::Bytes;
+use quorate_cache::{Call, Connection, Request, Step};
+use quorate_commands::{Answer, Origin, Reason, Response, new_session};
+
+fn with_input(input: &[u8]) -> Connection {
+    let mut connection = Connection::new(new_session(Origin::default()));
+    connection.input().extend_from_slice(input);
+    connection
+}
+
+#[track_caller]
+fn call(connection: &mut Connection, leader: u64, now_ms: u64) -> Call {
+    match connection.poll(Some(leader), now_ms) {
+        Step::Send { member, request: Request::Call(call), .. } if member == leader => call,
+        other => panic!("{other:?} instead of a call"),
+    }
+}
+
+fn answer_first_call(connection: &mut Connection, answer: Answer) {
+    let consumed = call(connection, 1, 0).requests.len() as u32;
+    connection.on_response(1, Response::Answer(Answer { consumed, ..answer }), 0);
+}
+
+#[track_caller]
+fn assert_detaches_and_closes(connection: &mut Connection) {
+    assert_eq!(
+        connection.poll(Some(1), 0),
+        Step::Send { member: 1, attachment: 1, request: Request::Detach }
+    );
+    assert_eq!(connection.poll(Some(1), 0), Step::Close);
+}
+
+#[test]
+fn a_request_without_a_leader_gets_masterdown() {
+    let mut connection = with_input(b"GET a\r\n");
+    assert_eq!(connection.poll(None, 100), Step::Wait(Some(7_100)));
+    assert_eq!(connection.poll(None, 7_100), Step::Close);
+    assert!(connection.output()[0].starts_with(b"-MASTERDOWN"));
+}
+
+#[test]
+fn a_write_is_repeated_only_if_it_had_no_effect() {
+    let mut connection = with_input(b"SET a b\r\n");
+    let first = call(&mut connection, 1, 0);
+    connection.on_response(1, Response::Detached(Reason::SteppedDown), 0);
+    assert_eq!(call(&mut connection, 2, 0), first);
+    connection.on_lost(0);
+    assert_eq!(connection.poll(Some(3), 0), Step::Close);
+    assert!(connection.output().is_empty());
+}
+
+#[test]
+fn a_read_that_was_long_with_a_lost_leader_goes_to_the_next() {
+    let mut connection = with_input(b"GET a\r\n");
+    call(&mut connection, 1, 0);
+    connection.on_lost(60_000);
+    assert_eq!(call(&mut connection, 2, 60_000).waited_ms, 60_000);
+}
+
+#[test]
+fn a_read_at_a_silent_leader_without_a_successor_gets_masterdown() {
+    let mut connection = with_input(b"GET a\r\n");
+    call(&mut connection, 1, 0);
+    assert_eq!(connection.poll(None, 1_000), Step::Wait(Some(8_000)));
+    assert!(matches!(connection.poll(None, 8_000), Step::Send { request: Request::Detach, .. }));
+    assert_eq!(connection.poll(None, 8_000), Step::Close);
+    assert!(connection.output()[0].starts_with(b"-MASTERDOWN"));
+}
+
+#[test]
+fn a_large_request_needs_a_login() {
+    for is_authenticated in [false, true] {
+        let mut connection = with_input(&[&b"*2\r\n$3\r\nGET\r\n$90000\r\n"[..], &[b'k'; 20_000]].concat());
+        assert!(!connection.wants_input());
+        answer_first_call(&mut connection, Answer { is_authenticated, ..Answer::default() });
+        assert_eq!(connection.wants_input(), is_authenticated);
+        if !is_authenticated {
+            assert_detaches_and_closes(&mut connection);
+            assert!(connection.output()[0].starts_with(b"-NOAUTH"));
+        }
+    }
+}
+
+#[test]
+fn no_call_starts_while_much_output_is_unread() {
+    let mut connection = with_input(b"GET a\r\n");
+    let replies = vec![0; 2 << 20].into();
+    answer_first_call(&mut connection, Answer { is_authenticated: true, replies, ..Answer::default() });
+    connection.input().extend_from_slice(b"GET b\r\n");
+    assert_eq!(connection.poll(Some(1), 0), Step::Wait(None));
+    connection.on_written(2 << 20);
+    assert_eq!(call(&mut connection, 1, 60_000).session, None);
+}
+
+#[test]
+fn a_subscriber_that_does_not_read_is_closed() {
+    let mut connection = with_input(b"SUBSCRIBE a\r\n");
+    answer_first_call(
+        &mut connection,
+        Answer { is_authenticated: true, is_subscribed: true, ..Answer::default() },
+    );
+    let message = Bytes::from(vec![0; 1 << 20]);
+    (0..40).for_each(|_| connection.on_response(1, Response::Push(message.clone()), 0));
+    assert!(connection.output().is_empty());
+    assert_detaches_and_closes(&mut connection);
+}
+
+#[test]
+fn an_idle_client_attaches_to_each_leader_and_outlasts_any_outage() {
+    let mut connection = with_input(b"GET a\r\n");
+    answer_first_call(&mut connection, Answer { is_authenticated: true, ..Answer::default() });
+    for now_ms in [60_000, 120_000] {
+        connection.on_lost(now_ms - 50_000);
+        assert_eq!(connection.poll(None, now_ms), Step::Wait(None));
+        assert!(call(&mut connection, 2, now_ms).session.is_some());
+    }
+    assert_eq!(connection.poll(None, 120_000), Step::Wait(Some(127_000)));
+    assert!(matches!(connection.poll(None, 127_000), Step::Send { request: Request::Detach, .. }));
+    assert_eq!(connection.poll(None, 127_000), Step::Wait(None));
+    connection.input().extend_from_slice(b"GET a\r\n");
+    assert_eq!(call(&mut connection, 3, 200_000).waited_ms, 0);
+}
