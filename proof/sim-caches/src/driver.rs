@@ -2,7 +2,7 @@
 
 use quorate_group::FIRST_GROUP;
 use quorate_protocol::Consensus;
-use quorate_sim_base::base::event::Event;
+use quorate_sim_base::base::event::{Event, NodeEvent};
 use quorate_sim_base::base::{Base, SimNode, simulation};
 use quorate_sim_base::settings::options::Options;
 use quorate_sim_base::story::trace::Trace;
@@ -54,6 +54,10 @@ impl<C: Consensus> CachesWorld<C> {
         let Some(place) = self.world.on_timer(env) else { return };
         let mut outputs = self.world.run(place, nodes[place].stall().paused_until, env);
         if !outputs.is_empty() {
+            // A core with read leases must first get the ticks that it has missed, as it does with any event.
+            if env.swarm.lease_drift.is_some() {
+                nodes[place].handle(NodeEvent::Apply, env);
+            }
             self.with_journal(place, &mut |journal, cx| {
                 outputs.drain(..).for_each(|it| journal.serve(it, cx))
             });

@@ -52,6 +52,8 @@ pub struct Member {
     flush_ms: Option<u64>,
     /// The reads of the journal in progress. Without any, the table has all entries that were delivered.
     reads: usize,
+    /// The end of the journal at the last read.
+    read_to: u64,
     /// The last round in which the replica was elected, and the last one in which it served.
     elected_in: u64,
     served_in: u64,
@@ -100,6 +102,7 @@ impl World {
             run_at: None,
             flush_ms: None,
             reads: 0,
+            read_to: 0,
             elected_in: 0,
             served_in: 0,
         };
@@ -123,8 +126,14 @@ impl World {
                     .inbox
                     .retain(|it| !matches!(it, Message::Input(Input::Journal(Event::Appended { .. }))));
             }
+            // The server reads the journal directly, so a chunk can be ahead of the events that wait.
+            Input::Chunk(..) if member.reads == 1 && random.percent(50) => {
+                member.inbox.push_front(Message::Input(input));
+                return self.wake(place, env.now, env);
+            }
             Input::Confirmed { .. } if env.swarm.has(FaultClass::Pause) && random.percent(PAUSE_PERCENT) => {
-                let for_us = random.below(env.swarm.election_us() + 700_000);
+                let for_us =
+                    random.below(env.swarm.election_us()) + one_of(random, &[50_000, 700_000, 1_200_000]);
                 stall.paused_until = env.now + for_us;
                 env.stats.count(Fault::Pause);
                 log!(env, "node {} pauses for {for_us} us", place + 1);
@@ -160,6 +169,9 @@ impl World {
             self.wake(place, paused_until, env);
             return outputs;
         }
+        // The server closes the window while checkpoints lag, and opens it again without an input.
+        let is_closed = !self.is_stopped && env.now % 1_500_000 > 1_450_000;
+        self.member(place).cache.limits.window_bytes = if is_closed { 0 } else { self.limits.window_bytes };
         loop {
             while let Some(message) = self.member(place).inbox.pop_front() {
                 self.receive(place, message, &mut outputs, env);
@@ -209,7 +221,10 @@ impl World {
                 milestone = Some(*end)
             }
             Input::Journal(Event::Role { round: Some(round), .. }) => member.elected_in = *round,
-            Input::Chunk(..) => member.reads -= 1,
+            Input::Chunk(_, chunk) => {
+                member.reads -= 1;
+                member.read_to = chunk.end;
+            }
             _ => {}
         }
         let earlier = outputs.len();
@@ -220,7 +235,7 @@ impl World {
         let member = self.member(place);
         if member.cache.is_serving() {
             member.served_in = member.elected_in;
-        } else if let Some(offset) = milestone.filter(|_| member.reads == 0) {
+        } else if let Some(offset) = milestone.filter(|end| member.reads == 0 && *end >= member.read_to) {
             let digest = member.cache.engine().table().digest();
             self.compare_table(place, offset, digest, env);
         }

@@ -1,5 +1,6 @@
 //! All integration tests of the crate in one program, which is quicker to build than one for each file.
 
+mod caches;
 mod chord;
 mod documented;
 mod files;

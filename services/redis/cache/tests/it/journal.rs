@@ -36,7 +36,11 @@ fn the_saved_head_keeps_its_encoding() {
             (saved, JournalState::restore(store).expect("a recorded head").bounds())
         },
     };
-    check("tests/encodings/head-level-6.txt", &form, [(state.store().meta().transactions.clone(), state.bounds())]);
+    check(
+        "tests/encodings/head-level-6.txt",
+        &form,
+        [(state.store().meta().transactions.clone(), state.bounds())],
+    );
 }
 
 #[test]
