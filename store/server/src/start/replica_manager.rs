@@ -42,12 +42,19 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 /// it also checks at this interval whether the member has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long a member leads a cache before the balancer may move that leadership. A member that stops stays
+/// connected for some seconds after it has handed its leaderships over. If it got a cache back in that time,
+/// it would stop with unanswered writes, and their clients would lose their connections.
+const MIN_CACHE_TENURE: Duration = Duration::from_secs(5);
+
 pub struct ReplicaManager {
     cluster: Arc<Cluster>,
     groups: RunningGroups,
     start_group: StartGroup,
     replicas: Replicas,
     balancer: Balancer,
+    /// The caches that this member leads, each with the round and the time at which that was noticed.
+    led_caches: BTreeMap<GroupId, (u64, Instant)>,
     directory: Arc<Directory>,
     /// Groups that were found in the data directory and are not started yet.
     found: BTreeMap<GroupId, OpenedGroup>,
@@ -85,6 +92,7 @@ impl ReplicaManager {
                 stored.chain(promises.keys().map(|id| (*id, Stored::Promises))),
             ),
             balancer: Balancer::default(),
+            led_caches: BTreeMap::new(),
             directory: Arc::default(),
             found,
             unread: Unread::new(unread),
@@ -361,7 +369,9 @@ impl ReplicaManager {
 
     fn in_cluster<T>(&mut self, act: impl FnOnce(&placement::Cluster<'_>, &mut Balancer) -> T) -> T {
         let first = &self.cluster.first;
-        let leads = |id| self.cluster.leads(id);
+        let is_recent =
+            |id| self.led_caches.get(&id).is_some_and(|(_, since)| since.elapsed() < MIN_CACHE_TENURE);
+        let leads = |id| self.cluster.leads(id) && !is_recent(id);
         let cluster = placement::Cluster {
             own: NodeId(first.member()),
             members: &first.view.table(),
@@ -372,8 +382,19 @@ impl ReplicaManager {
         act(&cluster, &mut self.balancer)
     }
 
+    fn note_led_caches(&mut self) {
+        let led = self.directory.of_kind(GroupKind::Cache).filter_map(|(_, cache)| {
+            let replica = self.cluster.first.other(cache.id).filter(|it| it.leadership.is_leader())?;
+            let round = replica.leadership.round();
+            let known = self.led_caches.get(&cache.id).filter(|(known, _)| *known == round);
+            Some((cache.id, known.copied().unwrap_or((round, Instant::now()))))
+        });
+        self.led_caches = led.collect();
+    }
+
     /// Runs the balancer and carries out its moves. Returns the delay until the next run.
     fn balance(&mut self) -> Duration {
+        self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
         let moves = self.in_cluster(|cluster, balancer| balancer.balance(cluster, now));
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());

@@ -101,7 +101,7 @@ fn no_acknowledged_write_is_lost(protocol: &str) {
 }
 
 fn maintenance_causes_no_error(protocol: &str) {
-    let mut cluster = start(setup(4).protocol(protocol), "");
+    let mut cluster = start(setup(4).protocol(protocol).with_stable_leader(), "");
     for at in placement(&cluster).1 {
         let writers = [1, 2, 3].map(|step| Writer::start(&cluster, (at + step) % 4));
         cluster.stop(at);

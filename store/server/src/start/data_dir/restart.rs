@@ -187,8 +187,8 @@ impl DataDir<'_> {
         Ok((states, postponed))
     }
 
-    /// Opens the log. A damaged log must know which entries each state has applied, since these are not needed
-    /// again. So in that case the postponed states are read after all.
+    /// Opens the log. A damaged log must know which entries each state has applied, since these are not
+    /// needed again. So in that case the postponed states are read after all.
     fn log_for(
         &self,
         identity: Identity,
