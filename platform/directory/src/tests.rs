@@ -179,3 +179,36 @@ fn caches_stay_within_the_memory_of_their_members() {
     directory.replace_member(8, 9);
     assert_eq!(directory.caches().memory, BTreeMap::from([(9, 10)]));
 }
+
+#[test]
+fn the_encodings_of_caches_never_change() {
+    use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
+    fn check<T: Encode + Decode + PartialEq + fmt::Debug>(value: T, parts: &[&[u8]]) {
+        let mut out = Writer::new();
+        value.encode(&mut out);
+        let bytes = out.into_bytes();
+        assert_eq!(bytes, parts.concat());
+        assert_eq!(T::decode(&mut Reader::new(bytes)), Ok(value));
+    }
+    let cache = CacheSettings { copies: 2, is_volatile: true, is_complete: false };
+    let of_cache = &[2, 0, 0, 0, 1, 0];
+    let settings = GroupSettings::default();
+    let [one, three] = &[1u32, 3].map(u32::to_le_bytes);
+    let [seven, nine] = &[7u64, 9].map(u64::to_le_bytes);
+    check(
+        DirectoryChange::CreateCache {
+            name: "a".into(),
+            settings,
+            cache,
+            write_quorum: 3,
+            replicas: vec![7],
+        },
+        &[&[16], one, b"a", &[0; 20], of_cache, three, one, seven],
+    );
+    check(DirectoryChange::SetCache { id: 3, settings, cache }, &[&[17], three, &[0; 20], of_cache]);
+    check(DirectoryChange::CacheMemory { member: 7, bytes: 9 }, &[&[18], seven, nine]);
+    check(
+        Caches { settings: [(3, cache)].into(), memory: [(7, 9)].into() },
+        &[one, three, of_cache, one, seven, nine],
+    );
+}

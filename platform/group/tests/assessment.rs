@@ -423,3 +423,43 @@ fn a_keyspace_without_a_majority_is_deleted_only_if_no_transaction_can_be_waitin
     cluster.directory().remove_member(5);
     assert_eq!(against(&cluster), [], "a lost keyspace never decides");
 }
+
+#[test]
+fn caches_are_placed_by_memory_and_a_volatile_one_keeps_its_leader() {
+    let mut cluster = Cluster::of(5);
+    for (member, bytes) in [(1, 100), (2, 100), (3, 100), (4, 60), (5, 0)] {
+        cluster.change(&DirectoryChange::CacheMemory { member, bytes });
+    }
+    let settings = quorate_kv::GroupSettings { quota_bytes: 40, ..Default::default() };
+    let choose = |Cluster(survey): &Cluster| {
+        placement::choose_for_cache(&survey.members, &survey.directory, &settings, &[])
+    };
+    for (name, is_volatile) in [("a", true), ("b", false)] {
+        let replicas = choose(&cluster).expect("there is room");
+        assert_eq!(replicas, [1, 2, 3]);
+        let cache = quorate_kv::CacheSettings { is_volatile, ..Default::default() };
+        cluster.change(&DirectoryChange::CreateCache {
+            name: name.into(),
+            settings,
+            cache,
+            write_quorum: 0,
+            replicas,
+        });
+    }
+    assert_eq!(choose(&cluster), None);
+    // Member 4 has room for only one of the two.
+    assert_eq!(names(cluster.0.against_drain(1)), ["b"]);
+    let Survey { members, directory, .. } = &cluster.0;
+    let planned = placement::plan(members, directory, GroupKind::Cache, |member| member == 1);
+    assert_eq!(planned, [Placement { id: 2, replicas: vec![2, 3, 4] }]);
+
+    let view = quorate_group::cluster::Cluster {
+        own: NodeId(4),
+        members,
+        directory,
+        is_connected: &|_| true,
+        leads: &|_| true,
+    };
+    let moves = quorate_group::cluster::Balancer::default().balance(&view, 1_000);
+    assert!(matches!(moves.leaderships[..], [(3, _)]), "{moves:?}");
+}
