@@ -14,6 +14,9 @@ use crate::member::Message;
 use crate::workload::Session;
 use crate::world::{Timer, World};
 
+/// How often a client connects anew without a reason. Otherwise none would return to a deposed leader.
+const MOVE_PERCENT: u64 = 15;
+
 #[derive(Default)]
 pub struct Client {
     /// The member that this client probes, until it has been served there.
@@ -82,6 +85,11 @@ impl World {
         if self.is_stopped && self.clients[client].probes.is_none() {
             return;
         }
+        if let Some((place, id)) =
+            self.clients[client].socket.filter(|_| env.random.clients.percent(MOVE_PERCENT))
+        {
+            self.disconnect(client, place, id, env);
+        }
         let Some((place, id)) = self.clients[client].socket.or_else(|| self.connect(client, env)) else {
             return self.think(client, env);
         };
@@ -100,10 +108,14 @@ impl World {
         if let Some((place, id)) =
             own.socket.filter(|_| own.batch == batch && own.is_waiting() && !self.is_stopped)
         {
-            self.socket(place, id).touch().close();
-            self.wake(place, env.now, env);
-            self.on_closed(client, id, env);
+            self.disconnect(client, place, id, env);
         }
+    }
+
+    fn disconnect(&mut self, client: usize, place: usize, id: ClientId, env: &mut Env) {
+        self.socket(place, id).touch().close();
+        self.wake(place, env.now, env);
+        self.on_closed(client, id, env);
     }
 
     pub fn on_closed(&mut self, client: usize, id: ClientId, env: &mut Env) {

@@ -9,13 +9,13 @@ const SEEDS: u64 = 1_000;
 /// Each bug with the first seed that found it. The search begins there, and goes on if a change of the
 /// product has changed that run.
 const PLANTED: &[(Plant, u64)] = &[
-    (Plant::ReplyBeforeCommit, 0),
-    (Plant::UncommittedKeyRead, 0),
-    (Plant::EpochUnchecked, 0),
-    (Plant::LeaseFromAnswer, 0),
-    (Plant::BeginWithoutWait, 0),
-    (Plant::BeforeImageDropped, 0),
-    (Plant::RenameNotCopied, 0),
+    (Plant::ReplyBeforeCommit, 1),
+    (Plant::UncommittedKeyRead, 7),
+    (Plant::EpochUnchecked, 7),
+    (Plant::LeaseFromAnswer, 226),
+    (Plant::BeginWithoutWait, 13),
+    (Plant::BeforeImageDropped, 1),
+    (Plant::RenameNotCopied, 21),
 ];
 
 fn options(seed: u64) -> Options {
