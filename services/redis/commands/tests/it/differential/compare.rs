@@ -8,7 +8,7 @@ use quorate_resp::Frame;
 
 use super::canonical::agree;
 use super::draw::{Sequence, Step};
-use super::exceptions::Excuse;
+use super::exceptions::{Excuse, differ_in_negative_zero};
 use super::frames::{blank, is_error, items, leaves, text};
 use super::request::{Method, Request};
 use super::servers::Server;
@@ -131,7 +131,8 @@ impl<'a> Pair<'a> {
             texts.each_ref().map(|it| it.chars().skip(common.saturating_sub(before)).take(len).collect())
         };
         let [ours, theirs] = near(20, 100);
-        if self.excuse.is_some_and(|excuse| excuse(request, &ours, &theirs)) {
+        let is_known = differ_in_negative_zero(request, &texts);
+        if is_known || self.excuse.is_some_and(|excuse| excuse(request, &ours, &theirs)) {
             return Err(Stop::Excused);
         }
         let [ours, theirs] = near(100, 240);

@@ -25,6 +25,16 @@ pub fn is_drawn(grammar: &Grammar) -> bool {
 /// Options that are newer than Redis 7.2, although Valkey does not say so.
 pub const NEWER_TOKENS: &[&str] = &["NOVALUES", "NOSCORES"];
 
+/// Redis keeps the score -0 in a large sorted set, but not in a small one. A cache never keeps it, because
+/// its replicas may represent the same set differently. Returns true if two replies differ in nothing else.
+pub fn differ_in_negative_zero(request: &Request, replies: &[String; 2]) -> bool {
+    let unsigned = |reply: &str| {
+        format!("{reply} ").replace("'-0'", "'0'").replace(",-0]", ",0]").replace(",-0 ", ",0 ")
+    };
+    let has_scores = ["z", "bz", "eval", "exec"].iter().any(|prefix| request.name().starts_with(prefix));
+    has_scores && replies[0] != replies[1] && unsigned(&replies[0]) == unsigned(&replies[1])
+}
+
 /// Returns true if a difference is known. It gets our reply and the oracle's, near where they first differ.
 pub type Excuse = fn(&Request, &str, &str) -> bool;
 

@@ -1,0 +1,71 @@
+//! Random elements of hashes, sets and sorted sets.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+
+use quorate_resp::Reply;
+use quorate_table::Type;
+
+use super::collection::{Collection, Element, Elements, Shape};
+use crate::args::{integer_in, is};
+use crate::command::Args;
+use crate::database::Database;
+use crate::error::{Result, SYNTAX};
+
+/// A negative count allows repetitions, so the size of the collection does not bound its work.
+const MIN_COUNT: i64 = -1_000_000;
+
+/// Finding an element by its index counts as much as reading this many in sequence.
+const PICK_WORK: usize = 4;
+
+fn one<'a>(db: &Database, collection: Collection<'a>) -> Option<Element<'a>> {
+    collection.nth((db.random() as usize).checked_rem(collection.len())?)
+}
+
+/// Picks up to `count` different elements by Floyd's algorithm. They keep their order.
+pub(super) fn distinct<'a>(db: &Database, collection: Collection<'a>, count: usize) -> Result<Elements<'a>> {
+    let len = collection.len();
+    if count >= len {
+        return Ok(collection.iter());
+    }
+    db.spend(count * PICK_WORK)?;
+    let mut indexes = BTreeSet::new();
+    for last in len - count..len {
+        if !indexes.insert(db.random() as usize % (last + 1)) {
+            indexes.insert(last);
+        }
+    }
+    Ok(Box::new(
+        indexes.into_iter().map(move |at| collection.nth(at).expect("the index is below the length")),
+    ))
+}
+
+/// Serves `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
+pub(super) fn pick(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> Result {
+    let count = match args[2..] {
+        [] => return Shape::Names.reply_with_one(db, one(db, Collection::of(db, args[1], kind)?), reply),
+        [_, _, ..] if kind == Type::Set => return Err(SYNTAX),
+        [count, ..] => integer_in(count, -i64::MAX..=i64::MAX)?,
+    };
+    let shape = match (kind, &args[3..]) {
+        (_, []) => Shape::Names,
+        (Type::Hash, [option]) if is(option, "withvalues") => Shape::WithValues,
+        (Type::SortedSet, [option]) if is(option, "withscores") => Shape::WithScores,
+        _ => return Err(SYNTAX),
+    };
+    if shape != Shape::Names && count.abs() > i64::MAX / 2 {
+        return Err("ERR value is out of range".into());
+    }
+    let collection = Collection::of(db, args[1], kind)?;
+    let picks = count.unsigned_abs() as usize;
+    if count >= 0 || collection.len() == 0 {
+        return shape.reply(db, distinct(db, collection, picks)?, reply);
+    }
+    if count < MIN_COUNT {
+        return Err(format!("ERR value is out of range, the count must be at least {MIN_COUNT}").into());
+    }
+    db.spend(picks * PICK_WORK)?;
+    let elements = (0..picks).map(|_| one(db, collection).expect("the collection is not empty"));
+    shape.reply(db, Box::new(elements), reply)
+}
