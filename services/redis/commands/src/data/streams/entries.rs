@@ -1,0 +1,206 @@
+//! Adds, lists and removes the entries of a stream.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use quorate_resp::Reply;
+use quorate_table::{Edit, Fields, Stream, StreamId, Type};
+
+use super::ids::{self, NewId};
+use super::{NO_KEY, NODE_ENTRIES, limit, reply_entries, reply_id};
+use crate::args::{Options, keyword};
+use crate::command::Args;
+use crate::database::Database;
+use crate::error::{Error, Result, SYNTAX};
+
+/// An approximate trim without `LIMIT` removes at most this many entries.
+const DEFAULT_TRIM_LIMIT: usize = 100 * NODE_ENTRIES;
+
+#[derive(Clone, Copy)]
+enum Threshold {
+    MaxLen(usize),
+    MinId(StreamId),
+}
+
+/// The options of `XADD`, which include those of `XTRIM`.
+#[derive(Default)]
+struct Change {
+    threshold: Option<Threshold>,
+    is_approximate: bool,
+    limit: Option<i64>,
+    needs_stream: bool,
+    id: NewId,
+}
+
+fn non_negative(options: &mut Options, error: &'static str) -> Result<i64> {
+    Some(options.integer()?).filter(|value| *value >= 0).ok_or(error.into())
+}
+
+impl Change {
+    fn parse(options: &mut Options, adds: bool) -> Result<Self> {
+        let refuse = |reason: &str| Err(format!("ERR syntax error, {reason}").into());
+        let mut change = Change::default();
+        while let Ok(word) = options.value() {
+            match (&*keyword(word), options.0.len()) {
+                (name @ (b"maxlen" | b"minid"), 1..) => {
+                    if change.threshold.is_some() {
+                        return refuse("MAXLEN and MINID options at the same time are not compatible");
+                    }
+                    if let [b"~" | b"=", _, ..] = options.0 {
+                        change.is_approximate = options.value()? == b"~";
+                    }
+                    change.threshold = Some(match name {
+                        b"minid" => Threshold::MinId(ids::parse(options.value()?)?),
+                        _ => Threshold::MaxLen(
+                            non_negative(options, "ERR The MAXLEN argument must be >= 0.")? as usize,
+                        ),
+                    });
+                }
+                (b"limit", 1..) => {
+                    change.limit = Some(non_negative(options, "ERR The LIMIT argument must be >= 0.")?)
+                }
+                _ if !adds => return Err(SYNTAX),
+                (b"nomkstream", _) => change.needs_stream = true,
+                _ => {
+                    change.id = NewId::parse(word)?;
+                    break;
+                }
+            }
+        }
+        match (change.threshold, change.limit) {
+            (None, Some(1..)) => refuse("LIMIT cannot be used without specifying a trimming strategy"),
+            (None, _) if !adds => refuse("XTRIM must be called with a trimming strategy"),
+            (_, Some(_)) if !change.is_approximate => {
+                refuse("LIMIT cannot be used without the special ~ option")
+            }
+            _ => Ok(change),
+        }
+    }
+
+    /// Returns the number of entries to trim once `added` has been appended.
+    fn excess(&self, stream: Option<&Stream>, added: Option<StreamId>) -> usize {
+        let len = stream.map_or(0, Stream::len) + usize::from(added.is_some());
+        let excess = match self.threshold {
+            None => 0,
+            Some(Threshold::MaxLen(max)) => len.saturating_sub(max),
+            Some(Threshold::MinId(min)) if added.is_some_and(|id| id < min) => len,
+            Some(Threshold::MinId(min)) => stream.map_or(0, |stream| stream.rank(min)),
+        };
+        if !self.is_approximate {
+            return excess;
+        }
+        // The last node is removed even if it is not full.
+        let allowed = excess.min(self.limit.map_or(DEFAULT_TRIM_LIMIT, limit));
+        if allowed == len { len } else { allowed - allowed % NODE_ENTRIES }
+    }
+}
+
+pub(super) fn xadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    let mut options = Options(&args[2..]);
+    let change = Change::parse(&mut options, true)?;
+    let (pairs @ [_, ..], []) = options.0.as_chunks::<2>() else { return Err(Error::arity("xadd")) };
+    if change.id == NewId::Exact(StreamId::MIN) {
+        return Err("ERR The ID specified in XADD must be greater than 0-0".into());
+    }
+    let stream = db.stream(args[1])?;
+    if stream.is_none() && change.needs_stream {
+        reply.null();
+        return Ok(());
+    }
+    let id = change.id.resolve(stream.map_or(StreamId::MIN, Stream::last_id), db.now_ms())?;
+    let excess = change.excess(stream, Some(id));
+    db.spend(excess)?;
+    if stream.is_none() {
+        db.write(args[1], Edit::Create(Type::Stream));
+    }
+    let mut buffer = Vec::new();
+    let fields = Fields::pack(pairs.iter().map(|[name, value]| (*name, *value)), &mut buffer);
+    db.write(args[1], Edit::AppendEntry { id, fields });
+    if excess > 0 {
+        db.write(args[1], Edit::TrimEntries(excess));
+    }
+    reply_id(id, reply);
+    Ok(())
+}
+
+pub(super) fn xtrim(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    let excess = Change::parse(&mut Options(&args[2..]), false)?.excess(db.stream(args[1])?, None);
+    db.spend(excess)?;
+    if excess > 0 {
+        db.write(args[1], Edit::TrimEntries(excess));
+    }
+    reply.count(excess);
+    Ok(())
+}
+
+pub(super) fn xlen(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    reply.count(db.stream(args[1])?.map_or(0, Stream::len));
+    Ok(())
+}
+
+pub(super) fn range(db: &Database, args: Args, is_reversed: bool, reply: &mut Reply) -> Result {
+    let ids = if is_reversed { ids::range(args[3], args[2]) } else { ids::range(args[2], args[3]) }?;
+    let mut count = usize::MAX;
+    let mut options = Options(&args[4..]);
+    while let Some(option) = options.keyword() {
+        let b"count" = &*option else { return Err(SYNTAX) };
+        count = options.integer()?.max(0) as usize;
+    }
+    match db.stream(args[1])?.map(|stream| stream.range(ids)) {
+        None => reply.array(0),
+        Some(_) if count == 0 => reply.null_array(),
+        Some(entries) if is_reversed => reply_entries(db, &mut entries.rev().take(count), reply)?,
+        Some(entries) => reply_entries(db, &mut entries.take(count), reply)?,
+    }
+    Ok(())
+}
+
+pub(super) fn xdel(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    let mut found = Vec::new();
+    if let Some(stream) = db.stream(args[1])? {
+        found = ids::parse_distinct(&args[2..])?;
+        found.retain(|id| stream.get(*id).is_some());
+    }
+    reply.count(found.len());
+    for id in found {
+        db.write(args[1], Edit::DeleteEntry(id));
+    }
+    Ok(())
+}
+
+pub(super) fn xsetid(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    let last_id = ids::parse(args[2])?;
+    let not_above_last = |id: StreamId, name: &str| match id <= last_id {
+        true => Ok(id),
+        false => Err(format!("ERR The ID specified in XSETID is smaller than {name}")),
+    };
+    let mut added = None;
+    let mut deleted = StreamId::MIN;
+    let mut options = Options(&args[3..]);
+    while let Some(option) = options.keyword() {
+        match &*option {
+            b"entriesadded" => {
+                added = Some(non_negative(&mut options, "ERR entries_added must be positive")? as u64)
+            }
+            b"maxdeletedid" => {
+                deleted = not_above_last(ids::parse(options.value()?)?, "the provided max_deleted_entry_id")?
+            }
+            _ => return Err(SYNTAX),
+        }
+    }
+    let stream = db.stream(args[1])?.ok_or(NO_KEY)?;
+    not_above_last(stream.max_deleted_id(), "current max_deleted_entry_id")?;
+    if let Some((top, _)) = stream.iter().next_back() {
+        not_above_last(top, "the target stream top item")?;
+    }
+    if added.is_some_and(|added| added < stream.len() as u64) {
+        return Err(
+            "ERR The entries_added specified in XSETID is smaller than the target stream length".into()
+        );
+    }
+    let entries_added = added.unwrap_or(stream.entries_added());
+    let max_deleted_id = if deleted == StreamId::MIN { stream.max_deleted_id() } else { deleted };
+    db.write_unwatched(args[1], Edit::SetStreamIds { last_id, max_deleted_id, entries_added });
+    reply.ok();
+    Ok(())
+}
