@@ -454,6 +454,7 @@ fn an_encoding_never_changes() {
     let older = packet().prop_filter("of level 5", |packet| *packet != Packet::FileTunnel);
     encodings::check("tests/encodings/packets-level-3.txt", &frames, samples(older));
     encodings::check("tests/encodings/packets-level-5.txt", &frames, [Packet::FileTunnel]);
+    encodings::check("tests/encodings/packets-level-6.txt", &frames, [Packet::SessionTunnel]);
     let hellos = Form {
         kind: variant,
         encode: |hello: &Hello| hello.to_frame().concat().into(),
