@@ -7,7 +7,7 @@ use quorate_resp::parse_integer;
 use quorate_table::{DATABASES, Db};
 
 use crate::error::{Error, Result, SYNTAX};
-use crate::float::parse_double;
+use crate::float::{LongDouble, parse_double};
 
 pub(crate) const NOT_INTEGER: Error = Error::text("ERR value is not an integer or out of range");
 pub(crate) const NOT_FLOAT: Error = Error::text("ERR value is not a valid float");
@@ -101,4 +101,14 @@ pub(crate) fn index_range(first: i64, last: i64, len: usize) -> core::ops::Range
     let position = |index: i64| if index < 0 { index + len as i64 } else { index };
     let start = position(first).clamp(0, len as i64);
     start as usize..position(last).saturating_add(1).clamp(start, len as i64) as usize
+}
+
+/// Reads the timeout of a blocking command, and rounds it up to milliseconds. 0 means no timeout.
+pub(crate) fn timeout_seconds(word: &[u8]) -> Result<u64> {
+    let parsed = parse_double(word).filter(|parsed| parsed.is_in_range || LongDouble::parse(word).is_some());
+    match parsed.ok_or("ERR timeout is not a float or out of range")?.value * 1000.0 {
+        ..=-1.0 => Err("ERR timeout is negative".into()),
+        ms if ms >= i64::MAX as f64 => Err("ERR timeout is out of range".into()),
+        ms => Ok(ms as u64 + u64::from(ms > ms as u64 as f64)),
+    }
 }

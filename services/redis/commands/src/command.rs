@@ -1,7 +1,8 @@
 //! The description of a command: its arity, keys, flags and function.
 
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_integer};
 
+use crate::args::keyword;
 use crate::database::Database;
 use crate::engine::Engine;
 use crate::error::Result;
@@ -35,6 +36,13 @@ pub(crate) mod flags {
     pub const REPEATABLE: u32 = 1 << 11;
     /// Although the command sees the clients, a rollback of the database undoes all that it does.
     pub const REVERSIBLE: u32 = 1 << 12;
+    /// The command is throttled like a write, although clients do not know it as one.
+    pub const MAY_WRITE: u32 = 1 << 19;
+    /// The command may wait for a key.
+    pub const BLOCKING: u32 = 1 << 20;
+    pub const PUBSUB: u32 = 1 << 21;
+    /// The command changes subscriptions. Its confirmations are sent even to a client that wants no replies.
+    pub const CONFIRMS: u32 = 1 << 22;
 }
 
 /// The positions of a command's keys among its arguments.
@@ -43,6 +51,15 @@ pub(crate) enum Keys {
     None,
     /// The first, the last and the step. A negative last position counts from the end.
     Range(u8, i8, u8),
+    /// The keys follow their number, which is at the position `at`. A target is one more key, at position 1.
+    Counted {
+        at: u8,
+        has_target: bool,
+    },
+    /// The first half of the words after `STREAMS`.
+    Streams,
+    /// There are no keys, but clients route by the channels from position 1 to this one.
+    ShardChannels(i8),
 }
 
 pub(crate) const ONE_KEY: Keys = Keys::Range(1, 1, 1);
@@ -121,10 +138,27 @@ impl Command {
     /// Visits the positions of the keys in a request.
     pub(crate) fn for_each_key(&self, args: Args, visit: &mut dyn FnMut(usize)) {
         match self.keys {
-            Keys::None => {}
+            Keys::None | Keys::ShardChannels(_) => {}
             Keys::Range(first, last, step) => {
                 let end = if last < 0 { args.len() } else { 0 }.saturating_add_signed(isize::from(last) + 1);
                 (first.into()..end.min(args.len())).step_by(step.into()).for_each(visit);
+            }
+            Keys::Counted { at, has_target } => {
+                let first = usize::from(at) + 1;
+                let count = args.get(first - 1).and_then(|word| usize::try_from(parse_integer(word)?).ok());
+                let count = count.filter(|count| *count <= args.len() - first).unwrap_or(0);
+                has_target.then_some(1).into_iter().chain(first..first + count).for_each(visit);
+            }
+            Keys::Streams => {
+                let mut at = 1;
+                while let Some(word) = args.get(at) {
+                    at += match &*keyword(word) {
+                        b"streams" => return (at + 1..).take((args.len() - at - 1) / 2).for_each(visit),
+                        b"group" => 3,
+                        b"count" | b"block" => 2,
+                        _ => 1,
+                    };
+                }
             }
         }
     }

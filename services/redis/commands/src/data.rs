@@ -1,10 +1,20 @@
 //! The commands that see only a database.
 
+mod algebra;
+mod collection;
 mod databases;
 mod expiry;
+mod hashes;
 mod keys;
 mod lcs;
+mod lists;
+mod multi_pop;
+mod picks;
 mod scan;
+mod sets;
+mod sorted_ranges;
+mod sorted_sets;
+mod streams;
 mod strings;
 
 use crate::command::Group;
@@ -12,6 +22,14 @@ use crate::command::Group;
 pub(crate) static GROUPS: &[Group] = &[
     ("string", strings::COMMANDS),
     ("string", lcs::COMMANDS),
+    ("stream", streams::COMMANDS),
+    ("list", lists::COMMANDS),
+    ("hash", hashes::COMMANDS),
+    ("set", sets::COMMANDS),
+    ("set", algebra::SET_COMMANDS),
+    ("sortedset", sorted_sets::COMMANDS),
+    ("sortedset", sorted_ranges::COMMANDS),
+    ("sortedset", algebra::SORTED_SET_COMMANDS),
     ("keyspace", keys::COMMANDS),
     ("keyspace", databases::COMMANDS),
     ("keyspace", expiry::COMMANDS),

@@ -1,31 +1,38 @@
 //! The table as a command sees it: one selected database, at one moment of time.
 //!
 //! Before a command runs, the engine [opens](Database::open) each of its keys. So the command itself only
-//! reads views and writes edits. What else follows from a write is recorded as an [`Effect`], which is carried
-//! out after the command, because a transaction or a script may still be rolled back.
+//! reads views and writes edits. What else follows from a write is recorded as an [`Effect`], which is
+//! carried out after the command, because a transaction or a script may still be rolled back.
 
 mod typed;
 
 use alloc::vec::Vec;
-use core::cell::{Cell, RefCell};
+use core::cell::{Cell, OnceCell, RefCell};
 
 use quorate_protocol::Random;
+use quorate_resp::MAX_BULK_BYTES;
 use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
 
-use crate::contract::Conditions;
+use crate::channels::{Channels, Message};
+use crate::contract::{ClientId, Conditions};
 use crate::error::{Error, OUT_OF_MEMORY, Result};
 use crate::glob;
+use crate::waits::Waits;
 use crate::watches::{DbKey, Watches};
 pub(crate) use typed::system_hash;
 
 /// The work that a call may do on a thread that other caches share. A unit is one element, or 256 bytes.
-const QUICK_WORK: usize = 16_000;
+pub(crate) const QUICK_WORK: usize = 16_000;
 const BYTES_PER_WORK: usize = 256;
 const GLOB_STEPS_PER_WORK: usize = 32;
+
+/// A reply may always have this size, however small the cache is.
+const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
 #[derive(Debug)]
 pub(crate) enum Effect {
     Changed(DbKey),
+    Published(Message, Vec<ClientId>),
 }
 
 /// What has happened on this replica while it led.
@@ -58,13 +65,21 @@ pub(crate) struct Database {
     pub conditions: Conditions,
     /// The policy makes room by evicting keys.
     pub evicts: bool,
+    /// The command may fail with [`Error::Block`]. This is false within a transaction or a script.
+    pub can_block: bool,
     pub watches: Watches,
+    pub waits: Waits,
+    pub channels: Channels,
+    /// The memory of the messages that the current call has published.
+    pub published_bytes: usize,
     pub effects: Vec<Effect>,
     pub counters: Counters,
     /// The position of the newest mutation that the current call has seen.
     pub needs: u64,
     /// The position of the newest change of the hidden database.
     pub system_changed_at: u64,
+    /// The first script of a call sets the time at which all its scripts must have ended.
+    pub script_deadline_us: OnceCell<u64>,
     work: Cell<usize>,
     random: RefCell<Random>,
 }
@@ -76,11 +91,16 @@ impl Database {
             selected: 0,
             conditions: Conditions::default(),
             evicts: false,
+            can_block: false,
             watches: Watches::default(),
+            waits: Waits::default(),
+            channels: Channels::default(),
+            published_bytes: 0,
             effects: Vec::new(),
             counters: Counters::default(),
             needs: 0,
             system_changed_at: 0,
+            script_deadline_us: OnceCell::new(),
             work: Cell::new(0),
             random: random.into(),
         }
@@ -89,6 +109,8 @@ impl Database {
     pub fn begin_call(&mut self, conditions: Conditions) {
         self.conditions = conditions;
         self.needs = 0;
+        self.published_bytes = 0;
+        self.script_deadline_us.take();
         self.work.set(0);
     }
 
@@ -126,6 +148,16 @@ impl Database {
         let evictable = if self.evicts { limit } else { 0 };
         let kept = (self.table.memory() as u64).saturating_sub(evictable);
         if bytes as u64 > limit.saturating_sub(kept) { Err(OUT_OF_MEMORY) } else { self.spend_bytes(bytes) }
+    }
+
+    pub fn reply_limit(&self) -> usize {
+        self.conditions.memory_limit.saturating_mul(2).clamp(MIN_REPLY_LIMIT, 2 * MAX_BULK_BYTES as u64)
+            as usize
+    }
+
+    /// Returns the work that has been spent, and begins to count anew.
+    pub fn take_work(&mut self) -> usize {
+        self.work.take()
     }
 
     pub fn has_worked_long(&self) -> bool {
@@ -215,13 +247,14 @@ impl Database {
     fn on_changed(&mut self, db: Db, key: &[u8]) {
         let is_repeated =
             matches!(self.effects.last(), Some(Effect::Changed(last)) if last.0 == db && last.1 == key);
-        if !self.watches.is_empty() && !is_repeated {
+        if !is_repeated && (!self.watches.is_empty() || self.waits.contains(db, key)) {
             self.effects.push(Effect::Changed((db, key.into())));
         }
     }
 
     fn on_replaced(&mut self, dbs: [Db; 2]) {
-        for (db, key) in self.watches.keys() {
+        let awaited = dbs.iter().flat_map(|db| self.waits.keys(*db).map(move |key| (db, key)));
+        for (db, key) in self.watches.keys().map(|(db, key)| (db, key)).chain(awaited) {
             if dbs.contains(db) && dbs.iter().any(|db| self.table.get(*db, key).is_some()) {
                 self.effects.push(Effect::Changed((*db, key.clone())));
             }

@@ -1,5 +1,6 @@
 //! Executes the calls of clients, and says what each response must wait for.
 
+mod blocking;
 mod dispatch;
 mod upkeep;
 
@@ -10,21 +11,21 @@ use alloc::vec::{Drain, Vec};
 use bytes::Bytes;
 use quorate_protocol::Random;
 use quorate_protocol::codec::Malformed;
-use quorate_resp::{MAX_BULK_BYTES, Reply, split_request};
+use quorate_resp::{Reply, split_request};
 use quorate_table::{DATABASES, Eviction, Table};
 
+use crate::channels::Channels;
 use crate::contract::{Answer, ClientId, Conditions, Environment, Outgoing, Postponed, Response};
 use crate::database::{Counters, Database, Effect};
+use crate::scripting::Scripting;
 use crate::session::Client;
 use crate::settings::{Durability, Settings};
 use crate::users::Users;
+use crate::waits::Waits;
 use crate::watches::Watches;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
-
-/// A reply may always have this size, however small the cache is.
-const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
 /// A write that leaves a longer log waits for its commit under any durability, because a leader that steps
 /// down hands over only a few megabytes.
@@ -36,12 +37,15 @@ pub struct Engine {
     pub(crate) clients: BTreeMap<ClientId, Option<Box<Client>>>,
     pub(crate) settings: Settings,
     pub(crate) users: Users,
+    pub(crate) scripting: Scripting,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) leading_since_ms: u64,
     /// The responses that the current call has caused so far. They share the fate of its answer.
     pub(crate) pending: Vec<(ClientId, Response)>,
     /// The memory that the clients keep in use, except for the one whose call is being executed.
     pub(crate) pinned_bytes: usize,
+    /// The protocol of the client whose call is being executed, for the messages that it gets meanwhile.
+    is_caller_resp3: bool,
     responses: Vec<Outgoing>,
     /// The earliest time of the next round of expiry and eviction.
     upkeep_ms: u64,
@@ -54,10 +58,12 @@ impl Engine {
             clients: BTreeMap::new(),
             settings: Settings::default(),
             users: Users::default(),
+            scripting: Scripting::default(),
             environment,
             leading_since_ms: 0,
             pending: Vec::new(),
             pinned_bytes: 0,
+            is_caller_resp3: false,
             responses: Vec::new(),
             upkeep_ms: 0,
         }
@@ -99,8 +105,11 @@ impl Engine {
     /// Forgets all clients, and all data that are not replicated. The table must have been rolled back.
     pub fn follow(&mut self) {
         self.clients.clear();
+        self.scripting = Scripting::default();
         self.pinned_bytes = 0;
         self.db.watches = Watches::default();
+        self.db.waits = Waits::default();
+        self.db.channels = Channels::default();
         self.read_system();
         if self.settings.durability == Durability::None {
             (0..DATABASES).for_each(|db| self.db.table.flush(db));
@@ -123,8 +132,8 @@ impl Engine {
     pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
         let client = Client::restore(id, session, now_ms)?;
         self.detach(id);
-        self.pinned_bytes += client.pinned_bytes();
-        self.clients.insert(id, Some(Box::new(client)));
+        client.all_subscriptions().for_each(|(topic, name)| self.db.channels.add(topic, name, id));
+        self.put_client(Box::new(client));
         self.db.counters.connections += 1;
         Ok(())
     }
@@ -133,11 +142,13 @@ impl Engine {
         if let Some(mut client) = self.clients.remove(&id).flatten() {
             self.pinned_bytes -= client.pinned_bytes();
             self.unwatch(&mut client);
+            self.unsubscribe_all(&mut client);
+            client.wait.inspect(|wait| self.db.waits.remove(id, wait));
         }
     }
 
     /// Executes some of a client's requests, beginning with the first. The [responses](Self::responses) then
-    /// contain the answer.
+    /// contain the answer, unless the first request blocks. `waited_ms` counts towards its timeout.
     ///
     /// # Errors
     /// Fails if the first request cannot be executed under these conditions.
@@ -145,17 +156,21 @@ impl Engine {
         &mut self,
         id: ClientId,
         requests: &[u8],
-        _waited_ms: u64,
+        waited_ms: u64,
         conditions: Conditions,
     ) -> Result<(), Postponed> {
-        let Some(mut client) = self.clients.get_mut(&id).and_then(Option::take) else { return Ok(()) };
+        let Some(mut client) = self.take_client(id) else { return Ok(()) };
         let position = self.db.table.position();
         self.db.begin_call(conditions);
         client.active_ms = conditions.monotonic_ms;
-        self.pinned_bytes -= client.pinned_bytes();
-        let answered = self.answer(&mut client, requests).map(|answer| self.pending.insert(0, (id, answer)));
-        self.pinned_bytes += client.pinned_bytes();
-        self.clients.insert(id, Some(client));
+        self.is_caller_resp3 = client.profile.is_resp3;
+        let answered = if client.wait.is_some() && !requests.is_empty() {
+            self.repeat(&mut client)
+        } else {
+            let answer = self.answer(&mut client, requests, waited_ms);
+            answer.map(|answer| answer.into_iter().for_each(|answer| self.pending.insert(0, (id, answer))))
+        };
+        self.put_client(client);
         self.end_call(position);
         answered
     }
@@ -165,42 +180,93 @@ impl Engine {
         self.responses.drain(..)
     }
 
-    fn answer(&mut self, client: &mut Client, requests: &[u8]) -> Result<Response, Postponed> {
-        let limit = self.db.conditions.memory_limit.saturating_mul(2).max(MIN_REPLY_LIMIT);
-        let mut reply =
-            Reply::with_limit(client.profile.is_resp3, limit.min(2 * MAX_BULK_BYTES as u64) as usize);
+    fn take_client(&mut self, id: ClientId) -> Option<Box<Client>> {
+        self.clients.get_mut(&id)?.take().inspect(|client| self.pinned_bytes -= client.pinned_bytes())
+    }
+
+    fn put_client(&mut self, client: Box<Client>) {
+        self.pinned_bytes += client.pinned_bytes();
+        self.clients.insert(client.id, Some(client));
+    }
+
+    fn new_reply(&self, client: &Client) -> Reply {
+        Reply::with_limit(client.profile.is_resp3, self.db.reply_limit())
+    }
+
+    /// Returns `None` if the client is blocked.
+    fn answer(
+        &mut self,
+        client: &mut Client,
+        requests: &[u8],
+        waited_ms: u64,
+    ) -> Result<Option<Response>, Postponed> {
+        let mut reply = self.new_reply(client);
         let mut args = Vec::new();
         let mut rest = requests;
         self.users.log_in_without_password(&mut client.profile);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
-            let Some(after) = split_request(rest, &mut args) else { return Ok(Response::Closed) };
-            let dispatched = self.dispatch(client, &rest[..rest.len() - after.len()], &args, &mut reply);
-            self.carry_out_effects();
+            let Some(after) = split_request(rest, &mut args) else { return Ok(Some(Response::Closed)) };
+            let request = &rest[..rest.len() - after.len()];
+            let earlier_responses = self.pending.len();
+            let dispatched = self.dispatch(client, request, &args, &mut reply);
+            self.is_caller_resp3 = client.profile.is_resp3;
+            self.carry_out_effects_of(None, dispatched == Ok(None));
             match dispatched {
-                Ok(()) => rest = after,
-                Err(postponed) if rest.len() == requests.len() => return Err(postponed),
-                Err(_) => break,
+                Ok(None) => self.serve_ready_keys(),
+                _ if rest.len() < requests.len() => break,
+                Ok(Some(block)) => match self.block(client, *block, request, &args, waited_ms) {
+                    Ok(()) => return Ok(None),
+                    refusal => self.give_up(client, refusal, &mut reply),
+                },
+                Err(postponed) => return Err(postponed),
+            }
+            rest = after;
+            // A message to the caller follows the answer, and must precede the replies to later requests.
+            if self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
+                break;
             }
         }
-        let consumed = requests.len() - rest.len();
+        Ok(Some(self.conclude(client, requests.len() - rest.len(), reply)))
+    }
+
+    fn conclude(&mut self, client: &mut Client, consumed: usize, reply: Reply) -> Response {
         self.db.counters.input_bytes += consumed as u64;
         self.db.counters.output_bytes += reply.mark() as u64;
-        Ok(Response::Answer(Answer {
+        Response::Answer(Answer {
             consumed: consumed as u32,
             replies: reply.into_bytes().into(),
             session: client.take_update(),
             is_authenticated: self.users.is_logged_in(&client.profile),
-            is_subscribed: false,
+            is_subscribed: client.is_subscribed(),
             is_tracking: false,
             closes: client.closes,
-        }))
+        })
     }
 
     pub(crate) fn carry_out_effects(&mut self) {
+        self.carry_out_effects_of(None, true);
+    }
+
+    /// `woken` is the client whose request has been repeated. A request that is not complete adds nothing
+    /// that others wait for, so only its deletions make keys ready. Otherwise it could wake itself forever.
+    fn carry_out_effects_of(&mut self, woken: Option<&Client>, is_complete: bool) {
         for effect in self.db.effects.drain(..) {
             match effect {
-                Effect::Changed(key) => self.db.watches.on_changed(&key),
+                Effect::Changed(key) => {
+                    self.db.watches.on_changed(&key);
+                    if is_complete || self.db.table.get(key.0, &key.1).is_none() {
+                        self.db.waits.on_changed(&key);
+                    }
+                }
+                Effect::Published(mut message, receivers) => {
+                    for id in receivers {
+                        let Some(place) = self.clients.get(&id) else { continue };
+                        let client = place.as_deref().or(woken.filter(|client| client.id == id));
+                        let is_resp3 = client.map_or(self.is_caller_resp3, |client| client.profile.is_resp3);
+                        self.pending.push((id, Response::Push(message.encoded(is_resp3))));
+                    }
+                }
             }
         }
     }

@@ -1,7 +1,12 @@
 //! How a command can end other than with its reply.
 
 use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use quorate_table::Type;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Error {
@@ -9,6 +14,23 @@ pub(crate) enum Error {
     Reply(Cow<'static, [u8]>),
     /// The command has had no effect, and must be repeated on a thread that has time for it.
     Slow,
+    /// The command must be repeated once a key is ready. Only `Database::can_block` allows this.
+    Block(Box<Block>),
+}
+
+/// What a command waits for. After the timeout its reply is a null array.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Block {
+    /// A key is ready when it has changed and has this type.
+    pub kind: Type,
+    /// With 0, the command waits forever.
+    pub timeout_ms: u64,
+    /// The positions of the keys in the original request.
+    pub keys: Range<usize>,
+    /// An encoded request to repeat in place of the original, as when `XREAD` has resolved `$`.
+    pub rewritten: Option<Vec<u8>>,
+    /// A key is also ready when it is deleted or gets another type.
+    pub wakes_on_delete: bool,
 }
 
 pub(crate) type Result<T = ()> = core::result::Result<T, Error>;
@@ -39,6 +61,12 @@ impl Error {
     /// Puts the beginning of a client's word between two texts.
     pub fn quoting(before: &str, word: &[u8], after: &str) -> Self {
         Error::joined(&[before.as_bytes(), quoted(word, MAX_WORD_BYTES), after.as_bytes()])
+    }
+
+    /// Returns the error for a subcommand with more words than it takes.
+    pub fn subcommand_syntax(args: &[&[u8]]) -> Self {
+        let before = b"ERR unknown subcommand or wrong number of arguments for '";
+        Error::joined(&[before, args[1], b"'. Try ", &args[0].to_ascii_uppercase(), b" HELP."])
     }
 
     pub fn arity(command: &str) -> Self {

@@ -12,6 +12,7 @@
 extern crate alloc;
 
 mod args;
+mod channels;
 mod command;
 mod contract;
 mod data;
@@ -21,10 +22,12 @@ mod error;
 mod float;
 mod glob;
 mod registry;
+mod scripting;
 mod server;
 mod session;
 mod settings;
 mod users;
+mod waits;
 mod watches;
 
 pub use command::Command;
@@ -34,6 +37,8 @@ pub use contract::{
 };
 pub use database::Counters;
 pub use engine::Engine;
-pub use registry::{commands, is_repeatable};
+pub use registry::{commands, is_repeatable, may_block};
+pub use scripting::{Abort, Caller, Interpreter, ScriptId};
+pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session};
 pub use settings::{Durability, Settings};

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use quorate_resp::{Reply, split_request};
 
 use crate::args::is;
-use crate::command::flags::{ADMIN, DANGEROUS, FAST, READ, REPEATABLE, WRITE};
+use crate::command::flags::{ADMIN, BLOCKING, DANGEROUS, FAST, READ, REPEATABLE, WRITE};
 use crate::command::{Args, Command, Group, Handler, Keys, data};
 use crate::error::{Error, Result, quoted};
 
@@ -84,6 +84,7 @@ pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str
         subject(command),
         flagged(ADMIN, "admin"),
         if command.has(FAST) { "fast" } else { "slow" },
+        flagged(BLOCKING, "blocking"),
         flagged(ADMIN | DANGEROUS, "dangerous"),
     ];
     names.into_iter().filter(|name| !name.is_empty())
@@ -162,4 +163,10 @@ pub fn is_repeatable(mut requests: &[u8]) -> bool {
         requests = rest;
     }
     true
+}
+
+/// Returns true if a call with these requests may wait for a key. Only its first request can.
+pub fn may_block(requests: &[u8]) -> bool {
+    let mut args = Vec::new();
+    split_request(requests, &mut args).and_then(|_| by_name(args[0])).is_some_and(|it| it.has(BLOCKING))
 }

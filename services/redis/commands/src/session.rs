@@ -3,7 +3,8 @@
 //! The connection keeps the session as a list of encoded [changes](Change). Each answer appends to that list,
 //! so a long transaction does not cost quadratic time. The list is replaced once most of it is outdated.
 
-use alloc::collections::BTreeMap;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -12,11 +13,19 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_table::{DATABASES, Db};
 
+use crate::channels::{TOPICS, Topic};
 use crate::contract::{ClientId, SessionUpdate};
+use crate::waits::Wait;
 use crate::watches::DbKey;
 
 /// The list of changes may always grow by this much before it is replaced.
 const SLACK_BYTES: usize = 1024;
+
+/// Returns the memory for a subscription, which both the client and the database keep in a map.
+pub(crate) fn subscription_bytes(name: &[u8]) -> usize {
+    const MAP_ENTRIES_BYTES: usize = 300;
+    name.len() + MAP_ENTRIES_BYTES
+}
 
 /// Where a client comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,10 +57,13 @@ pub(crate) struct Profile {
     pub never_touches: bool,
 }
 
+#[derive(Debug)]
 enum Change {
     Profile(Profile),
     /// The queued requests are cut to this length, and these are appended.
     Queued(u64, Bytes),
+    /// A subscription begins or ends.
+    Subscribed(Topic, Bytes, bool),
 }
 
 layout!(struct Origin { address, local_address, is_operator });
@@ -59,7 +71,10 @@ layout!(struct Profile {
     origin, user, db, name, library, library_version;
     flags is_resp3, is_in_transaction, is_doomed, is_watching, is_muted, skips_next_reply, never_touches
 });
-layout!(enum Change "session" { 0 => Profile(profile), 1 => Queued(kept, requests) });
+layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel });
+layout!(enum Change "session" {
+    0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed)
+});
 
 /// Returns the session of a client that has just connected.
 pub fn new_session(origin: Origin) -> Bytes {
@@ -94,6 +109,11 @@ pub(crate) struct Client {
     pub attached_ms: u64,
     pub active_ms: u64,
     pub last_command: &'static str,
+    pub wait: Option<Box<Wait>>,
+    subscriptions: [BTreeSet<Bytes>; TOPICS.len()],
+    subscribed_bytes: usize,
+    /// The changes of subscriptions that the connection does not have yet.
+    unsaved: Vec<Change>,
     saved: Saved,
 }
 
@@ -106,6 +126,7 @@ impl Client {
             match Change::decode(&mut input)? {
                 Change::Profile(profile) if profile.db < DATABASES => client.profile = profile,
                 Change::Profile(_) => return Err(Malformed("session: database")),
+                Change::Subscribed(topic, name, is_on) => client.set_subscribed(topic, name, is_on),
                 Change::Queued(kept, requests) => {
                     client.queued.truncate(kept as usize);
                     client.queue(&requests);
@@ -119,7 +140,40 @@ impl Client {
 
     /// Returns the memory that the client keeps in use between its calls.
     pub fn pinned_bytes(&self) -> usize {
-        self.queued.len() + self.watched_bytes
+        let waiting_bytes = self.wait.as_deref().map_or(0, Wait::memory);
+        self.queued.len() + self.watched_bytes + self.subscribed_bytes + waiting_bytes
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.wait.as_ref().is_some_and(|wait| wait.recalled_until_ms.is_none())
+    }
+
+    pub fn is_subscribed(&self) -> bool {
+        self.subscribed_bytes > 0
+    }
+
+    pub fn is_in_subscribed_mode(&self) -> bool {
+        self.is_subscribed() && !self.profile.is_resp3
+    }
+
+    pub fn subscriptions(&self, topic: Topic) -> &BTreeSet<Bytes> {
+        &self.subscriptions[topic as usize]
+    }
+
+    pub fn all_subscriptions(&self) -> impl Iterator<Item = (Topic, Bytes)> {
+        TOPICS
+            .into_iter()
+            .flat_map(|topic| self.subscriptions(topic).iter().map(move |it| (topic, it.clone())))
+    }
+
+    pub fn set_subscribed(&mut self, topic: Topic, name: Bytes, is_subscribed: bool) {
+        let names = &mut self.subscriptions[topic as usize];
+        match is_subscribed {
+            true if names.insert(name.clone()) => self.subscribed_bytes += subscription_bytes(&name),
+            false if names.remove(&name) => self.subscribed_bytes -= subscription_bytes(&name),
+            _ => return,
+        }
+        self.unsaved.push(Change::Subscribed(topic, name, is_subscribed));
     }
 
     pub fn queued(&self) -> &[u8] {
@@ -139,14 +193,19 @@ impl Client {
     pub fn take_update(&mut self) -> SessionUpdate {
         let Saved { queued, kept, bytes, replaced_bytes, .. } = self.saved;
         let has_new_profile = self.profile != self.saved.profile;
-        if !has_new_profile && kept == queued && kept == self.queued.len() {
+        if !has_new_profile && kept == queued && kept == self.queued.len() && self.unsaved.is_empty() {
             return SessionUpdate::Keep;
         }
-        let replaces = kept < queued || bytes > 2 * replaced_bytes + SLACK_BYTES;
+        let replaces = kept + self.subscribed_bytes < queued || bytes > 2 * replaced_bytes + SLACK_BYTES;
         let mut out = Writer::new();
         if has_new_profile || replaces {
             Change::Profile(self.profile.clone()).encode(&mut out);
         }
+        if replaces {
+            self.unsaved =
+                self.all_subscriptions().map(|(topic, name)| Change::Subscribed(topic, name, true)).collect();
+        }
+        self.unsaved.iter().for_each(|change| change.encode(&mut out));
         let kept = if replaces { 0 } else { kept };
         Change::Queued(kept as u64, Bytes::copy_from_slice(&self.queued[kept..])).encode(&mut out);
         self.mark_saved();
@@ -160,8 +219,25 @@ impl Client {
     }
 
     fn mark_saved(&mut self) {
+        self.unsaved = Vec::new();
         self.saved.profile.clone_from(&self.profile);
         self.saved.queued = self.queued.len();
         self.saved.kept = self.queued.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+
+    use quorate_golden::encodings::{Form, check};
+
+    use super::{Change, TOPICS};
+
+    #[test]
+    fn subscriptions_keep_their_encoding() {
+        let samples = [true, false].map(|is_on| TOPICS.map(|it| Change::Subscribed(it, "x".into(), is_on)));
+        let form = Form::of(|change| format!("{change:?}"));
+        check("tests/encodings/subscriptions-level-6.txt", &form, samples.into_iter().flatten());
     }
 }

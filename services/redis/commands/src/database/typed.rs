@@ -26,6 +26,26 @@ impl Database {
     accessor!(sorted_set, SortedSet, SortedSet<'_>);
     accessor!(stream, Stream, &Stream);
 
+    pub fn create_if_absent(&mut self, key: &[u8], kind: Type) {
+        if self.get(key).is_none() {
+            self.write(key, Edit::Create(kind));
+        }
+    }
+
+    /// Deletes a collection that has lost its last element. Strings and streams may be empty.
+    pub fn delete_if_empty(&mut self, key: &[u8]) {
+        let is_empty = match self.get(key) {
+            Some(Value::List(list)) => list.is_empty(),
+            Some(Value::Hash(hash)) => hash.is_empty(),
+            Some(Value::Set(set)) => set.is_empty(),
+            Some(Value::SortedSet(set)) => set.is_empty(),
+            _ => false,
+        };
+        if is_empty {
+            self.write(key, Edit::Delete);
+        }
+    }
+
     /// Sets a field of a hash in the hidden database.
     pub fn set_system_field(&mut self, key: &[u8], field: &[u8], value: &[u8]) {
         if system_hash(&self.table, key).is_none() {

@@ -1,12 +1,15 @@
 //! The way of one request: checks, the queue of a transaction, and the call of the command's function.
 
+use alloc::boxed::Box;
+use alloc::format;
+
 use quorate_resp::Reply;
 
 use super::Engine;
-use crate::command::flags::{ANY_KEY, DENY_OOM, NO_TOUCH, NOT_QUEUED, READ, WRITE};
+use crate::command::flags::{ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE};
 use crate::command::{Args, Command, Handler};
 use crate::contract::Postponed;
-use crate::error::{Error, Result};
+use crate::error::{Block, Error, Result};
 use crate::registry::resolve;
 use crate::server::transaction::queued_flags;
 use crate::session::Client;
@@ -17,17 +20,35 @@ const MAX_REQUEST_BYTES: u64 = 1 << 30;
 /// A client may always pin this much, so that a greedy one does not stop the small transactions of others.
 const OWN_PINNED_BYTES: usize = 16 << 10;
 
+const TOO_MUCH_PINNED: Error = Error::text(
+    "OOM open transactions, watched keys, subscriptions and blocked requests exceed this cache's memory, or \
+     1 GiB",
+);
+
+/// In RESP2 a subscriber could not tell most replies from messages.
+fn check_subscribed_mode(client: &Client, command: &'static Command) -> Result<&'static Command> {
+    let is_restricted = client.is_in_subscribed_mode() && !command.has(CONFIRMS);
+    if is_restricted && !matches!(command.name, "ping" | "quit" | "reset") {
+        let allowed = "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET";
+        let name = command.name;
+        return Err(format!("ERR Can't execute '{name}': only {allowed} are allowed in this context").into());
+    }
+    Ok(command)
+}
+
 impl Engine {
+    /// Executes a request, or returns what it waits for.
     pub(super) fn dispatch(
         &mut self,
         client: &mut Client,
         request: &[u8],
         args: Args,
         reply: &mut Reply,
-    ) -> core::result::Result<(), Postponed> {
+    ) -> core::result::Result<Option<Box<Block>>, Postponed> {
         let mark = reply.mark();
         let command = resolve(args)
-            .and_then(|command| self.users.check(&client.profile, command, args).map(|()| command));
+            .and_then(|command| self.users.check(&client.profile, command, args).map(|()| command))
+            .and_then(|command| check_subscribed_mode(client, command));
         let is_queued =
             client.profile.is_in_transaction && command.as_ref().is_ok_and(|it| !it.has(NOT_QUEUED));
         let (flags, bytes) = match command {
@@ -35,7 +56,7 @@ impl Engine {
             Ok(command) => (command.flags, request.len()),
             Err(_) => (0, 0),
         };
-        if flags & WRITE != 0 && !is_queued && self.db.conditions.is_throttled {
+        if flags & (WRITE | MAY_WRITE) != 0 && !is_queued && self.db.conditions.is_throttled {
             return Err(Postponed::Throttled);
         }
         let admitted = command.and_then(|command| {
@@ -46,6 +67,8 @@ impl Engine {
             self.admit(flags, bytes, is_queued).map(|()| command)
         });
         client.skips_this_reply = core::mem::take(&mut client.profile.skips_next_reply);
+        let own_flags = admitted.as_ref().map_or(0, |command| command.flags);
+        self.db.can_block = own_flags & BLOCKING != 0;
         let outcome = match admitted {
             Ok(_) if is_queued => {
                 if !client.profile.is_doomed {
@@ -57,17 +80,18 @@ impl Engine {
             Ok(command) => self.invoke(client, command, args, reply),
             Err(error) => Err(self.reject(client, args, error)),
         };
-        if self.finish_reply(outcome, mark, reply).is_err() {
+        let is_confirmation = own_flags & CONFIRMS != 0 && !is_queued && outcome.is_ok();
+        if let Err(error) = self.finish_reply(outcome, mark, reply) {
             client.profile.skips_next_reply = client.skips_this_reply;
-            return Err(Postponed::Slow);
+            return if let Error::Block(block) = error { Ok(Some(block)) } else { Err(Postponed::Slow) };
         }
-        if client.profile.is_muted || client.skips_this_reply {
+        if (client.profile.is_muted || client.skips_this_reply) && !is_confirmation {
             reply.truncate(mark);
         } else if reply.is_full() {
             reply.truncate(mark);
             reply.error(b"ERR the command was executed, but its reply is too large for this cache");
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Checks that a client may keep this many more bytes in use. All clients share one budget.
@@ -75,7 +99,7 @@ impl Engine {
         let own = client.pinned_bytes() + bytes;
         let budget = self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES);
         if own > OWN_PINNED_BYTES && (own + self.pinned_bytes) as u64 > budget {
-            return Err("OOM open transactions and watched keys exceed this cache's memory, or 1 GiB".into());
+            return Err(TOO_MUCH_PINNED);
         }
         Ok(())
     }
@@ -115,7 +139,7 @@ impl Engine {
             Handler::Server(run) => run(self, client, args, reply),
             Handler::Subcommands(_) | Handler::Refused(_) => Err(Error::arity(command.name)),
         };
-        if outcome != Err(Error::Slow) {
+        if !matches!(outcome, Err(Error::Slow | Error::Block(_))) {
             let counters = &mut self.db.counters;
             counters.commands += 1;
             if command.has(READ) {

@@ -51,11 +51,17 @@ impl Engine {
 
     /// Does the work that no request causes.
     pub fn tick(&mut self, conditions: Conditions) {
-        if conditions.monotonic_ms < self.upkeep_ms || conditions.is_throttled {
-            return;
-        }
         let position = self.db.table.position();
         self.db.begin_call(conditions);
+        self.fire_timeouts();
+        if conditions.monotonic_ms >= self.upkeep_ms && !conditions.is_throttled {
+            self.delete_keys(conditions);
+        }
+        self.serve_ready_keys();
+        self.end_call(position);
+    }
+
+    fn delete_keys(&mut self, conditions: Conditions) {
         for (db, key) in self.db.table.expired(conditions.time.expiry_ms, ROUND_KEYS) {
             self.db.expire(db, &key);
         }
@@ -63,11 +69,19 @@ impl Engine {
         let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();
-        self.end_call(position);
     }
 
     /// Returns the monotonic time at which [`tick`](Self::tick) has work to do.
     pub fn wake_ms(&self, conditions: Conditions) -> Option<u64> {
+        if self.db.waits.has_ready_key() && !conditions.is_throttled {
+            return Some(conditions.monotonic_ms);
+        }
+        let latest_ms = conditions.monotonic_ms + MAX_SLEEP_MS;
+        let alarm_ms = self.db.waits.first_alarm().map(|(alarm_ms, _)| alarm_ms.min(latest_ms));
+        alarm_ms.into_iter().chain(self.deletion_ms(conditions)).min()
+    }
+
+    fn deletion_ms(&self, conditions: Conditions) -> Option<u64> {
         let delay_ms = match self.settings.eviction {
             _ if conditions.is_throttled => return None,
             eviction if eviction != Eviction::None && self.is_full() => 0,

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use quorate_resp::{Reply, parse_integer};
 
 use super::transaction::queued_commands;
-use crate::args::{Options, at_least, is, keyword};
+use crate::args::{Options, at_least, integer, is, keyword};
+use crate::channels::Topic;
 use crate::command::flags::*;
 use crate::command::{Args, Command, container, refused, server};
 use crate::contract::{ClientId, Response};
@@ -34,6 +35,7 @@ static SUBCOMMANDS: &[Command] = &[
     server("client|info", 2, OWN, info),
     server("client|list", -2, OWN | ADMIN, list),
     server("client|kill", -3, NO_SCRIPT | ADMIN, kill),
+    server("client|unblock", -3, NO_SCRIPT | ADMIN, unblock),
     server("client|reply", 3, OWN, set_reply_mode),
     server("client|no-touch", 3, OWN, no_touch),
     refused("client|no-evict", "a cache evicts no clients"),
@@ -111,12 +113,18 @@ fn describe(engine: &Engine, client: &Client) -> Result<String> {
     engine.db.spend(WORK_PER_LINE + client.queued().len() / 16)?;
     let profile = &client.profile;
     let seconds_since = |then_ms| engine.db.conditions.monotonic_ms.saturating_sub(then_ms) / 1000;
-    let flags =
-        [(profile.is_in_transaction, 'x'), (client.has_lost_watches, 'd'), (profile.never_touches, 'T')];
+    let flags = [
+        (client.is_subscribed(), 'P'),
+        (profile.is_in_transaction, 'x'),
+        (client.is_blocked(), 'b'),
+        (client.has_lost_watches, 'd'),
+        (profile.never_touches, 'T'),
+    ];
     let flags: String = flags.iter().filter_map(|(is_set, letter)| is_set.then_some(letter)).collect();
     Ok(format!(
         "id={id} addr={address} laddr={local_address} fd=-1 name={name} age={age} idle={idle} flags={flags} \
-         db={db} sub=0 psub=0 ssub=0 multi={queued} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} \
+         db={db} sub={channels} psub={patterns} ssub={shard_channels} multi={queued} \
+         qbuf=0 qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} \
          rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem={bytes} events=r cmd={command} user={user} redir=-1 \
          resp={protocol} lib-name={library} lib-ver={version}\n",
         id = client.id,
@@ -127,6 +135,9 @@ fn describe(engine: &Engine, client: &Client) -> Result<String> {
         idle = seconds_since(client.active_ms),
         flags = if flags.is_empty() { "N" } else { &flags },
         db = profile.db,
+        channels = client.subscriptions(Topic::Channel).len(),
+        patterns = client.subscriptions(Topic::Pattern).len(),
+        shard_channels = client.subscriptions(Topic::ShardChannel).len(),
         queued = if profile.is_in_transaction { queued_commands(client).count() as i64 } else { -1 },
         queued_bytes = client.queued().len(),
         bytes = size_of::<Client>() + client.pinned_bytes(),
@@ -146,8 +157,9 @@ fn info(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
 /// Returns the test for a type of clients.
 fn type_filter(name: &[u8]) -> Result<fn(&Client) -> bool> {
     match &*keyword(name) {
-        b"normal" => Ok(|_| true),
-        b"pubsub" | b"master" | b"replica" | b"slave" => Ok(|_| false),
+        b"normal" => Ok(|client| !client.is_subscribed()),
+        b"pubsub" => Ok(Client::is_subscribed),
+        b"master" | b"replica" | b"slave" => Ok(|_| false),
         _ => Err(Error::quoting("ERR Unknown client type '", name, "'")),
     }
 }
@@ -230,6 +242,18 @@ fn kill(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
         _ => reply.count(ids.len()),
     }
     ids.into_iter().for_each(|id| engine.disconnect(client, id));
+    Ok(())
+}
+
+fn unblock(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    let outcome = match args[3..] {
+        [] => Ok(()),
+        [reason] if is(reason, "timeout") => Ok(()),
+        [reason] if is(reason, "error") => Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
+        [_] => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
+        _ => return Err(Error::subcommand_syntax(args)),
+    };
+    reply.integer(engine.unblock(integer(args[2])? as ClientId, outcome).into());
     Ok(())
 }
 

@@ -34,8 +34,13 @@ pub(super) static COMMANDS: &[Command] = &[
     server("reset", 1, HANDSHAKE | NOT_QUEUED, reset),
 ];
 
-fn ping(_: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
+fn ping(_: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     match args {
+        [_] | [_, _] if client.is_in_subscribed_mode() => {
+            reply.array(2);
+            reply.bulk(b"pong");
+            reply.bulk(args.get(1).copied().unwrap_or_default());
+        }
         [_] => reply.status(b"PONG"),
         [_, message] => reply.bulk(message),
         _ => return Err(Error::arity("ping")),
@@ -116,6 +121,8 @@ fn quit(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Resu
 }
 
 fn reset(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    engine.db.spend_bytes(client.pinned_bytes())?;
+    engine.unsubscribe_all(client);
     engine.end_transaction(client);
     let old = core::mem::take(&mut client.profile);
     client.profile.origin = old.origin;

@@ -9,6 +9,7 @@ use quorate_table::DATABASES;
 
 use super::REDIS_VERSION;
 use crate::args::is;
+use crate::channels::Topic;
 use crate::command::flags::*;
 use crate::command::{Args, Command, server};
 use crate::contract::Facts;
@@ -57,7 +58,7 @@ impl Report {
 }
 
 fn info(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
-    engine.db.spend(WORK)?;
+    engine.db.spend(WORK + engine.clients.len() / 4)?;
     let is_named = |name| args[1..].iter().any(|word| is(word, name));
     let wants_all = args.len() == 1 || ["default", "all", "everything"].into_iter().any(is_named);
     let facts = engine.environment.facts();
@@ -87,7 +88,10 @@ fn process(engine: &Engine, facts: &Facts, report: &mut Report) {
 
 fn clients(engine: &Engine, _: &Facts, report: &mut Report) {
     report.field("connected_clients", &engine.clients.len());
-    report.field("blocked_clients", &0);
+    let waits = || engine.clients.values().filter_map(|client| client.as_ref()?.wait.as_ref());
+    report.field("blocked_clients", &waits().count());
+    report.field("clients_in_timeout_table", &waits().filter(|wait| wait.deadline_ms.is_some()).count());
+    report.field("total_blocking_keys", &engine.db.waits.key_count());
     report.field("total_watched_keys", &engine.db.watches.keys().len());
 }
 
@@ -119,6 +123,9 @@ fn statistics(engine: &Engine, _: &Facts, report: &mut Report) {
     report.field("evicted_keys", &counters.evicted);
     report.field("keyspace_hits", &counters.hits);
     report.field("keyspace_misses", &counters.misses);
+    report.field("pubsub_channels", &engine.db.channels.of(Topic::Channel).len());
+    report.field("pubsub_patterns", &engine.db.channels.of(Topic::Pattern).len());
+    report.field("pubsubshard_channels", &engine.db.channels.of(Topic::ShardChannel).len());
     report.field("total_error_replies", &counters.errors);
 }
 
@@ -128,6 +135,7 @@ fn replication(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("connected_slaves", &0);
     report.field("master_repl_offset", &engine.db.table.position());
     report.field("quorate_leader", &format!("{}:{}", facts.address.0, facts.address.1));
+    report.field("quorate_not_listening", &facts.not_listening.join(","));
     report.field("quorate_replicas", &(facts.replicas.len() + 1));
 }
 

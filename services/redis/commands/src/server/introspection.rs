@@ -20,7 +20,9 @@ const FLAG_NAMES: &[(u32, &str)] = &[
     (READ, "readonly"),
     (DENY_OOM, "denyoom"),
     (ADMIN, "admin"),
+    (PUBSUB, "pubsub"),
     (NO_SCRIPT, "noscript"),
+    (BLOCKING, "blocking"),
     (FAST, "fast"),
     (NO_AUTH, "no_auth"),
 ];
@@ -46,10 +48,14 @@ fn describe(command: &Command, reply: &mut Reply) {
     reply.bulk(command.name.as_bytes());
     reply.integer(command.arity.into());
     let flags = FLAG_NAMES.iter().filter(|(flag, _)| command.has(*flag));
+    let has_movable_keys = matches!(command.keys, Keys::Counted { .. } | Keys::Streams);
+    let flags = flags.map(|(_, name)| *name).chain(has_movable_keys.then_some("movablekeys"));
     reply.set(flags.clone().count());
-    flags.for_each(|(_, name)| reply.status(name.as_bytes()));
+    flags.for_each(|name| reply.status(name.as_bytes()));
     let positions = match command.keys {
-        Keys::None => [0; 3],
+        Keys::Counted { has_target: true, .. } => [1; 3],
+        Keys::None | Keys::Counted { .. } | Keys::Streams => [0; 3],
+        Keys::ShardChannels(last) => [1, last.into(), 1],
         Keys::Range(first, last, step) => [first.into(), last.into(), step.into()],
     };
     positions.into_iter().for_each(|position| reply.integer(position));
@@ -108,7 +114,7 @@ fn list(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 fn get_keys(_: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let request = &args[2..];
     let command = look_up(request).map_err(|_| "ERR Invalid command specified")?;
-    if matches!(command.keys, Keys::None) {
+    if matches!(command.keys, Keys::None | Keys::ShardChannels(_)) {
         return Err("ERR The command has no key arguments".into());
     }
     if !command.accepts(request.len()) {

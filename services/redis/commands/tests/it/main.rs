@@ -1,8 +1,13 @@
 //! The tests of the commands, in one binary.
 
+mod blocking;
+mod collections;
 mod common;
 mod differential;
 mod pressure;
+mod pubsub;
+mod scenario;
 mod sessions;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;
+mod streams;

@@ -96,6 +96,8 @@ impl Request {
             "expire" | "pexpire" if within(self.word(2), 1 << 32..(1 << 32) + 1) => false,
             "expire" | "pexpire" | "setex" | "psetex" => !is_short(self.word(2)),
             "set" | "getex" => !self.after("EX").chain(self.after("PX")).any(is_short),
+            // Redis cuts this index to 32 bits, and so overwrites another element.
+            "lset" => !self.word(2).parse::<i64>().is_ok_and(|index| i32::try_from(index).is_err()),
             "xclaim" => !is_short(self.word(4)),
             "xautoclaim" => {
                 !is_short(self.word(4)) && !self.after("COUNT").any(|it| within(it, 1 << 20..1 << 60))

@@ -1,0 +1,110 @@
+//! The subscribers of channels and patterns, and the messages on their way to them.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use quorate_resp::Reply;
+
+use crate::contract::{ClientId, Outgoing};
+use crate::database::{Database, Effect};
+use crate::error::{Error, Result};
+
+const WORK_PER_RECEIVER: usize = 4;
+
+/// What a client can subscribe to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topic {
+    Channel,
+    Pattern,
+    ShardChannel,
+}
+
+pub(crate) const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::ShardChannel];
+
+#[derive(Debug, Default)]
+pub(crate) struct Channels([BTreeMap<Bytes, BTreeSet<ClientId>>; TOPICS.len()]);
+
+impl Channels {
+    pub fn of(&self, topic: Topic) -> &BTreeMap<Bytes, BTreeSet<ClientId>> {
+        &self.0[topic as usize]
+    }
+
+    pub fn add(&mut self, topic: Topic, name: Bytes, id: ClientId) {
+        self.0[topic as usize].entry(name).or_default().insert(id);
+    }
+
+    pub fn remove(&mut self, topic: Topic, name: &[u8], id: ClientId) {
+        let names = &mut self.0[topic as usize];
+        if names.get_mut(name).is_some_and(|clients| clients.remove(&id) && clients.is_empty()) {
+            names.remove(name);
+        }
+    }
+}
+
+/// A message whose bytes are shared by all receivers that speak the same protocol.
+#[derive(Debug)]
+pub(crate) struct Message {
+    resp2: Bytes,
+    resp3: Option<Bytes>,
+}
+
+impl Message {
+    fn new(words: &[&[u8]]) -> Self {
+        let mut reply = Reply::new(false);
+        reply.push(words.len());
+        words.iter().for_each(|word| reply.bulk(word));
+        Message { resp2: reply.into_bytes().into(), resp3: None }
+    }
+
+    pub fn encoded(&mut self, is_resp3: bool) -> Bytes {
+        match is_resp3 {
+            true => self.resp3.get_or_insert_with(|| [b">", &self.resp2[1..]].concat().into()).clone(),
+            false => self.resp2.clone(),
+        }
+    }
+}
+
+impl Database {
+    /// Publishes a message, unless the command is rolled back later. Returns the number of its receivers.
+    pub fn publish(&mut self, topic: Topic, channel: &[u8], payload: &[u8]) -> Result<usize> {
+        let mut effects = Vec::new();
+        let mut count = 0;
+        let mut published_bytes = self.published_bytes;
+        let mut send = |words: &[&[u8]], receivers: &BTreeSet<ClientId>| -> Result {
+            let bytes: usize = words.iter().map(|word| word.len()).sum();
+            self.spend(receivers.len() * WORK_PER_RECEIVER)?;
+            self.spend_bytes(bytes)?;
+            published_bytes += bytes + receivers.len() * size_of::<Outgoing>();
+            if published_bytes > self.reply_limit() {
+                return Err("OOM the published messages are too large for this cache".into());
+            }
+            count += receivers.len();
+            effects.push(Effect::Published(Message::new(words), receivers.iter().copied().collect()));
+            Ok(())
+        };
+        let is_sharded = topic == Topic::ShardChannel;
+        if let Some(receivers) = self.channels.of(topic).get(channel) {
+            send(&[if is_sharded { b"smessage" } else { b"message" }, channel, payload], receivers)?;
+        }
+        for (pattern, receivers) in self.channels.of(Topic::Pattern).iter().take_while(|_| !is_sharded) {
+            match self.spend(1).and_then(|()| self.matches(pattern, channel)) {
+                Ok(true) => send(&[b"pmessage", pattern, channel, payload], receivers)?,
+                Err(Error::Slow) => return Err(Error::Slow),
+                // A subscriber whose pattern is too costly must not make the publishers fail.
+                _ => {}
+            }
+        }
+        self.published_bytes = published_bytes;
+        self.effects.append(&mut effects);
+        Ok(count)
+    }
+
+    /// Publishes for a command that has written already, and so can neither fail nor be postponed.
+    #[allow(dead_code, reason = "keyspace notifications are not served yet")]
+    pub fn publish_notification(&mut self, channel: &[u8], payload: &[u8]) {
+        let may_take_long = core::mem::replace(&mut self.conditions.may_take_long, true);
+        _ = self.publish(Topic::Channel, channel, payload);
+        self.conditions.may_take_long = may_take_long;
+    }
+}
