@@ -4,6 +4,7 @@
 //! member that is asked for the first one records its own, and the others follow when they see that.
 
 pub mod memory;
+mod port;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -120,6 +121,7 @@ pub async fn creation(
     if cluster.directory().get(&GroupKind::Cache.name(name)).is_some() {
         return Err(status_of(quorate_kv::Error::KeyspaceExists));
     }
+    port::check(cluster, settings.port).await?;
     record_memory(cluster).await?;
     let replicas = place(cluster, &settings, &[])?;
     let room = cluster.check_room(&replicas).await;
@@ -128,13 +130,16 @@ pub async fn creation(
     Ok(DirectoryChange::CreateCache { name: name.into(), settings, cache, write_quorum, replicas })
 }
 
-/// Checks that the members have the memory for the new settings of a cache.
-pub fn check_change(
+/// Checks that the members have the port and the memory for the new settings of a cache.
+pub async fn check_change(
     cluster: &Cluster,
     entry: &DirectoryEntry,
     settings: &GroupSettings,
 ) -> Result<(), Status> {
     validate(cluster, settings)?;
+    if settings.port != entry.settings.port {
+        port::check(cluster, settings.port).await?;
+    }
     let directory = cluster.directory();
     let growth = settings.quota_bytes.saturating_sub(entry.settings.quota_bytes);
     let lacks_memory = |member: &u64| {

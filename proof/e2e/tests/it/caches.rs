@@ -4,6 +4,7 @@ mod client;
 mod commands;
 mod dev;
 mod failures;
+mod limits;
 mod outages;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};

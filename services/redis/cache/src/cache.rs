@@ -47,7 +47,11 @@ const HANDOVER_BYTES: usize = 8 << 20;
 enum Role {
     Follower,
     /// The replica leads the group, but its epoch has not begun.
-    Elected { round: u64, since_ms: u64, retry_ms: u64 },
+    Elected {
+        round: u64,
+        since_ms: u64,
+        retry_ms: u64,
+    },
     Leader(Leader),
 }
 
@@ -131,11 +135,12 @@ impl<R: Rules> Cache<R> {
     }
 
     pub fn step(&mut self, input: Input, clock: Clock, out: &mut Vec<Output>) {
-        self.set_clock(clock);
+        self.begin_step(clock);
         let mut replayed = Ok(());
         match input {
             Input::Request(address, Request::Call(call)) => return self.on_call(address, call, out),
             Input::Request(address, Request::Detach) => self.detach(address),
+            Input::Request(address, Request::Cancel) => self.cancel(address, out),
             Input::LinkClosed(link) => {
                 self.queues.forget(&|address| address.link == link);
                 self.clients.behind(link).into_iter().for_each(|address| self.detach(address));
@@ -165,7 +170,7 @@ impl<R: Rules> Cache<R> {
 
     /// Does what is due: expires keys, resumes calls, and proposes entries.
     pub fn flush(&mut self, clock: Clock, out: &mut Vec<Output>) {
-        self.set_clock(clock);
+        self.begin_step(clock);
         self.propose_begin(out);
         // Expiry comes first, because the waiting writes may fill the window again.
         if let Some(conditions) = self.conditions(false).filter(|_| self.is_serving()) {
@@ -183,7 +188,7 @@ impl<R: Rules> Cache<R> {
 
     /// Executes a call that may take seconds. The host does so on a thread that serves nothing else.
     pub fn run_slow_call(&mut self, clock: Clock, out: &mut Vec<Output>) {
-        self.set_clock(clock);
+        self.begin_step(clock);
         if let Some(waiting) = self.queues.slow.pop_front() {
             self.execute(waiting, true, out);
         }
@@ -206,9 +211,10 @@ impl<R: Rules> Cache<R> {
         times.into_iter().flatten().min()
     }
 
-    fn set_clock(&mut self, clock: Clock) {
+    fn begin_step(&mut self, clock: Clock) {
         self.now_ms = self.now_ms.max(clock.monotonic_ms);
         self.unix = clock.unix;
+        self.clients.sent_bytes = 0;
     }
 
     /// Ends this replica's epoch, if it has one. With a round, the replica prepares to begin the next.

@@ -13,7 +13,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
-use quorate_commands::{Answer, Reason, Response, SessionUpdate, is_repeatable};
+use quorate_commands::{Answer, Reason, Response, SessionUpdate, is_repeatable, may_block};
 use quorate_resp::{Framer, Reply};
 
 use crate::contract::{Call, LEADER_TIMEOUT_MS, Request};
@@ -64,6 +64,8 @@ pub struct Connection {
     is_calling: bool,
     called_ms: u64,
     is_closed: bool,
+    /// The call in progress is the last.
+    is_cancelled: bool,
     /// The time at which the first unanswered request became due.
     due_ms: Option<u64>,
     /// The time since which the connection has been looking for a leader that executes its call.
@@ -135,6 +137,17 @@ impl Connection {
         self.is_closed = true;
     }
 
+    /// Gives up a request that may block, since the client has left or the member stops. The connection
+    /// closes, but first delivers what the request has popped already. The step precedes any poll.
+    pub fn cancel_blocking(&mut self) -> Option<Step> {
+        if self.is_cancelled || !may_block(&self.requests) {
+            return None;
+        }
+        self.is_cancelled = true;
+        let member = self.member.filter(|_| self.is_calling)?;
+        Some(Step::Send { member, attachment: self.attachment, request: Request::Cancel })
+    }
+
     /// Closes the connection with an error for its next request. Later requests are not executed, because
     /// they may depend on that one, as on `SELECT` or `MULTI`.
     pub fn fail(&mut self, error: &str) {
@@ -186,6 +199,7 @@ impl Connection {
 
     /// Returns the next step. `leader` is the member that leads the cache, if it is known and can be reached.
     pub fn poll(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
+        self.is_closed |= self.is_cancelled && !self.is_calling;
         self.take_requests();
         let attachment = self.attachment;
         let detach = |member| Step::Send { member, attachment, request: Request::Detach };
@@ -217,7 +231,7 @@ impl Connection {
         if self.needs_call() {
             return self.call(leader, now_ms);
         }
-        // An idle client attaches too, so that `CLIENT KILL` finds it, but it waits for a leader without limit.
+        // An idle client attaches too, so that `CLIENT KILL` finds it, but it has no deadline.
         self.searching_ms = None;
         match leader.filter(|_| self.member.is_none() && self.is_authenticated()) {
             Some(member) => self.call_member(member, IDLE_RETRY_MS, now_ms),

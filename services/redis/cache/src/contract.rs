@@ -47,10 +47,12 @@ pub struct Call {
 pub enum Request {
     Call(Call),
     Detach,
+    /// Ends a call that waits, and then the connection. An answer that exists already is still sent.
+    Cancel,
 }
 
 layout!(struct Call { session, requests, waited_ms });
-layout!(enum Request "cache request" { 0 => Call(call), 1 => Detach });
+layout!(enum Request "cache request" { 0 => Call(call), 1 => Detach, 2 => Cancel });
 
 /// The limits of a cache. The host may change them at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub struct Limits {
     pub memory_bytes: u64,
     /// Writes wait while this many bytes are uncommitted. So 0 makes all writes wait.
     pub window_bytes: usize,
+    /// Calls wait while the responses that the host has not taken yet have this size.
+    pub response_bytes: usize,
     pub is_disk_full: bool,
     /// A larger batch of mutations is cut into pieces.
     pub entry_bytes: usize,
@@ -72,6 +76,7 @@ impl Default for Limits {
         Limits {
             memory_bytes: 256 << 20,
             window_bytes: 2 << 20,
+            response_bytes: 64 << 20,
             is_disk_full: false,
             entry_bytes: 256 << 10,
             min_rewrite_bytes: 16 << 20,
@@ -91,7 +96,10 @@ pub enum Input {
     /// The journal was restored from a checkpoint or a snapshot. This is the first input of every cache.
     Restored,
     /// The outcome of [`Output::Confirm`]. It must not overtake an [`Event::Role`].
-    Confirmed { id: u64, is_confirmed: bool },
+    Confirmed {
+        id: u64,
+        is_confirmed: bool,
+    },
 }
 
 /// What the host must do, in this order.
@@ -101,7 +109,10 @@ pub enum Output {
     /// Propose these entries, or forward them to the leader.
     Propose(Vec<Bytes>),
     /// Propose this entry only if the replica still leads in this round.
-    ProposeAsLeader { round: u64, entry: Bytes },
+    ProposeAsLeader {
+        round: u64,
+        entry: Bytes,
+    },
     /// Confirm a linearizable read in the group. The id is never 0, which the orderer uses itself.
     Confirm(u64),
     /// [Read](crate::JournalState::read) the journal from this offset.

@@ -10,8 +10,17 @@ pub(crate) type Seed = (u64, u64);
 pub enum Entry {
     Noop,
     /// Begins the epoch after `ends`. A leader recognizes its own entry by its round and a random nonce.
-    Begin { ends: u64, round: u64, nonce: u64, seed: Seed },
-    Numbered { epoch: u64, number: u64, content: Content },
+    Begin {
+        ends: u64,
+        round: u64,
+        nonce: u64,
+        seed: Seed,
+    },
+    Numbered {
+        epoch: u64,
+        number: u64,
+        content: Content,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

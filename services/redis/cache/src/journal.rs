@@ -84,7 +84,8 @@ impl<S: Storage> JournalState<S> {
             let found = self.store.range(&range).ok().and_then(|mut found| found.kvs.pop());
             found.map(|record| record.value).filter(|record| record.len() as u64 == RECORD_BYTES)
         };
-        let record = record.filter(|_| offset <= self.head.end).ok_or(Malformed("journal: missing record"))?;
+        let record =
+            record.filter(|_| offset <= self.head.end).ok_or(Malformed("journal: missing record"))?;
         Ok(Chunk { offset, bytes: record.slice((offset % RECORD_BYTES) as usize..), end: self.head.end })
     }
 
@@ -94,7 +95,8 @@ impl<S: Storage> JournalState<S> {
             let (fitting, rest) = bytes.split_at(room.min(bytes.len()));
             self.unfinished.extend_from_slice(fitting);
             if fitting.len() == room {
-                let full = core::mem::replace(&mut self.unfinished, Vec::with_capacity(RECORD_BYTES as usize));
+                let full =
+                    core::mem::replace(&mut self.unfinished, Vec::with_capacity(RECORD_BYTES as usize));
                 let put = Put { key: record_key(self.head.end), value: full.into(), ..Put::default() };
                 self.store.execute_by(&Principal::Node, index, &Command::Put(put));
             }

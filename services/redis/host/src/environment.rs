@@ -6,18 +6,20 @@ use quorate_commands::{Environment, Facts};
 use quorate_config::Url;
 use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
-use quorate_node::{Cluster, process};
+use quorate_node::process;
 
+use crate::shared::Shared;
 use crate::time::monotonic_us;
 
 pub struct MemberEnvironment {
-    pub cluster: Weak<Cluster>,
+    pub shared: Weak<Shared>,
     pub group: GroupId,
 }
 
 impl MemberEnvironment {
     fn read_facts(&self) -> Option<Facts> {
-        let cluster = self.cluster.upgrade()?;
+        let shared = self.shared.upgrade()?;
+        let cluster = &shared.cluster;
         let directory = cluster.directory();
         let (name, entry) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.group)?;
         let members = cluster.members();
@@ -34,6 +36,7 @@ impl MemberEnvironment {
                 .filter(|member| *member != cluster.member())
                 .filter_map(address)
                 .collect(),
+            not_listening: shared.not_listening(entry),
             process_id: std::process::id(),
             resident_bytes: process::resident_bytes_and_cpu_ms().0,
         })

@@ -23,6 +23,7 @@
 mod client;
 mod environment;
 mod frontend;
+mod health;
 mod journal;
 mod link;
 mod mailbox;
@@ -33,6 +34,7 @@ mod session;
 mod shared;
 mod threads;
 mod time;
+mod transit;
 
 pub use runner::is_running_cache;
 pub use service::{RedisBuilder, RedisService, Unavailable};

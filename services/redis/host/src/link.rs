@@ -15,16 +15,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_cache::{Address, Input};
 use quorate_commands::{Reason, Response};
-use quorate_node::groups::GroupId;
 use quorate_node::peers::tunnel::{Purpose, Tunnel};
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Malformed;
 use tokio::sync::Notify;
 
-use crate::route::{Mail, Target};
+use crate::route::{Mail, Route, Target};
 use crate::shared::Shared;
 pub use message::Message;
 use multiplex::Outbox;
+pub use transport::is_alive;
 
 /// The number that stands for the link of this member's own clients.
 pub const LOCAL_LINK: u64 = 0;
@@ -41,17 +41,21 @@ pub struct Link {
 }
 
 impl Link {
-    /// Queues a message. Returns false if its client has too much queued, and must be closed.
-    pub fn send(&self, message: Message) -> bool {
-        let is_queued = self.outbox.lock().push(message);
+    /// Queues a message that is no response. A request is charged to its session until it is answered.
+    pub fn send(&self, message: Message) {
+        self.outbox.lock().push(message, None);
         self.filled.notify_one();
-        is_queued
     }
 
-    pub fn respond(&self, group: GroupId, Address { client, attachment, .. }: Address, response: Response) {
-        if !self.send(Message::Response { group, client, attachment, response }) {
-            self.send(Message::Response { group, client, attachment, response: Response::Closed });
+    /// Queues a response, or closes its client if that has too much queued.
+    pub fn respond(&self, route: &Route, Address { client, attachment, .. }: Address, response: Response) {
+        let message = |response| Message::Response { group: route.group, client, attachment, response };
+        let mut outbox = self.outbox.lock();
+        if !outbox.push(message(response), Some(route.transit())) {
+            outbox.push(message(Response::Closed), None);
         }
+        drop(outbox);
+        self.filled.notify_one();
     }
 
     pub fn is_idle(&self) -> bool {
@@ -75,7 +79,7 @@ async fn keep(shared: Arc<Shared>, member: u64) {
     while !shared.cluster.members().is_removed(member) {
         let peers = Arc::clone(&node.peers);
         let open = move || peers.open_tunnel(NodeId(member), Purpose::Sessions);
-        if transport::is_alive(node, NodeId(member))
+        if is_alive(node, NodeId(member))
             && let Ok(Ok(tunnel)) = tokio::task::spawn_blocking(open).await
         {
             call(&shared, member, tunnel).await;
@@ -91,16 +95,21 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
     let mut receive = |message| {
         match message {
             Message::Response { group, client, attachment, response } => {
-                shared.route(group).post(client, Mail::Response { attachment, response });
+                shared.route(group).deliver(client, attachment, response);
             }
             Message::Claim { group, round } => shared.route(group).set_claim(member, round, target()),
             Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset(member)),
+            Message::Health(health) => {
+                shared.health.lock().insert(member, health);
+                shared.apply_disk_reports();
+            }
             _ => return Err(UNEXPECTED),
         }
         Ok(())
     };
     let Err(error) = transport::run(&shared.cluster.node, &link, tunnel, &mut receive).await;
     tracing::debug!(to = member, "a link for caches ends: {error}");
+    shared.health.lock().remove(&member);
     for route in shared.all_routes() {
         route.set_claim(member, None, target());
         route.broadcast(&Mail::Lost(member));
@@ -115,9 +124,10 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     let mut receive = |message| {
         let Message::Request { group, client, attachment, request } = message else { return Err(UNEXPECTED) };
         let address = Address { link: number, client, attachment };
-        match shared.route(group).runner() {
+        let route = shared.route(group);
+        match route.runner() {
             Some(runner) => runner.submit(address, request),
-            None => link.respond(group, address, Response::Detached(Reason::NotServing)),
+            None => link.respond(&route, address, Response::Detached(Reason::NotServing)),
         }
         Ok(())
     };
@@ -129,10 +139,11 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     }
 }
 
-/// Adds a link, and sends it this member's claims. The lock keeps later claims from overtaking these.
+/// Adds a link, and sends it this member's health and claims. The lock keeps later ones from overtaking.
 fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let mut links = shared.links.write();
     let link = links.entry(number).or_default();
+    link.send(Message::Health(shared.own_health()));
     for route in shared.all_routes() {
         if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
             link.send(Message::Claim { group: route.group, round });

@@ -22,6 +22,10 @@ impl<T> Mailbox<T> {
         }
     }
 
+    pub fn len(&self) -> usize {
+        self.0.lock().0.len()
+    }
+
     /// Moves all mail to `taken`. Further mail wakes nobody until the task [parks](Self::park).
     pub fn take(&self, taken: &mut Vec<T>) {
         let (mail, waker) = &mut *self.0.lock();

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use quorate_commands::{ClientId, Response};
@@ -15,9 +15,13 @@ use quorate_node::groups::GroupId;
 use crate::link::Link;
 use crate::mailbox::Mailbox;
 use crate::runner::Runner;
+use crate::transit::{Charge, Transit};
 
 /// The buffers of a cache's clients may take as much memory as its data, and at least this much.
 const MIN_BUFFER_BYTES: u64 = 128 << 20;
+
+/// A smaller answer is not counted in its mailbox, since a client has only one at a time.
+const SMALL_ANSWER_BYTES: usize = 4 << 10;
 
 /// The way to a replica.
 #[derive(Clone)]
@@ -40,6 +44,7 @@ pub enum Mail {
     Response {
         attachment: u32,
         response: Response,
+        _charge: Option<Charge>,
     },
     Leader(Option<Claim>),
     /// The link to this member is broken.
@@ -59,7 +64,12 @@ pub struct Route {
     /// The number of the thread that drives the replica.
     pub home: usize,
     pub memory_bytes: AtomicU64,
+    /// This member's replica is being moved away.
+    pub is_leaving: AtomicBool,
     pub runner: Mutex<Option<Arc<Runner>>>,
+    /// The disk of one of the replicas is nearly full.
+    pub is_disk_full: AtomicBool,
+    transit_bytes: Arc<AtomicUsize>,
     state: Mutex<State>,
 }
 
@@ -82,6 +92,11 @@ impl State {
         self.sessions.values().for_each(|mailbox| mailbox.post(mail.clone()));
     }
 
+    fn abort(&mut self, group: GroupId, client: ClientId) {
+        tracing::warn!(group, client, "a cache's client is closed: its buffers are too large");
+        self.remove(client).inspect(|mailbox| mailbox.post(Mail::Abort));
+    }
+
     fn remove(&mut self, client: ClientId) -> Option<Arc<Mailbox<Mail>>> {
         self.charged_bytes -= self.charges.remove(&client).unwrap_or(0);
         self.sessions.remove(&client)
@@ -90,7 +105,16 @@ impl State {
 
 impl Route {
     pub fn new(group: GroupId, home: usize) -> Route {
-        Route { group, home, memory_bytes: 0.into(), runner: Mutex::default(), state: Mutex::default() }
+        Route {
+            group,
+            home,
+            memory_bytes: 0.into(),
+            is_leaving: false.into(),
+            runner: Mutex::default(),
+            is_disk_full: false.into(),
+            transit_bytes: Arc::default(),
+            state: Mutex::default(),
+        }
     }
 
     pub fn runner(&self) -> Option<Arc<Runner>> {
@@ -115,6 +139,31 @@ impl Route {
         }
     }
 
+    /// Posts a response, or aborts its session if too much is in transit.
+    pub fn deliver(&self, client: ClientId, attachment: u32, response: Response) {
+        let size = response.size();
+        let is_counted = size > SMALL_ANSWER_BYTES || matches!(response, Response::Push(_));
+        let transit = self.transit();
+        let mut state = self.state.lock();
+        let Some(mailbox) = state.sessions.get(&client) else { return };
+        if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1)) {
+            return state.abort(self.group, client);
+        }
+        mailbox.post(Mail::Response {
+            attachment,
+            response,
+            _charge: is_counted.then(|| transit.charge(size)),
+        });
+    }
+
+    pub fn transit(&self) -> Transit<'_> {
+        Transit { bytes: &self.transit_bytes, limit: self.buffer_limit() as usize }
+    }
+
+    fn buffer_limit(&self) -> u64 {
+        self.memory_bytes.load(Ordering::Relaxed).max(MIN_BUFFER_BYTES)
+    }
+
     pub fn broadcast(&self, mail: &Mail) {
         self.state.lock().broadcast(mail);
     }
@@ -135,22 +184,16 @@ impl Route {
 
     /// Records the size of a session's buffers. While all together are too large, the largest is aborted.
     pub fn charge(&self, client: ClientId, bytes: u64) {
-        let limit = self.memory_bytes.load(Ordering::Relaxed).max(MIN_BUFFER_BYTES);
+        let limit = self.buffer_limit();
         let mut state = self.state.lock();
         if state.sessions.contains_key(&client) {
             let before = state.charges.insert(client, bytes).unwrap_or(0);
             state.charged_bytes = state.charged_bytes - before + bytes;
         }
         while state.charged_bytes > limit
-            && let Some((&client, &bytes)) = state.charges.iter().max_by_key(|(_, bytes)| **bytes)
+            && let Some((&client, _)) = state.charges.iter().max_by_key(|(_, bytes)| **bytes)
         {
-            tracing::warn!(
-                group = self.group,
-                client,
-                bytes,
-                "a cache's client is closed: its buffers are too large"
-            );
-            state.remove(client).inspect(|mailbox| mailbox.post(Mail::Abort));
+            state.abort(self.group, client);
         }
     }
 
@@ -193,5 +236,17 @@ mod tests {
         route.charge(1, 1);
         route.charge(2, MIN_BUFFER_BYTES);
         assert_eq!(mailboxes.map(|it| matches!(last(&it), Some(Mail::Abort))), [true, false]);
+    }
+
+    #[test]
+    fn pushes_in_a_mailbox_first_pause_the_cache_and_then_close_their_client() {
+        let route = Route::new(1, 0);
+        let mailboxes = [1, 2].map(|client| route.join(client));
+        let push = Response::Push(vec![0; 1 << 20].into());
+        (0..200).for_each(|_| route.deliver(1, 1, push.clone()));
+        route.deliver(2, 1, Response::Push("small".into()));
+        assert_eq!(route.transit().room(), 0);
+        assert_eq!(mailboxes.map(|it| matches!(last(&it), Some(Mail::Abort))), [true, false]);
+        assert_eq!(route.transit().room() as u64, MIN_BUFFER_BYTES / 2);
     }
 }

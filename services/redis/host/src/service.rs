@@ -1,5 +1,6 @@
 //! Caches as a [`Service`] of a member.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
@@ -188,18 +189,28 @@ impl Service for RedisService {
     }
 
     fn after_replicas_change(&self, directory: &Directory, _: &dyn Fn(GroupId) -> bool) {
+        let before = self.shared.own_health();
+        let mut listening = Vec::new();
         for (name, entry) in directory.of_kind(GroupKind::Cache) {
             // A member without a replica needs its links, too.
             self.shared.threads();
             let route = self.shared.route(entry.id);
+            route.is_leaving.store(entry.leaving.contains(&self.shared.cluster.member()), Ordering::Relaxed);
             let memory_bytes = entry.settings.quota_bytes;
             if route.memory_bytes.swap(memory_bytes, Ordering::Relaxed) != memory_bytes {
                 route.runner().inspect(|runner| runner.inbox.due.notify_one());
             }
             if let Some(ports) = self.ports.lock().as_mut() {
-                ports.update(name, entry, &|| self.frontend(&route));
+                // A frontend is wanted only for a port that has just been bound.
+                let listens = Cell::new(before.listens_for(entry));
+                ports.update(name, entry, &|| {
+                    listens.set(true);
+                    self.frontend(&route)
+                });
+                listening.extend(listens.get().then_some((entry.id, u32::from(entry.settings.port))));
             }
         }
+        self.shared.report(|health| health.listening = listening);
     }
 
     fn group_sockets(&self) -> usize {

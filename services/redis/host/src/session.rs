@@ -67,7 +67,9 @@ impl Session {
         if self.is_aborted {
             return Progress::Aborted;
         }
-        match self.connection.poll(self.leader.as_ref().map(|claim| claim.member), now_ms) {
+        let leader = self.leader.as_ref().map(|claim| claim.member);
+        let cancellation = self.has_input_ended.then(|| self.connection.cancel_blocking()).flatten();
+        match cancellation.unwrap_or_else(|| self.connection.poll(leader, now_ms)) {
             Step::Send { attachment, request, .. } => {
                 self.send(attachment, request);
                 self.take_mail(now_ms);
@@ -105,7 +107,7 @@ impl Session {
         let connection = &mut self.connection;
         for mail in self.mail.drain(..) {
             match mail {
-                Mail::Response { attachment, response } => {
+                Mail::Response { attachment, response, .. } => {
                     connection.on_response(attachment, response, now_ms)
                 }
                 Mail::Leader(leader) => self.leader = leader,
@@ -133,10 +135,7 @@ impl Session {
                 runner.submit(Address { link: LOCAL_LINK, client, attachment }, request)
             }
             Some(Target::Remote(link)) => {
-                let message = Message::Request { group: self.route.group, client, attachment, request };
-                if !link.send(message) {
-                    self.connection.close();
-                }
+                link.send(Message::Request { group: self.route.group, client, attachment, request });
             }
             None => {}
         }

@@ -1,11 +1,11 @@
 //! What all caches of a member share. None of it runs until the cluster has a cache.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_commands::ClientId;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
@@ -13,6 +13,7 @@ use quorate_node::groups::GroupId;
 use quorate_node::workers::Worker;
 use ring::rand::{SystemRandom, generate};
 
+use crate::health::Health;
 use crate::link::{self, Link, Message};
 use crate::route::Route;
 use crate::threads::Threads;
@@ -28,7 +29,8 @@ pub struct Shared {
     pub links: RwLock<BTreeMap<u64, Arc<Link>>>,
     /// The bytes that all leaders on this member have proposed, and that are not committed.
     pub proposed_bytes: AtomicUsize,
-    pub is_disk_full: AtomicBool,
+    /// The reports of this member and of those to which it has a link. `links` is locked first.
+    pub health: Mutex<BTreeMap<u64, Health>>,
     next_id: AtomicU64,
     threads: OnceLock<Threads>,
 }
@@ -46,7 +48,7 @@ impl Shared {
             routes: RwLock::default(),
             links: RwLock::default(),
             proposed_bytes: 0.into(),
-            is_disk_full: false.into(),
+            health: Mutex::default(),
             next_id: (1 + (secret_number() >> 12)).into(),
             threads: OnceLock::new(),
         })
@@ -90,7 +92,7 @@ impl Shared {
     }
 
     pub fn broadcast(&self, message: &Message) {
-        self.links.read().values().for_each(|link| _ = link.send(message.clone()));
+        self.links.read().values().for_each(|link| link.send(message.clone()));
     }
 
     async fn watch_disks(self: Arc<Self>) {
@@ -100,11 +102,11 @@ impl Shared {
                 let config = &shared.cluster.node.config;
                 let folders = config.wal_dir.iter().chain([&config.data_dir]);
                 let is_full = folders.filter_map(|it| Capacity::of(it)).any(|it| it.spare_bytes.is_none());
-                if !shared.is_disk_full.swap(is_full, Ordering::Relaxed) && is_full {
-                    tracing::warn!(
-                        "the disk is nearly full: the caches that this member leads take no new data"
-                    );
+                if is_full && !shared.own_health().is_disk_full {
+                    tracing::warn!("the disk is nearly full: caches with a replica here take no new data");
                 }
+                shared.report(|health| health.is_disk_full = is_full);
+                shared.apply_disk_reports();
             };
             _ = tokio::task::spawn_blocking(measure).await;
             tokio::time::sleep(DISK_INTERVAL).await;

@@ -27,6 +27,9 @@ const EVICTIONS: [&str; 8] = [
     "volatile-ttl",
 ];
 
+/// The parameter that sets a password only if the cache has never had one.
+const FIRST_PASSWORD: &str = "first-requirepass";
+
 /// Create, list and delete caches: independent Redis servers within one cluster
 #[derive(Debug, Clone, clap::Args)]
 pub struct Caches {
@@ -133,12 +136,15 @@ impl Settings {
         &self,
         client: &Client,
         id: u32,
+        password_parameter: &str,
         password: Option<&Password>,
     ) -> Result<(), ClientError> {
         let values = [
+            (password_parameter, password.map(|password| password.text.as_str())),
             ("durability", self.durability.as_deref()),
             ("maxmemory-policy", self.eviction.as_deref()),
-            ("requirepass", password.map(|password| password.text.as_str())),
+            // A lower limit that a client has set would hide the new memory.
+            ("maxmemory", self.memory.map(|_| "0")),
         ];
         let given: Vec<&str> =
             values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten().collect();
@@ -182,7 +188,7 @@ async fn create(context: &Context, name: String, mut settings: Settings) -> Resu
     };
     let id = begun.ok_or_else(|| incomplete("cache"))?.id;
     let completed = async {
-        settings.configure(client, id, password.as_ref()).await?;
+        settings.configure(client, id, FIRST_PASSWORD, password.as_ref()).await?;
         client
             .write(&pb::CacheSetRequest {
                 id,
@@ -190,9 +196,30 @@ async fn create(context: &Context, name: String, mut settings: Settings) -> Resu
             })
             .await
     };
-    let answer =
-        completed.await.map_err(|error| ClientError::Explained(Box::new(error), unfinished(&name)))?;
-    done(context, "created", answer.cache, password)
+    let answer = match completed.await {
+        Err(ClientError::Input(why)) if why.contains(FIRST_PASSWORD) => {
+            complete_for_other(context, &name).await?;
+            return Err(ClientError::Input(format!(
+                "the cache {name} already exists, with the settings and the password of another `quorate cache \
+                 create`; if that was interrupted, run `quorate cache set {name} --new-password`"
+            )));
+        }
+        answer => answer.map_err(|error| ClientError::Explained(Box::new(error), unfinished(&name)))?,
+    };
+    done(context, "created", answer.cache, password)?;
+    list::await_port(client, id, &name).await;
+    Ok(())
+}
+
+/// Takes the last step of another creation, which has set its password and may have been interrupted then.
+async fn complete_for_other(context: &Context, name: &str) -> Result<(), ClientError> {
+    let id = find(context, name).await?.id;
+    let volatile = list::Info::ask(&context.client, id).await?.field("durability") == Some("none");
+    if let Some(begun) = find(context, name).await?.settings.filter(|settings| !settings.complete) {
+        let settings = Some(pb::CacheSettings { complete: true, volatile, ..begun });
+        context.client.write(&pb::CacheSetRequest { id, settings }).await?;
+    }
+    Ok(())
 }
 
 async fn set(
@@ -225,7 +252,7 @@ async fn set(
             force.client(context).write(&pb::CacheSetRequest { id, settings: Some(wanted) }).await?.cache
         }
     };
-    settings.configure(&context.client, id, password.as_ref()).await.map_err(|error| {
+    settings.configure(&context.client, id, "requirepass", password.as_ref()).await.map_err(|error| {
         match wanted == before {
             true => error,
             false => ClientError::Explained(
@@ -234,7 +261,11 @@ async fn set(
             ),
         }
     })?;
-    done(context, "changed", cache, password)
+    done(context, "changed", cache, password)?;
+    if settings.port.is_some() {
+        list::await_port(&context.client, id, name).await;
+    }
+    Ok(())
 }
 
 fn unfinished(name: &str) -> String {

@@ -145,7 +145,7 @@ impl pb::caches_server::Caches for CachesAdmin {
                 "quorate: `complete` and `volatile` of a complete cache are fixed",
             ));
         }
-        caches::check_change(&caller.as_node().cluster, entry, &settings)?;
+        caches::check_change(&caller.as_node().cluster, entry, &settings).await?;
         let wanted = directory.replicas_for(&settings);
         if wanted < directory.replicas_for(&entry.settings) {
             let is_this = |kind, other: &str| kind == GroupKind::Cache && other == name;

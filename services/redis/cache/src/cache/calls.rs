@@ -19,7 +19,7 @@ pub(super) struct Waiting {
 /// The calls that have not been executed, by what they wait for. A connection has at most one.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// These wait for the epoch to begin, for a lease, or for the cluster's time.
+    /// These wait for the epoch to begin, for a lease, for the time, or for room for responses.
     pub unconfirmed: VecDeque<Waiting>,
     pub throttled: VecDeque<Waiting>,
     pub slow: VecDeque<Waiting>,
@@ -54,7 +54,9 @@ impl<R: Rules> Cache<R> {
             }
             // The client is detached once the outcome of its held responses is known.
             _ if self.clients.address(address.client) == Some(address) => {}
-            Role::Elected { .. } if waiting.call.session.is_some() => self.queues.unconfirmed.push_back(waiting),
+            Role::Elected { .. } if waiting.call.session.is_some() => {
+                self.queues.unconfirmed.push_back(waiting)
+            }
             _ => out.push(Output::Respond(address, Response::Detached(Reason::NotServing))),
         }
     }
@@ -96,6 +98,15 @@ impl<R: Rules> Cache<R> {
         }
     }
 
+    pub(super) fn cancel(&mut self, address: Address, out: &mut Vec<Output>) {
+        self.queues.forget(&|waiting| waiting == address);
+        if self.clients.address(address.client) != Some(address) {
+            return out.push(Output::Respond(address, Response::Closed));
+        }
+        self.engine.detach(address.client);
+        self.clients.send(address.client, 0, Response::Closed, out);
+    }
+
     pub(super) fn conditions(&self, may_take_long: bool) -> Option<Conditions> {
         Some(Conditions {
             monotonic_ms: self.now_ms,
@@ -114,7 +125,8 @@ impl<R: Rules> Cache<R> {
 
     fn may_execute(&self, waiting: &Waiting) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        self.unix.is_some() && leader.lease.covers(waiting.arrived_ms, self.now_ms)
+        let has_room = self.clients.response_bytes() < self.limits.response_bytes;
+        has_room && self.unix.is_some() && leader.lease.covers(waiting.arrived_ms, self.now_ms)
     }
 
     pub(super) fn execute(&mut self, waiting: Waiting, may_take_long: bool, out: &mut Vec<Output>) {

@@ -21,6 +21,9 @@ pub(super) struct Clients {
     holding: Vec<ClientId>,
     /// The table's position up to which mutations are committed.
     committed: u64,
+    held_bytes: usize,
+    /// The size of the responses that were sent at once, and that the host has not taken yet.
+    pub sent_bytes: usize,
 }
 
 impl Clients {
@@ -41,7 +44,12 @@ impl Clients {
     }
 
     pub fn remove(&mut self, client: ClientId) {
-        self.all.remove(&client);
+        let held = self.all.remove(&client).into_iter().flat_map(|client| client.held);
+        self.held_bytes -= held.map(|(_, response)| response.size()).sum::<usize>();
+    }
+
+    pub fn response_bytes(&self) -> usize {
+        self.held_bytes + self.sent_bytes
     }
 
     pub fn is_holding(&self) -> bool {
@@ -56,10 +64,12 @@ impl Clients {
         let Some(client) = self.all.get_mut(&id) else { return };
         if client.held.is_empty() {
             if needs <= self.committed {
+                self.sent_bytes += response.size();
                 return out.push(Output::Respond(client.address, response));
             }
             self.holding.push(id);
         }
+        self.held_bytes += response.size();
         client.held.push_back((needs, response));
     }
 
@@ -68,6 +78,7 @@ impl Clients {
         self.holding.retain(|id| {
             let Some(client) = self.all.get_mut(id) else { return false };
             while let Some((_, response)) = client.held.pop_front_if(|(needs, _)| *needs <= position) {
+                self.held_bytes -= response.size();
                 out.push(Output::Respond(client.address, response));
             }
             !client.held.is_empty()

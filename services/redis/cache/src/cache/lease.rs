@@ -31,7 +31,8 @@ impl Lease {
 
     /// Returns true if the host must request a confirmation with this id.
     pub fn renew(&mut self, id: u64, now_ms: u64) -> bool {
-        let is_due = self.requested.is_none() && now_ms + RENEWAL_MS >= self.ends_ms && now_ms >= self.retry_ms;
+        let is_due =
+            self.requested.is_none() && now_ms + RENEWAL_MS >= self.ends_ms && now_ms >= self.retry_ms;
         if is_due {
             self.requested = Some((id, now_ms));
         }

@@ -97,7 +97,12 @@ impl<R: Rules> Cache<R> {
         }
     }
 
-    pub(super) fn on_chunk(&mut self, requested: u64, chunk: Chunk, out: &mut Vec<Output>) -> Result<(), Malformed> {
+    pub(super) fn on_chunk(
+        &mut self,
+        requested: u64,
+        chunk: Chunk,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Malformed> {
         if self.replay.reading.take_if(|offset| *offset == requested).is_none() {
             return Ok(());
         }
@@ -175,7 +180,8 @@ impl<R: Rules> Cache<R> {
 
     /// Ends the last epoch. Its entries that the journal has not taken by now will never count.
     fn on_begin(&mut self, round: u64, nonce: u64, out: &mut Vec<Output>) {
-        let is_own = matches!(self.role, Role::Elected { round: own, .. } if own == round && nonce == self.nonce);
+        let is_own =
+            matches!(self.role, Role::Elected { round: own, .. } if own == round && nonce == self.nonce);
         // The epochs that are replayed during loading began before this replica was elected.
         if !is_own && self.replay.offset >= self.elected_at_offset {
             self.change_role(self.role.round(), out);

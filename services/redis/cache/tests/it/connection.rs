@@ -122,3 +122,19 @@ fn an_idle_client_attaches_to_each_leader_and_outlasts_any_outage() {
     connection.input().extend_from_slice(b"GET a\r\n");
     assert_eq!(call(&mut connection, 3, 200_000).waited_ms, 0);
 }
+
+#[test]
+fn a_cancelled_call_delivers_its_answer_and_is_never_repeated() {
+    let popped = Answer { replies: "job".into(), ..Answer::default() };
+    for (response, replies) in [(Response::Answer(popped), 1), (Response::Detached(Reason::SteppedDown), 0)] {
+        let mut connection = with_input(b"BLPOP a 0\r\nBLPOP a 0\r\n");
+        call(&mut connection, 1, 0);
+        assert!(matches!(connection.cancel_blocking(), Some(Step::Send { request: Request::Cancel, .. })));
+        assert_eq!(connection.cancel_blocking(), None);
+        assert_eq!(connection.poll(Some(1), 0), Step::Wait(None));
+        connection.on_response(1, response, 0);
+        connection.poll(Some(2), 0);
+        assert_eq!(connection.poll(Some(2), 0), Step::Close);
+        assert_eq!(connection.output().len(), replies);
+    }
+}

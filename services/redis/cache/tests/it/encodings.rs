@@ -24,7 +24,7 @@ fn entries_keep_their_encoding() {
 #[test]
 fn requests_keep_their_encoding() {
     let call = |session| Request::Call(Call { session, requests: "requests".into(), waited_ms: 300 });
-    let samples = [call(None), call(Some("session".into())), Request::Detach];
+    let samples = [call(None), call(Some("session".into())), Request::Detach, Request::Cancel];
     check("tests/encodings/requests-level-6.txt", &Form::of(|request| format!("{request:?}")), samples);
 }
 

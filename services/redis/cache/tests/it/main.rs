@@ -3,3 +3,4 @@
 mod connection;
 mod encodings;
 mod journal;
+mod leader;

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use quorate_cache::Request;
-use quorate_commands::{ClientId, Response, SessionUpdate};
+use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 use quorate_protocol::layout;
+
+use crate::health::Health;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -39,6 +41,7 @@ pub enum Message {
         bytes: Bytes,
         is_last: bool,
     },
+    Health(Health),
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -48,6 +51,7 @@ layout!(enum Message "message of a cache's link" {
     3 => Request { group, client, attachment, request },
     4 => Response { group, client, attachment, response },
     5 => Piece { client, bytes, is_last },
+    6 => Health(health),
 });
 
 impl Message {
@@ -56,7 +60,10 @@ impl Message {
             Message::Request { client, .. }
             | Message::Response { client, .. }
             | Message::Piece { client, .. } => Some(*client),
-            Message::Heartbeat { .. } | Message::Claim { .. } | Message::Reset { .. } => None,
+            Message::Heartbeat { .. }
+            | Message::Claim { .. }
+            | Message::Reset { .. }
+            | Message::Health(_) => None,
         }
     }
 
@@ -66,15 +73,8 @@ impl Message {
             Message::Request { request: Request::Call(call), .. } => {
                 call.requests.len() + call.session.as_ref().map_or(0, Bytes::len)
             }
-            Message::Response { response: Response::Answer(answer), .. } => match &answer.session {
-                SessionUpdate::Keep => answer.replies.len(),
-                SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) => {
-                    answer.replies.len() + bytes.len()
-                }
-            },
-            Message::Response { response: Response::Push(bytes), .. } | Message::Piece { bytes, .. } => {
-                bytes.len()
-            }
+            Message::Response { response, .. } => response.size(),
+            Message::Piece { bytes, .. } => bytes.len(),
             _ => 0,
         };
         size_of::<Message>() + content
@@ -96,6 +96,7 @@ mod tests {
             Message::Request { group: 1, client: 2, attachment: 3, request: Request::Detach },
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Closed },
             Message::Piece { client: 1, bytes: "ab".into(), is_last: true },
+            Message::Health(Health { is_disk_full: true, listening: vec![(1, 6379)] }),
         ];
         check("tests/encodings/link-level-6.txt", &Form::of(variant), messages);
     }

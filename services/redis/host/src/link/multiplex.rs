@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
 
 use super::Message;
+use crate::transit::{Charge, Transit};
 
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -18,14 +20,12 @@ const SHARE_BYTES: usize = 128 << 10;
 /// A lane of this size takes no pushed message. Other messages come one at a time.
 const MAX_LANE_BYTES: usize = 32 << 20;
 
-/// While all lanes together exceed this size, none may grow beyond a piece.
-const MAX_QUEUED_BYTES: usize = 1 << 30;
-
 const MAX_MESSAGE_BYTES: usize = 2 << 30;
 
 #[derive(Default)]
 struct Lane {
-    messages: VecDeque<Message>,
+    /// A response is charged in full until its last piece has left, to bound the peer's [`Assembly`].
+    messages: VecDeque<(Message, Option<Charge>)>,
     bytes: usize,
 }
 
@@ -33,7 +33,6 @@ struct Lane {
 pub struct Outbox {
     frame: Writer,
     lanes: BTreeMap<ClientId, Lane>,
-    queued_bytes: usize,
     /// The lowest id whose lane has not had its turn.
     turn: ClientId,
 }
@@ -44,7 +43,7 @@ impl Outbox {
     }
 
     /// Queues a message. Returns false if its client has too much queued; all of that is then dropped.
-    pub fn push(&mut self, message: Message) -> bool {
+    pub fn push(&mut self, message: Message, transit: Option<Transit<'_>>) -> bool {
         let size = message.size();
         let must_wait = size > PIECE_BYTES || self.frame.len() > SHARE_BYTES;
         let Some(client) = message.client().filter(|client| must_wait || self.lanes.contains_key(client))
@@ -54,17 +53,20 @@ impl Outbox {
         };
         let lane = self.lanes.entry(client).or_default();
         let is_pushed = matches!(message, Message::Response { response: Response::Push(_), .. });
-        if is_pushed && lane.bytes > MAX_LANE_BYTES
-            || self.queued_bytes > MAX_QUEUED_BYTES && lane.bytes + size > PIECE_BYTES
+        if is_pushed && lane.bytes > MAX_LANE_BYTES || transit.is_some_and(|it| !it.admits(lane.bytes + size))
         {
-            self.queued_bytes -= lane.bytes;
             self.lanes.remove(&client);
             return false;
         }
+        if matches!(message, Message::Request { request: Request::Detach, .. }) {
+            // No session pays for a large call any more, and none waits for its answer.
+            lane.messages.retain(|(message, _)| !matches!(message, Message::Piece { .. }));
+            lane.bytes = lane.messages.iter().map(|(message, _)| message.size()).sum();
+        }
         let mut add = |message: Message| {
+            let is_last = !matches!(message, Message::Piece { is_last: false, .. });
             lane.bytes += message.size();
-            self.queued_bytes += message.size();
-            lane.messages.push_back(message);
+            lane.messages.push_back((message, transit.filter(|_| is_last).map(|it| it.charge(size))));
         };
         match size > PIECE_BYTES {
             true => cut(client, &message, &mut add),
@@ -84,9 +86,8 @@ impl Outbox {
             };
             self.turn = client.wrapping_add(1);
             let turn_end = frame.len() + PIECE_BYTES;
-            while let Some(message) = lane.messages.pop_front_if(|_| frame.len() < turn_end) {
+            while let Some((message, _)) = lane.messages.pop_front_if(|_| frame.len() < turn_end) {
                 lane.bytes -= message.size();
-                self.queued_bytes -= message.size();
                 message.encode(&mut frame);
             }
             if lane.messages.is_empty() {
@@ -157,23 +158,49 @@ mod tests {
     fn a_large_message_delays_only_its_own_client() {
         let mut outbox = Outbox::default();
         let sent = [pushed(1, 1 << 20), pushed(1, 1), pushed(2, 200_000), pushed(3, 1)];
-        assert!(sent.iter().all(|message| outbox.push(message.clone())));
+        assert!(sent.iter().all(|message| outbox.push(message.clone(), None)));
         assert!(
             deliver(&mut outbox, &mut Assembly::default(), 20) == [3, 2, 0, 1].map(|at| sent[at].clone())
         );
-        assert!(outbox.is_empty() && outbox.queued_bytes == 0);
+        assert!(outbox.is_empty());
     }
 
     #[test]
     fn a_full_lane_is_dropped_and_the_link_stays_usable() {
         let mut outbox = Outbox::default();
         let mut assembly = Assembly::default();
-        assert!(outbox.push(pushed(1, MAX_LANE_BYTES + (1 << 20))));
+        assert!(outbox.push(pushed(1, MAX_LANE_BYTES + (1 << 20)), None));
         assert!(deliver(&mut outbox, &mut assembly, 1).is_empty());
-        assert!(!outbox.push(pushed(1, 1)));
+        assert!(!outbox.push(pushed(1, 1), None));
         let sent = [pushed(1, 2), pushed(1, 200_000)];
-        assert!(sent.iter().all(|message| outbox.push(message.clone())));
+        assert!(sent.iter().all(|message| outbox.push(message.clone(), None)));
         assert!(deliver(&mut outbox, &mut assembly, 3) == sent);
-        assert_eq!(outbox.queued_bytes, 0);
+    }
+
+    #[test]
+    fn each_cache_pays_for_its_own_responses_until_they_are_assembled() {
+        let counters = [Default::default(), Default::default()];
+        let [busy, quiet] = counters.each_ref().map(|bytes| Transit { bytes, limit: 1 << 20 });
+        let mut outbox = Outbox::default();
+        let mut assembly = Assembly::default();
+        assert!(outbox.push(pushed(1, 1 << 20), Some(busy)));
+        assert!(deliver(&mut outbox, &mut assembly, 5).is_empty());
+        assert!(!outbox.push(pushed(2, 200_000), Some(busy)));
+        assert!(outbox.push(pushed(3, 200_000), Some(quiet)));
+        assert_eq!(deliver(&mut outbox, &mut assembly, 20).len(), 2);
+        assert_eq!([busy.room(), quiet.room()], [1 << 19; 2]);
+    }
+
+    #[test]
+    fn the_large_call_of_a_client_that_has_left_is_dropped() {
+        let message = |request| Message::Request { group: 1, client: 1, attachment: 1, request };
+        let call = quorate_cache::Call { session: None, requests: vec![0; 1 << 20].into(), waited_ms: 0 };
+        let mut outbox = Outbox::default();
+        let mut assembly = Assembly::default();
+        outbox.push(message(Request::Call(call)), None);
+        deliver(&mut outbox, &mut assembly, 1);
+        outbox.push(message(Request::Detach), None);
+        assert!(deliver(&mut outbox, &mut assembly, 1) == [message(Request::Detach)]);
+        assert!(outbox.is_empty() && assembly.0.is_empty());
     }
 }

@@ -34,6 +34,9 @@ const LOADING_TURN_MS: u64 = 10;
 const TRANSFER_DELAY_MS: u64 = 300;
 const MAX_DOUBLINGS: usize = 5;
 
+/// A replica that has resigned serves again if it still leads the group after this time.
+const RESIGNATION_MS: u64 = 1_000;
+
 thread_local! {
     static IS_RUNNING_CACHE: Cell<bool> = const { Cell::new(false) };
 }
@@ -72,10 +75,13 @@ pub struct Driver {
     is_damaged: bool,
     transfer_ms: Option<u64>,
     transfers: usize,
+    /// The last round in which the cache has resigned, and the time at which it takes that back.
+    resigned: Option<u64>,
+    resume_ms: Option<u64>,
 }
 
-fn new_cache(shared: &Shared, route: &Route) -> Box<Cache> {
-    let environment = MemberEnvironment { cluster: Arc::downgrade(&shared.cluster), group: route.group };
+fn new_cache(shared: &Arc<Shared>, route: &Route) -> Box<Cache> {
+    let environment = MemberEnvironment { shared: Arc::downgrade(shared), group: route.group };
     Box::new(Cache::new(Limits::default(), Box::new(environment), std::array::from_fn(|_| secret_number())))
 }
 
@@ -101,6 +107,8 @@ impl Driver {
             is_damaged: false,
             transfer_ms: None,
             transfers: 0,
+            resigned: None,
+            resume_ms: None,
         }
     }
 
@@ -121,6 +129,7 @@ impl Driver {
     pub fn turn(&mut self, may_take_long: bool) -> Next {
         let Some(inputs) = self.journal.inbox.take(may_take_long) else { return Next::LongTurn };
         inputs.into_iter().for_each(|input| self.step(input));
+        self.resign_if_leaving();
         if may_take_long {
             self.load();
         }
@@ -132,7 +141,7 @@ impl Driver {
         let uncommitted_bytes = self.cache.uncommitted_bytes();
         self.set_proposed(self.round.map_or(0, |_| uncommitted_bytes.min(MAX_PROPOSED_BYTES / 2)));
         self.transfer_without_table();
-        let until_ms = self.cache.wake_ms().into_iter().chain(self.transfer_ms).min();
+        let until_ms = self.cache.wake_ms().into_iter().chain(self.transfer_ms).chain(self.resume_ms).min();
         self.turn_ms = until_ms.unwrap_or(u64::MAX);
         match self.has_long_work() {
             true => Next::LongTurn,
@@ -158,7 +167,15 @@ impl Driver {
 
     fn step(&mut self, input: Input) {
         match input {
-            Input::Journal(Event::Role { round, .. }) => self.set_round(round),
+            Input::Journal(Event::Role { round, .. })
+                if self.resume_ms.is_some() && round == self.resigned =>
+            {
+                return;
+            }
+            Input::Journal(Event::Role { round, .. }) => {
+                self.resume_ms.take_if(|_| round.is_some());
+                self.set_round(round);
+            }
             Input::Restored => self.set_damage(None),
             _ => {}
         }
@@ -184,7 +201,8 @@ impl Driver {
         let of_others = self.shared.proposed_bytes.load(Ordering::Relaxed) - self.proposed_bytes;
         let limits = &mut self.cache.limits;
         limits.memory_bytes = self.route.memory_bytes.load(Ordering::Relaxed);
-        limits.is_disk_full = self.shared.is_disk_full.load(Ordering::Relaxed);
+        limits.response_bytes = self.route.transit().room();
+        limits.is_disk_full = self.route.is_disk_full.load(Ordering::Relaxed);
         limits.window_bytes = match self.journal.replica().unsaved.is_behind() {
             true => 0,
             false => {
@@ -215,9 +233,9 @@ impl Driver {
 
     fn respond(&self, address: Address, response: Response) {
         if address.link == LOCAL_LINK {
-            self.route.post(address.client, Mail::Response { attachment: address.attachment, response });
+            self.route.deliver(address.client, address.attachment, response);
         } else if let Some(link) = self.shared.links.read().get(&address.link) {
-            link.respond(self.route.group, address, response);
+            link.respond(&self.route, address, response);
         }
     }
 
@@ -269,6 +287,30 @@ impl Driver {
         }
     }
 
+    fn step_role(&mut self, round: Option<u64>) {
+        let end = self.journal.state().read().bounds().end;
+        self.step(Input::Journal(Event::Role { round, end }));
+    }
+
+    /// Ends the epoch of a replica that is moved away, while it can still commit its last entries. If it left
+    /// them to the next leader, it might be out of the group before it learns their fate.
+    fn resign_if_leaving(&mut self) {
+        if self.resume_ms.take_if(|at_ms| monotonic_ms() >= *at_ms).is_some() {
+            let leadership = &self.journal.replica().leadership;
+            self.step_role(
+                self.resigned.filter(|round| leadership.is_leader() && leadership.round() == *round),
+            );
+        } else if self.route.is_leaving.load(Ordering::Relaxed)
+            && self.round > self.resigned
+            && let Some(successor) = self.journal.replica().view.successor()
+        {
+            self.resigned = self.round;
+            self.step_role(None);
+            self.resume_ms = Some(monotonic_ms() + RESIGNATION_MS);
+            self.journal.replica().orderer().transfer_leadership(successor);
+        }
+    }
+
     /// Offers the leadership to the other replicas in turn, as long as this one cannot serve.
     fn transfer_without_table(&mut self) {
         let has_table = self.cache.is_loaded() && !self.is_damaged;
@@ -309,7 +351,6 @@ impl Driver {
             self.reading = None;
             self.set_damage(Some("replaying its journal has caused a panic".into()));
         }
-        let end = self.journal.state().read().bounds().end;
-        self.step(Input::Journal(Event::Role { round: self.round, end }));
+        self.step_role(self.round);
     }
 }

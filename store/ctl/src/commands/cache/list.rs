@@ -1,5 +1,7 @@
 //! `quorate cache list`: the directory's entry of each cache, with the figures of its `INFO`.
 
+use std::time::{Duration, Instant};
+
 use quorate_api::proto::quorate as pb;
 use quorate_client::{Client, ClientError};
 use quorate_resp::Frame;
@@ -14,26 +16,45 @@ use crate::commands::{Context, incomplete, keyspace};
 /// How many caches are asked at a time.
 const WINDOW: usize = 32;
 
+/// How long the members may take to open a new port.
+const PORT_TIMEOUT: Duration = Duration::from_secs(3);
+const PORT_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The text of `INFO`. It is empty if the cache has not answered.
 #[derive(Default)]
-struct Info(String);
+pub(super) struct Info(String);
 
 impl Info {
     async fn read(client: Client, cache: pb::Cache) -> Info {
         let answer = match cache.leader {
             0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
-            _ => client.read(&request(cache.id, &["INFO"])).await,
+            _ => Info::ask(&client, cache.id).await,
         };
-        let error = match answer.and_then(|answer| reply(&answer)) {
-            Ok(Frame::Bulk(text)) => return Info(String::from_utf8_lossy(&text).into_owned()),
-            Ok(_) => incomplete("text"),
-            Err(error) => error,
-        };
-        eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
-        Info::default()
+        let warn = |error: &_| eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
+        answer.inspect_err(warn).unwrap_or_default()
     }
 
-    fn field(&self, name: &str) -> Option<&str> {
+    pub(super) async fn ask(client: &Client, id: u32) -> Result<Info, ClientError> {
+        match reply(&client.read(&request(id, &["INFO"])).await?)? {
+            Frame::Bulk(text) => Ok(Info(String::from_utf8_lossy(&text).into_owned())),
+            _ => Err(incomplete("text")),
+        }
+    }
+
+    fn not_listening(&self) -> Vec<&str> {
+        self.field("quorate_not_listening").unwrap_or_default().split_terminator(',').collect()
+    }
+
+    fn warn_of_port(&self, name: &str) {
+        for member in self.not_listening() {
+            eprintln!(
+                "quorate: {member} does not listen for the cache {name} (see its log): free the port there, or \
+                 run `quorate cache set {name} --port PORT`"
+            );
+        }
+    }
+
+    pub(super) fn field(&self, name: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
@@ -48,6 +69,17 @@ impl Info {
     }
 }
 
+/// Waits until all running members listen on a cache's port, and warns of those that do not.
+pub(super) async fn await_port(client: &Client, id: u32, name: &str) {
+    let begun = Instant::now();
+    while let Ok(info) = Info::ask(client, id).await {
+        if info.not_listening().is_empty() || begun.elapsed() > PORT_TIMEOUT {
+            return info.warn_of_port(name);
+        }
+        tokio::time::sleep(PORT_INTERVAL).await;
+    }
+}
+
 pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), ClientError> {
     let names = Names::for_table(context).await?;
     let mut rows = Vec::new();
@@ -59,6 +91,7 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             if !cache.settings.unwrap_or_default().complete {
                 eprintln!("quorate: {}", unfinished(&cache.name));
             }
+            info.warn_of_port(&cache.name);
             rows.push(row(cache, &info, &names));
             let mut json = in_json(cache);
             json["leader"] = cache.leader.into();
@@ -66,6 +99,7 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             json["keys"] = info.keys().into();
             json["durability"] = info.field("durability").into();
             json["eviction"] = info.field("maxmemory_policy").into();
+            json["not_listening"] = info.not_listening().into();
             objects.push(json);
         }
     }

@@ -1,0 +1,86 @@
+//! Ports, disks, memory and names that a cache competes for.
+
+use std::net::{Shutdown, TcpListener};
+
+use quorate_api::proto::quorate as pb;
+use quorate_harness::tmpfs::Tmpfs;
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+
+use super::client::{Redis, retry};
+use super::{assert_refused, create, json, leader, said, setup, start};
+
+#[test]
+fn a_port_that_cannot_be_served_is_refused_or_reported() {
+    let cluster = Cluster::start(setup(3));
+    let take = |at| TcpListener::bind(("127.0.0.1", cluster.cache_port(at))).expect("a free port");
+    let [own, other] = [0, 2].map(take);
+    let line = |name, at| format!("cache create {name} --memory 8MB --port {}", cluster.cache_port(at));
+    assert_refused(&cluster, &line("jobs", 0), "cannot listen on");
+    drop(own);
+    for line in [&line("jobs", 0), "cache list"] {
+        let output = cluster.run(&[0], &Vec::from_iter(line.split(' ').chain(["--command-timeout=30s"])));
+        assert!(said(&output).contains("m2 does not listen for the cache jobs"), "{output:?}");
+    }
+    assert_refused(&cluster, &line("next", 1), "collides with cache/jobs");
+    drop(other);
+    let reported = || json(&cluster, 0, "cache list")["caches"][0]["not_listening"][0].clone();
+    wait_until!(reported().is_null(), TIMEOUT, "m2 is still reported");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_creation_does_not_replace_the_password_of_another() {
+    let cluster = Cluster::start(setup(1));
+    let port = cluster.cache_port(0).into();
+    let settings = Some(pb::CacheSettings { port, memory_bytes: 8 << 20, ..Default::default() });
+    let begun = cluster.raw(0).call(pb::CacheCreateRequest { name: "jobs".into(), settings }).await;
+    let id = begun.expect("created").cache.expect("a cache").id;
+    let requests = "CONFIG SET first-requirepass first\r\n".into();
+    cluster.raw(0).call(pb::CacheExecuteRequest { id, requests }).await.expect("executed");
+    assert_refused(&cluster, &format!("cache create jobs --memory 8MB --port {port}"), "already exists");
+    assert_eq!(Redis::at(&cluster, 0).call("AUTH first"), "OK");
+    json(&cluster, 0, "cache set jobs --new-password");
+}
+
+#[test]
+fn new_memory_replaces_the_limit_of_a_client() {
+    let cluster = start(setup(1), "");
+    retry(&cluster, 0, "CONFIG SET maxmemory 8mb");
+    json(&cluster, 0, "cache set jobs --memory 64MB");
+    wait_until!(retry(&cluster, 0, "INFO").contains("maxmemory:67108864\r"), TIMEOUT, "the limit stays");
+}
+
+#[test]
+fn the_nearly_full_disk_of_a_follower_stops_new_data() {
+    const DISK_BYTES: u64 = 1 << 30;
+    let mut cluster = Cluster::prepare(setup(3));
+    let disks: Option<Vec<_>> = (0..3).map(|at| Tmpfs::mount(&cluster.data_dir(at), DISK_BYTES)).collect();
+    let Some(disks) = disks else { return };
+    cluster.start_all();
+    create(&cluster, "--no-password");
+    let follower = (leader(&cluster) + 1) % 3;
+    let disk = rustix::fs::statvfs(cluster.data_dir(follower)).expect("a file system");
+    disks[follower].resize((disk.f_blocks - disk.f_bfree) * disk.f_frsize + (12 << 20));
+    let mut redis = Redis::at(&cluster, 0);
+    wait_until!(redis.call("SET a 1").starts_with("-MISCONF"), TIMEOUT, "data are still taken");
+    assert_eq!(redis.call("DEL b"), "0");
+    disks[follower].resize(DISK_BYTES);
+    retry(&cluster, 0, "SET a 1");
+}
+
+#[test]
+fn a_blocked_client_that_leaves_takes_no_job() {
+    let cluster = start(setup(3), "");
+    for at in 0..3 {
+        let mut worker = Redis::at(&cluster, at);
+        worker.send("BLPOP jobs 0").expect("sent");
+        wait_until!(
+            retry(&cluster, at, "INFO").contains("blocked_clients:1\r"),
+            TIMEOUT,
+            "it does not block"
+        );
+        worker.socket.shutdown(Shutdown::Write).expect("closed");
+        assert_eq!(worker.receive().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
+        retry(&cluster, at, "RPUSH jobs first");
+        assert_eq!(retry(&cluster, at, "LPOP jobs"), "first");
+    }
+}

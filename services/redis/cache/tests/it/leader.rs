@@ -1,0 +1,107 @@
+//! What a leader does while its commits are slow.
+
+use bytes::Bytes;
+use quorate_cache::{Address, Cache, Call, Chunk, Clock, Event, Input, Limits, Output, Request};
+use quorate_commands::{ClientId, Origin, Response, UnixTime, new_session};
+use quorate_protocol::codec::Reader;
+use quorate_resp::encode_request;
+
+struct Leader {
+    cache: Cache,
+    now_ms: u64,
+    end: u64,
+    proposed: Vec<Bytes>,
+    responses: Vec<(ClientId, Response)>,
+}
+
+impl Leader {
+    fn new(limits: Limits) -> Leader {
+        let cache = Cache::new(limits, Box::new(()), [1, 2, 3, 4]);
+        let mut leader = Leader { cache, now_ms: 1, end: 0, proposed: Vec::new(), responses: Vec::new() };
+        leader.step(Input::Restored);
+        leader.step(Input::Journal(Event::Role { round: Some(1), end: 0 }));
+        leader.commit();
+        leader
+    }
+
+    fn step(&mut self, input: Input) {
+        let unix = Some(UnixTime { now_us: self.now_ms * 1000, expiry_ms: self.now_ms });
+        let clock = Clock { monotonic_ms: self.now_ms, unix };
+        let mut out = Vec::new();
+        self.cache.step(input, clock, &mut out);
+        self.cache.flush(clock, &mut out);
+        for output in out {
+            match output {
+                Output::Respond(address, response) => self.responses.push((address.client, response)),
+                Output::Propose(entries) => self.proposed.extend(entries),
+                Output::ProposeAsLeader { entry, .. } => self.proposed.push(entry),
+                Output::Confirm(id) => self.step(Input::Confirmed { id, is_confirmed: true }),
+                Output::Read(_) => {
+                    self.step(Input::Chunk(0, Chunk { offset: 0, bytes: Bytes::new(), end: 0 }))
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn commit(&mut self) {
+        for encoded in std::mem::take(&mut self.proposed) {
+            let offset = self.end;
+            self.end += encoded.len() as u64;
+            let entry = Reader::whole(encoded).expect("an entry");
+            self.step(Input::Journal(Event::Appended { offset, end: self.end, entry }));
+        }
+    }
+
+    fn request(&mut self, client: ClientId, request: Request) {
+        self.step(Input::Request(Address { link: 0, client, attachment: 1 }, request));
+    }
+
+    /// Makes the first call of a client.
+    fn call(&mut self, client: ClientId, line: &str) {
+        let mut requests = Vec::new();
+        encode_request(&Vec::from_iter(line.split(' ')), &mut requests);
+        let session = Some(new_session(Origin { is_operator: true, ..Origin::default() }));
+        self.request(client, Request::Call(Call { session, requests: requests.into(), waited_ms: 0 }));
+    }
+}
+
+#[test]
+fn keys_expire_while_writes_keep_the_window_full() {
+    let mut leader = Leader::new(Limits { window_bytes: 1_000, ..Limits::default() });
+    leader.call(1, "SET brief 1 PX 5");
+    (2..20).for_each(|client| leader.call(client, &format!("SET a {client:01000}")));
+    leader.now_ms += 60;
+    (0..5).for_each(|_| leader.commit());
+    assert!(leader.responses.len() < 10);
+    assert_eq!(leader.cache.engine().counters().expired, 1);
+}
+
+#[test]
+fn calls_wait_while_responses_fill_their_budget() {
+    let mut leader = Leader::new(Limits { response_bytes: 15_000, ..Limits::default() });
+    leader.call(1, &format!("SET a {}", "x".repeat(10_000)));
+    (2..20).for_each(|client| leader.call(client, "GET a"));
+    assert_eq!(leader.cache.engine().counters().hits, 2);
+    leader.request(2, Request::Detach);
+    assert_eq!(leader.cache.engine().counters().hits, 3);
+    leader.commit();
+    assert_eq!(leader.cache.engine().counters().hits, 5);
+}
+
+#[test]
+fn a_cancelled_client_pops_nothing_more_but_gets_what_it_has_popped() {
+    let mut leader = Leader::new(Limits::default());
+    leader.call(1, "BLPOP jobs 0");
+    leader.call(2, "BLPOP jobs 0");
+    leader.request(1, Request::Cancel);
+    leader.call(3, "RPUSH jobs first");
+    leader.request(2, Request::Cancel);
+    (0..2).for_each(|_| leader.commit());
+    leader.responses.retain(|(client, _)| *client != 3);
+    let [(1, Response::Closed), (2, Response::Answer(answer)), (2, Response::Closed)] = &leader.responses[..]
+    else {
+        panic!("{:?}", leader.responses);
+    };
+    assert!(answer.replies.ends_with(b"first\r\n"));
+}

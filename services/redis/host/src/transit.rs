@@ -1,0 +1,57 @@
+//! Counts a cache's responses *in transit* on this member: those in the lanes of links and in mailboxes.
+//!
+//! They move on whether or not their clients read. At half of the limit, the leader lets calls wait. Only a
+//! call with many or huge responses, such as a publication, can exceed it. Recipients are then closed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// A client may always have this much in transit.
+const ALLOWANCE_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy)]
+pub struct Transit<'a> {
+    pub bytes: &'a Arc<AtomicUsize>,
+    pub limit: usize,
+}
+
+impl Transit<'_> {
+    /// Returns the size of the responses that the leader may still produce.
+    pub fn room(self) -> usize {
+        (self.limit / 2).saturating_sub(self.bytes.load(Ordering::Relaxed))
+    }
+
+    /// Returns true if a client may have this many bytes in transit.
+    pub fn admits(self, bytes: usize) -> bool {
+        bytes <= ALLOWANCE_BYTES || self.bytes.load(Ordering::Relaxed) <= self.limit
+    }
+
+    pub fn charge(self, bytes: usize) -> Charge {
+        Charge::new(self.bytes, bytes)
+    }
+}
+
+/// Counts some bytes until it is dropped.
+pub struct Charge {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Charge {
+    fn new(total: &Arc<AtomicUsize>, bytes: usize) -> Charge {
+        total.fetch_add(bytes, Ordering::Relaxed);
+        Charge { total: Arc::clone(total), bytes }
+    }
+}
+
+impl Clone for Charge {
+    fn clone(&self) -> Charge {
+        Charge::new(&self.total, self.bytes)
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,53 @@
+//! Refuses a port on which a cache could not be reached.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use quorate_config::Url;
+use quorate_node::Cluster;
+use tokio::net::TcpListener;
+use tonic::Status;
+
+/// How long a port may take to become free, since its last owner may have just been deleted.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const BIND_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Checks the new port of a cache. Whether other members can bind it shows only once they try.
+pub async fn check(cluster: &Cluster, port: u16) -> Result<(), Status> {
+    check_owners(cluster, port)?;
+    let config = &cluster.node.config;
+    let begun = Instant::now();
+    for url in config.listen_client_urls.iter().filter(|url| url.socket_path().is_none()) {
+        let address = config.keyspace_url(port, url).authority().to_string();
+        while let Err(error) = TcpListener::bind(&address).await {
+            if begun.elapsed() > RELEASE_TIMEOUT {
+                let why = format!("quorate: cannot listen on {address}: {error}; choose another port");
+                return Err(Status::failed_precondition(why));
+            }
+            tokio::time::sleep(BIND_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// Members that share a host each add an offset to a group's port, so different ports can collide.
+fn check_owners(cluster: &Cluster, port: u16) -> Result<(), Status> {
+    let members = cluster.members();
+    let urls =
+        members.iter().flat_map(|member| &member.client_urls).filter_map(|url| url.parse::<Url>().ok());
+    let urls = Vec::from_iter(urls.filter(|url| url.socket_path().is_none()));
+    let shifted =
+        |port| BTreeSet::from_iter(urls.iter().map(|url| cluster.node.config.keyspace_url(port, url).port()));
+    let wanted = shifted(port);
+    for (name, other) in cluster.directory().iter().filter(|(_, other)| other.settings.port != 0) {
+        if other.settings.port == port {
+            return Err(super::status_of(quorate_kv::Error::KeyspacePortTaken));
+        }
+        if let Some(shared) = shifted(other.settings.port).intersection(&wanted).next() {
+            return Err(Status::failed_precondition(format!(
+                "quorate: each member adds an offset to the port, so it collides with {name} on port {shared}"
+            )));
+        }
+    }
+    Ok(())
+}
