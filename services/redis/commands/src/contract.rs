@@ -82,6 +82,21 @@ pub enum Response {
     Closed,
 }
 
+impl Response {
+    /// Returns the memory that the response takes.
+    pub fn size(&self) -> usize {
+        let content = match self {
+            Response::Answer(Answer { replies, session, .. }) => match session {
+                SessionUpdate::Keep => replies.len(),
+                SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) => replies.len() + bytes.len(),
+            },
+            Response::Push(bytes) => bytes.len(),
+            Response::Detached(_) | Response::Closed => 0,
+        };
+        size_of::<Response>() + content
+    }
+}
+
 layout!(enum Response "response" { 0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed });
 
 /// Why a replica sends a client away.
@@ -113,6 +128,8 @@ pub struct Facts {
     pub address: (String, u16),
     /// The same for the other replicas.
     pub replicas: Vec<(String, u16)>,
+    /// The names of the running members that do not listen on the cache's port.
+    pub not_listening: Vec<String>,
     pub process_id: u32,
     pub resident_bytes: u64,
 }

@@ -112,6 +112,8 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     stored("maxmemory-policy", "noeviction", |settings, word| choose(&mut settings.eviction, POLICIES, word)),
     stored("maxmemory", "0", set_max_memory),
     Parameter { name: "requirepass", default: "", kind: Kind::Password },
+    // Only a cache without users takes this one, so only one of several concurrent creations succeeds.
+    Parameter { name: "first-requirepass", default: "", kind: Kind::Password },
     threshold("hash-max-listpack-entries", "512"),
     threshold("hash-max-listpack-value", "64"),
     threshold("hash-max-ziplist-entries", "512"),

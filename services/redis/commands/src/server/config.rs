@@ -33,6 +33,7 @@ static SUBCOMMANDS: &[Command] = &[
 fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
     Some(match (parameter.name, engine.settings.durability) {
         ("requirepass", _) if !engine.users.needs_no_password() => return None,
+        ("first-requirepass", _) => return None,
         ("maxmemory", _) => engine.memory_limit().to_string(),
         ("port", _) => engine.environment.facts().address.1.to_string(),
         ("appendonly" | "appendfsync", Durability::None) => "no".into(),
@@ -95,6 +96,7 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
         engine.users.contains(DEFAULT_USER) || (0..DATABASES).any(|db| engine.db.table.len(db) > 0);
     let memory = engine.db.conditions.memory_limit;
     let reason = match name {
+        "first-requirepass" if is_in_use => "the cache is in use",
         "durability" if !client.profile.origin.is_operator => "only `quorate cache set` can change it",
         "durability" if is_in_use && is_volatile(new) != is_volatile(&engine.settings) => {
             "only a new cache can change to or from 'none'"
