@@ -268,13 +268,7 @@ impl Directory {
             DirectoryChange::Delete { name } => {
                 self.keyspaces.remove(name).ok_or(Error::NotFound)?;
             }
-            DirectoryChange::Place(placed) => {
-                let is_voter = |placed: &Placement| placed.replicas.iter().all(|id| voters.contains(id));
-                if !placed.iter().all(|placed| !placed.replicas.is_empty() && is_voter(placed)) {
-                    return Err(Error::MemberNotFound);
-                }
-                self.for_each(placed, |keyspace, replicas| keyspace.place(replicas.clone()));
-            }
+            DirectoryChange::Place(placed) => self.place(placed, voters)?,
             DirectoryChange::Settle(placed) => self.for_each(placed, |keyspace, replicas| {
                 if keyspace.generation == 0 && keyspace.replicas == *replicas {
                     (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
@@ -283,6 +277,15 @@ impl Directory {
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
         }
+        Ok(())
+    }
+
+    fn place(&mut self, placed: &[Placement], voters: &[u64]) -> Result<(), Error> {
+        let is_voter = |placed: &Placement| placed.replicas.iter().all(|id| voters.contains(id));
+        if !placed.iter().all(|placed| !placed.replicas.is_empty() && is_voter(placed)) {
+            return Err(Error::MemberNotFound);
+        }
+        self.for_each(placed, |keyspace, replicas| keyspace.place(replicas.clone()));
         Ok(())
     }
 

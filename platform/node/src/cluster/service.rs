@@ -93,7 +93,7 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
-    /// Called when the member stops gracefully, after it has transferred its leaderships and closed its ports.
+    /// Called when the member stops gracefully, once it has transferred its leaderships and closed its ports.
     /// The service may block briefly, to finish what it has begun as a leader.
     fn hand_over(&self) {}
 
