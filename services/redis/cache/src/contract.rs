@@ -25,7 +25,7 @@ pub struct Clock {
 /// Where a connection is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// The host's number for the link to the connection's member. A link delivers in order until it is closed.
+    /// The host's number for the link to the connection's member. A link delivers in order until it closes.
     pub link: u64,
     pub client: ClientId,
     /// How often the connection has presented its session. Messages of earlier attachments are ignored.

@@ -18,7 +18,7 @@
 //! journal skips every entry that is not the next one.
 //!
 //! Invariants:
-//! 1. A call is executed only if it arrived before the leader's lease ended. No later epoch had begun by then.
+//! 1. A call runs only if it arrived before the leader's lease ended. No later epoch had begun by then.
 //! 2. Under the durability `sync`, a response is sent only when all that it depends on is committed.
 //! 3. The mutations of a call are in one batch, which counts whole or not at all.
 //! 4. A call that may write is sent again only if it has certainly had no effect.

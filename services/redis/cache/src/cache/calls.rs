@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use quorate_commands::{Conditions, Postponed, Reason, Response};
 
@@ -14,6 +15,12 @@ pub(super) struct Waiting {
     address: Address,
     call: Call,
     arrived_ms: u64,
+}
+
+impl Waiting {
+    fn waited_ms(&self, now_ms: u64) -> u64 {
+        self.call.waited_ms.saturating_add(now_ms - self.arrived_ms)
+    }
 }
 
 /// The calls that have not been executed, by what they wait for. A connection has at most one.
@@ -48,7 +55,11 @@ impl<R: Rules> Cache<R> {
         match self.role {
             Role::Leader(_) => {
                 if self.attach(&mut waiting, out) {
-                    self.execute(waiting, false, out);
+                    // A call that arrives between a confirmation and the next flush must not overtake.
+                    match self.queues.unconfirmed.is_empty() {
+                        true => self.execute(waiting, false, out),
+                        false => self.queues.unconfirmed.push_back(waiting),
+                    }
                     self.renew_lease(out);
                 }
             }
@@ -82,12 +93,19 @@ impl<R: Rules> Cache<R> {
     }
 
     /// Attaches all waiting clients before any call is executed, so that no subscriber misses a message.
+    ///
+    /// The calls that have waited longest, also at earlier leaders, will run first. So blocked clients keep
+    /// their order, and block again before newer writes. All count as having arrived now, because
+    /// `resume_calls` needs the queue in the order of arrival.
     pub(super) fn attach_waiting(&mut self, out: &mut Vec<Output>) {
         for mut waiting in core::mem::take(&mut self.queues.unconfirmed) {
             if self.attach(&mut waiting, out) {
+                waiting.call.waited_ms = waiting.waited_ms(self.now_ms);
+                waiting.arrived_ms = self.now_ms;
                 self.queues.unconfirmed.push_back(waiting);
             }
         }
+        self.queues.unconfirmed.make_contiguous().sort_by_key(|waiting| Reverse(waiting.call.waited_ms));
     }
 
     pub(super) fn detach(&mut self, address: Address) {
@@ -133,7 +151,7 @@ impl<R: Rules> Cache<R> {
         let Some(conditions) = self.conditions(may_take_long).filter(|_| self.may_execute(&waiting)) else {
             return self.queues.unconfirmed.push_back(waiting);
         };
-        let waited_ms = waiting.call.waited_ms.saturating_add(self.now_ms - waiting.arrived_ms);
+        let waited_ms = waiting.waited_ms(self.now_ms);
         let logged = self.engine.table().log_len();
         match self.engine.run(waiting.address.client, &waiting.call.requests, waited_ms, conditions) {
             Ok(()) => {}

@@ -16,11 +16,17 @@ struct Leader {
 
 impl Leader {
     fn new(limits: Limits) -> Leader {
+        let mut leader = Leader::elected(limits);
+        leader.commit();
+        leader
+    }
+
+    /// Returns a leader whose epoch begins with the next commit.
+    fn elected(limits: Limits) -> Leader {
         let cache = Cache::new(limits, Box::new(()), [1, 2, 3, 4]);
         let mut leader = Leader { cache, now_ms: 1, end: 0, proposed: Vec::new(), responses: Vec::new() };
         leader.step(Input::Restored);
         leader.step(Input::Journal(Event::Role { round: Some(1), end: 0 }));
-        leader.commit();
         leader
     }
 
@@ -59,10 +65,14 @@ impl Leader {
 
     /// Makes the first call of a client.
     fn call(&mut self, client: ClientId, line: &str) {
+        self.call_after(0, client, line);
+    }
+
+    fn call_after(&mut self, waited_ms: u64, client: ClientId, line: &str) {
         let mut requests = Vec::new();
         encode_request(&Vec::from_iter(line.split(' ')), &mut requests);
         let session = Some(new_session(Origin { is_operator: true, ..Origin::default() }));
-        self.request(client, Request::Call(Call { session, requests: requests.into(), waited_ms: 0 }));
+        self.request(client, Request::Call(Call { session, requests: requests.into(), waited_ms }));
     }
 }
 
@@ -104,4 +114,22 @@ fn a_cancelled_client_pops_nothing_more_but_gets_what_it_has_popped() {
         panic!("{:?}", leader.responses);
     };
     assert!(answer.replies.ends_with(b"first\r\n"));
+}
+
+#[test]
+fn a_new_leader_begins_with_the_calls_that_have_waited_longest() {
+    let mut leader = Leader::elected(Limits::default());
+    leader.call(1, "RPUSH jobs first second third");
+    leader.call(2, "XADD events * name new");
+    leader.call_after(100, 3, "BLPOP jobs 0");
+    leader.now_ms += 10;
+    leader.call_after(105, 4, "BLPOP jobs 0");
+    leader.call_after(200, 5, "BLPOP jobs 0");
+    leader.call_after(50, 6, "XREAD BLOCK 0 STREAMS events $");
+    (0..3).for_each(|_| leader.commit());
+    for (client, end) in [(5, "first\r\n"), (3, "second\r\n"), (4, "third\r\n"), (6, "new\r\n")] {
+        let response = leader.responses.iter().find(|(id, _)| *id == client);
+        let Some((_, Response::Answer(answer))) = response else { panic!("{client}: {response:?}") };
+        assert!(answer.replies.ends_with(end.as_bytes()), "{client}: {answer:?}");
+    }
 }
