@@ -12,6 +12,7 @@
 //! | `links` | the ordered links that carry calls between members |
 //! | `clients`, `workload` | connections, and the requests that are sent on them |
 //! | `rules` | the planted bugs |
+//! | `stats` | the counts of what has happened |
 //!
 //! [`quorate_checker::caches`] checks the clients' history.
 #![forbid(unsafe_code)]
@@ -22,6 +23,7 @@ mod journal;
 mod links;
 mod member;
 mod rules;
+mod stats;
 mod workload;
 mod world;
 

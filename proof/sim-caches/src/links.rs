@@ -6,7 +6,8 @@ use quorate_sim_base::base::env::{Env, draw_within};
 use quorate_sim_base::faults::FaultClass;
 
 use crate::member::Message;
-use crate::world::{Timer, World, count};
+use crate::stats::count;
+use crate::world::{Timer, World};
 
 #[derive(Clone, Copy)]
 pub enum Side {

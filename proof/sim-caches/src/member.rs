@@ -17,7 +17,8 @@ use crate::clients::Socket;
 use crate::journal::{Notice, is_milestone};
 use crate::links::Side;
 use crate::rules::Planted;
-use crate::world::{Timer, World, count};
+use crate::stats::count;
+use crate::world::{Timer, World};
 
 /// How often a leader is paused just before it learns that its lease is confirmed, in runs with pauses.
 const PAUSE_PERCENT: u64 = 5;

@@ -12,7 +12,7 @@ use quorate_resp::{Frame, encode_request};
 use quorate_sim_base::base::env::Env;
 use quorate_sim_base::draw::one_of;
 
-use crate::world::count;
+use crate::stats::count;
 
 const DATABASES: u64 = 2;
 const SCRATCH_KEYS: u64 = 10;

@@ -58,10 +58,6 @@ pub struct World {
     digests: BTreeMap<u64, u64>,
 }
 
-pub fn count(name: &'static str, env: &mut Env) {
-    *env.stats.files.entry(name).or_default() += 1;
-}
-
 impl World {
     pub fn new(env: &mut Env) -> Self {
         let random = &mut env.random.clients;
