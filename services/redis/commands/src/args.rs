@@ -84,19 +84,16 @@ pub(crate) fn database(index: i64) -> Result<Db> {
 }
 
 /// Reads a double. It may be infinite, but it is never NaN.
-#[allow(dead_code)]
 pub(crate) fn double(word: &[u8]) -> Result<f64> {
     parse_double(word).filter(|parsed| parsed.is_in_range).map(|parsed| parsed.value).ok_or(NOT_FLOAT)
 }
 
 /// Reads the end of a range of scores. It may also be empty, begin with spaces, overflow or underflow.
-#[allow(dead_code)]
 pub(crate) fn lenient_double(word: &[u8]) -> Option<f64> {
     if word.is_empty() { Some(0.0) } else { parse_double(word.trim_ascii_start()).map(|parsed| parsed.value) }
 }
 
 /// Returns the positions from `first` to `last` among `len` elements. Negative ones count from the end.
-#[allow(dead_code)]
 pub(crate) fn index_range(first: i64, last: i64, len: usize) -> core::ops::Range<usize> {
     let position = |index: i64| if index < 0 { index + len as i64 } else { index };
     let start = position(first).clamp(0, len as i64);

@@ -99,12 +99,4 @@ impl Database {
         self.effects.append(&mut effects);
         Ok(count)
     }
-
-    /// Publishes for a command that has written already, and so can neither fail nor be postponed.
-    #[allow(dead_code, reason = "keyspace notifications are not served yet")]
-    pub fn publish_notification(&mut self, channel: &[u8], payload: &[u8]) {
-        let may_take_long = core::mem::replace(&mut self.conditions.may_take_long, true);
-        _ = self.publish(Topic::Channel, channel, payload);
-        self.conditions.may_take_long = may_take_long;
-    }
 }

@@ -202,6 +202,11 @@ impl Database {
         self.write_in(self.selected, key, edit);
     }
 
+    /// Changes a stream's groups or counters. As in Redis, neither `WATCH` nor a blocked client notices that.
+    pub fn write_unwatched(&mut self, key: &[u8], edit: Edit) {
+        self.table.write(self.selected, key, edit);
+    }
+
     pub fn write_in(&mut self, db: Db, key: &[u8], edit: Edit) {
         if !matches!(edit, Edit::Duplicate { .. }) {
             self.on_changed(db, key);

@@ -11,7 +11,7 @@ mod read;
 use alloc::string::ToString;
 
 use quorate_resp::Reply;
-use quorate_table::{Edit, Fields, Group, Stream, StreamId};
+use quorate_table::{Fields, Group, Stream, StreamId};
 
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, container, data};
@@ -62,13 +62,6 @@ static XINFO: &[Command] = &[
 ];
 
 type Entries<'a, 'b> = &'a mut dyn ExactSizeIterator<Item = (StreamId, Fields<'b>)>;
-
-impl Database {
-    /// Changes a stream's groups or counters. As in Redis, neither `WATCH` nor a blocked client notices that.
-    fn write_unwatched(&mut self, key: &[u8], edit: Edit) {
-        self.table.write(self.selected, key, edit);
-    }
-}
 
 /// Finds a stream and one of its groups. If either is absent, the error ends with `context`.
 fn find_group<'a>(

@@ -17,7 +17,6 @@ macro_rules! accessor {
     };
 }
 
-#[allow(dead_code)]
 impl Database {
     accessor!(string, String, Text<'_>);
     accessor!(list, List, List<'_>);
