@@ -1,14 +1,8 @@
-//! What members tell each other about their disks and ports. A report ends with its link, so a member that
-//! is down stops no writes.
+//! The state of a member's disks and ports.
 
-use std::sync::atomic::Ordering;
-
-use quorate_kv::{DirectoryEntry, GroupKind};
+use quorate_kv::DirectoryEntry;
 use quorate_node::groups::GroupId;
-use quorate_protocol::{NodeId, layout};
-
-use crate::link::{Message, is_alive};
-use crate::shared::Shared;
+use quorate_protocol::layout;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
@@ -22,40 +16,5 @@ layout!(struct Health { listening; flags is_disk_full });
 impl Health {
     pub fn listens_for(&self, cache: &DirectoryEntry) -> bool {
         self.listening.contains(&(cache.id, cache.settings.port.into()))
-    }
-}
-
-impl Shared {
-    pub fn own_health(&self) -> Health {
-        self.health.lock().get(&self.cluster.member()).cloned().unwrap_or_default()
-    }
-
-    /// Changes this member's report, and sends it to the others if it differs.
-    pub fn report(&self, change: impl FnOnce(&mut Health)) {
-        let links = self.links.read();
-        let mut all = self.health.lock();
-        let own = all.entry(self.cluster.member()).or_default();
-        let before = own.clone();
-        change(own);
-        if *own != before {
-            links.values().for_each(|link| link.send(Message::Health(own.clone())));
-        }
-    }
-
-    /// Lets each cache take new data only if all its replicas have space.
-    pub fn apply_disk_reports(&self) {
-        let full = Vec::from_iter(self.health.lock().iter().filter(|it| it.1.is_disk_full).map(|it| *it.0));
-        for (_, cache) in self.cluster.directory().of_kind(GroupKind::Cache) {
-            let is_full = full.iter().any(|member| cache.is_held_by(*member));
-            self.routes.read().get(&cache.id).inspect(|it| it.is_disk_full.store(is_full, Ordering::Relaxed));
-        }
-    }
-
-    /// Returns the names of the running members that are not known to listen on a cache's port.
-    pub fn not_listening(&self, cache: &DirectoryEntry) -> Vec<String> {
-        let members = self.cluster.members();
-        let runs = |id| id == self.cluster.member() || is_alive(&self.cluster.node, NodeId(id));
-        let listens = |id| self.health.lock().get(&id).is_some_and(|health| health.listens_for(cache));
-        members.iter().filter(|it| runs(it.id) && !listens(it.id)).map(|it| members.name_of(it.id)).collect()
     }
 }

@@ -11,7 +11,7 @@ use quorate_node::replica::proposals::{Origin, Proposer};
 use quorate_protocol::codec::Writer;
 use quorate_storage::Store;
 
-use crate::runner::Inbox;
+use crate::inbox::Inbox;
 
 pub struct JournalHost {
     replica: Arc<Replica>,

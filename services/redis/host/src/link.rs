@@ -41,7 +41,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Queues a message that is no response. A request is charged to its session until it is answered.
+    /// Queues a message that is not a response. A request is charged to its session until it is answered.
     pub fn send(&self, message: Message) {
         self.outbox.lock().push(message, None);
         self.filled.notify_one();

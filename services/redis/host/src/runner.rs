@@ -9,7 +9,6 @@
 //! Only the task waits for the cache's lock, and nobody else holds it for long.
 
 mod driver;
-mod inbox;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,6 +21,7 @@ use parking_lot::Mutex;
 use quorate_cache::{Address, Input, Request};
 use tokio::task::spawn_blocking;
 
+use crate::inbox::{self, Inbox};
 use crate::journal::JournalHost;
 use crate::route::Route;
 use crate::shared::Shared;
@@ -29,7 +29,6 @@ use crate::threads::yield_to_ready;
 use crate::time::Alarm;
 pub use driver::is_running_cache;
 use driver::{Driver, Next};
-pub use inbox::Inbox;
 
 /// How often a thread tries to lock the cache before it queues its call. Most calls take under a microsecond.
 const LOCK_ATTEMPTS: usize = 64;

@@ -25,7 +25,7 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECKS_PER_HEARTBEAT: u32 = 2;
 
-/// A link ends after this many checks without input, if the member's own connection to the peer is silent too.
+/// A link ends after this many checks without input, if the member's own connection to the peer has none.
 const SILENT_CHECKS: u32 = 4;
 
 /// Otherwise the link gets this many, because the peer's threads for caches may just lack processor time.

@@ -1,0 +1,46 @@
+//! What members tell each other about their disks and ports. A report ends with its link, so a member that
+//! is down stops no writes.
+
+use std::sync::atomic::Ordering;
+
+use quorate_kv::{DirectoryEntry, GroupKind};
+use quorate_protocol::NodeId;
+
+use crate::health::Health;
+use crate::link::{Message, is_alive};
+use crate::shared::Shared;
+
+impl Shared {
+    pub fn own_health(&self) -> Health {
+        self.health.lock().get(&self.cluster.member()).cloned().unwrap_or_default()
+    }
+
+    /// Changes this member's report, and sends it to the others if it differs.
+    pub fn report(&self, change: impl FnOnce(&mut Health)) {
+        let links = self.links.read();
+        let mut all = self.health.lock();
+        let own = all.entry(self.cluster.member()).or_default();
+        let before = own.clone();
+        change(own);
+        if *own != before {
+            links.values().for_each(|link| link.send(Message::Health(own.clone())));
+        }
+    }
+
+    /// Lets each cache take new data only if all its replicas have space.
+    pub fn apply_disk_reports(&self) {
+        let full = Vec::from_iter(self.health.lock().iter().filter(|it| it.1.is_disk_full).map(|it| *it.0));
+        for (_, cache) in self.cluster.directory().of_kind(GroupKind::Cache) {
+            let is_full = full.iter().any(|member| cache.is_held_by(*member));
+            self.routes.read().get(&cache.id).inspect(|it| it.is_disk_full.store(is_full, Ordering::Relaxed));
+        }
+    }
+
+    /// Returns the names of the running members that are not known to listen on a cache's port.
+    pub fn not_listening(&self, cache: &DirectoryEntry) -> Vec<String> {
+        let members = self.cluster.members();
+        let runs = |id| id == self.cluster.member() || is_alive(&self.cluster.node, NodeId(id));
+        let listens = |id| self.health.lock().get(&id).is_some_and(|health| health.listens_for(cache));
+        members.iter().filter(|it| runs(it.id) && !listens(it.id)).map(|it| members.name_of(it.id)).collect()
+    }
+}
