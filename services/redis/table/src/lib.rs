@@ -29,6 +29,7 @@ mod wire;
 pub use items::Sequence;
 pub use mutation::{BatchReader, BatchWriter, Edit, Mutation};
 pub use quorate_protocol::codec::Malformed;
+pub use slots::PREFETCHED_KEYS;
 pub use table::eviction::Eviction;
 pub use table::undo::{Garbage, Savepoint};
 pub use table::{Access, Table};

@@ -16,7 +16,7 @@ use crate::{Entry, Hash, List, Set, SortedSet, Stream, Text, Type, Value, alloca
 
 const TYPE: u8 = 0b111;
 const EXPIRES: u8 = 1 << 3;
-/// A packed set has had a member that is no integer, so it is not sorted.
+/// A packed set has had a member that is not an integer, so it is not sorted.
 pub(crate) const MIXED: u8 = 1 << 4;
 /// The rewrite's cursor has passed this key, but the value has yet to be copied.
 pub(crate) const UNCOPIED: u8 = 1 << 5;

@@ -17,6 +17,9 @@ const MERGE_AT: usize = 96;
 /// Bounds the directory even against keys that were chosen with knowledge of the seed.
 const MAX_DEPTH: u32 = 24;
 
+/// The most keys that are prefetched at once.
+pub const PREFETCHED_KEYS: usize = 16;
+
 #[derive(Default)]
 pub(crate) struct Segment {
     pub records: HashTable<Record>,
@@ -80,6 +83,20 @@ impl Slots {
 
     pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Record> {
         self.segment_mut(cursor_of(hash))?.records.find_mut(spread(hash), |record| record.key() == key)
+    }
+
+    /// Reads what lookups of these keys will read. Each step is taken for all keys before the next, so that
+    /// the processor's cache misses overlap.
+    pub fn prefetch(&self, keys: &[&[u8]]) {
+        let hashes: [_; PREFETCHED_KEYS] = core::array::from_fn(|at| Some(self.seed.hash(keys.get(at)?)));
+        let records =
+            hashes.map(|hash| self.segment(cursor_of(hash?))?.records.iter_hash(spread(hash?)).next());
+        let contents =
+            records.map(|record| if let Some(Record::Packed(bytes)) = record { &**bytes } else { &[] });
+        let lines = |bytes: &[u8]| {
+            [0, bytes.len() / 2, bytes.len() - 1].into_iter().fold(0, |all, at| all ^ bytes[at])
+        };
+        core::hint::black_box(contents.map(|bytes| if bytes.is_empty() { 0 } else { lines(bytes) }));
     }
 
     /// Finds a record of which only the hash and some property are known.

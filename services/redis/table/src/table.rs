@@ -88,6 +88,11 @@ impl Table {
         self.db(db).slots.get(self.seed.hash(key), key).map(Record::entry)
     }
 
+    /// Brings up to [`PREFETCHED_KEYS`](crate::PREFETCHED_KEYS) keys into the processor's cache.
+    pub fn prefetch(&self, db: Db, keys: &[&[u8]]) {
+        self.db(db).slots.prefetch(keys);
+    }
+
     /// Looks a key up. If `touches`, that counts as a use for eviction.
     pub fn access(&mut self, db: Db, key: &[u8], touches: bool) -> Access {
         let hash = self.seed.hash(key);
