@@ -52,10 +52,14 @@ const EDGES: &[(&str, &[&str])] = &[
     ("resp", &[]),
     ("table", &["protocol"]),
     ("commands", &["protocol", "resp", "table"]),
+    ("scripts", &["commands", "resp"]),
     ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
     (
         "redis-host",
-        &["budget", "cache", "commands", "config", "kv", "node", "protocol", "storage", "volumes", "wire"],
+        &[
+            "budget", "cache", "commands", "config", "kv", "node", "protocol", "scripts", "storage",
+            "volumes", "wire",
+        ],
     ),
     ("group", &["protocol", "commit", "kv", "ring"]),
     ("wal", &["protocol"]),

@@ -133,17 +133,3 @@ pub struct Facts {
     pub process_id: u32,
     pub resident_bytes: u64,
 }
-
-/// The host's services to an engine. `()` is an environment in which no time passes.
-pub trait Environment: Send {
-    /// Reads a monotonic clock. It only measures how long commands take.
-    fn stopwatch_us(&self) -> u64 {
-        0
-    }
-
-    fn facts(&self) -> Facts {
-        Facts::default()
-    }
-}
-
-impl Environment for () {}

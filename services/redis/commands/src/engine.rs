@@ -2,6 +2,7 @@
 
 mod blocking;
 mod dispatch;
+mod prefetch;
 mod upkeep;
 
 use alloc::boxed::Box;
@@ -15,9 +16,10 @@ use quorate_resp::{Reply, split_request};
 use quorate_table::{DATABASES, Eviction, Table};
 
 use crate::channels::Channels;
-use crate::contract::{Answer, ClientId, Conditions, Environment, Outgoing, Postponed, Response};
+use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
 use crate::database::{Counters, Database, Effect};
-use crate::scripting::Scripting;
+use crate::environment::Environment;
+use crate::interpreter::Scripting;
 use crate::session::Client;
 use crate::settings::{Durability, Settings};
 use crate::users::Users;
@@ -203,11 +205,15 @@ impl Engine {
         let mut reply = self.new_reply(client);
         let mut args = Vec::new();
         let mut rest = requests;
+        let mut unfetched = requests.len();
         self.users.log_in_without_password(&mut client.profile);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
             let Some(after) = split_request(rest, &mut args) else { return Ok(Some(Response::Closed)) };
             let request = &rest[..rest.len() - after.len()];
+            if rest.len() == unfetched && !after.is_empty() {
+                unfetched = prefetch::prefetch(&self.db.table, client.profile.db, rest);
+            }
             let earlier_responses = self.pending.len();
             let dispatched = self.dispatch(client, request, &args, &mut reply);
             self.is_caller_resp3 = client.profile.is_resp3;

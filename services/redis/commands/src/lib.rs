@@ -6,11 +6,27 @@
 //! clients.
 //!
 //! Settings and users are keys of a hidden database, so they are replicated like all other data.
+//!
+//! A file imports only from its own layer and from those below it:
+//!
+//! | layer | files |
+//! |---|---|
+//! | behaviour | `registry`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
+//! | description of a command | `command` |
+//! | engine | `engine`, `environment`, `interpreter` |
+//! | state of the server | `session`, `settings`, `users` |
+//! | state that all commands see | `database`, `channels`, `waits`, `watches` |
+//! | vocabulary | `contract`, `error`, `args`, `float`, `glob` |
+//!
+//! So a feature has two parts. Its state names neither `Command` nor the registry: users' rules belong in
+//! `users`, loaded code in `interpreter`, and whatever observes keys beside `watches`. Its behaviour may use
+//! both, and adds methods to that state, as `access` does. Its commands go in a file in `server/` or `data/`.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod access;
 mod args;
 mod channels;
 mod command;
@@ -18,9 +34,11 @@ mod contract;
 mod data;
 mod database;
 mod engine;
+mod environment;
 mod error;
 mod float;
 mod glob;
+mod interpreter;
 mod registry;
 mod scripting;
 mod server;
@@ -32,13 +50,13 @@ mod watches;
 
 pub use command::Command;
 pub use contract::{
-    Answer, ClientId, Conditions, Environment, Facts, Outgoing, Postponed, Reason, Response, SessionUpdate,
-    UnixTime,
+    Answer, ClientId, Conditions, Facts, Outgoing, Postponed, Reason, Response, SessionUpdate, UnixTime,
 };
 pub use database::Counters;
 pub use engine::Engine;
+pub use environment::Environment;
+pub use interpreter::{Abort, Caller, Interpreter, ScriptId};
 pub use registry::{commands, is_repeatable, may_block};
-pub use scripting::{Abort, Caller, Interpreter, ScriptId};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session};
 pub use settings::{Durability, Settings};

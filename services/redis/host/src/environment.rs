@@ -2,11 +2,12 @@
 
 use std::sync::Weak;
 
-use quorate_commands::{Environment, Facts};
+use quorate_commands::{Environment, Facts, Interpreter};
 use quorate_config::Url;
 use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
 use quorate_node::process;
+use quorate_scripts::Lua;
 
 use crate::shared::Shared;
 use crate::time::monotonic_us;
@@ -46,6 +47,14 @@ impl MemberEnvironment {
 impl Environment for MemberEnvironment {
     fn stopwatch_us(&self) -> u64 {
         monotonic_us()
+    }
+
+    fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
+        Some(Box::new(Lua::default()))
+    }
+
+    fn log_for_script(&self, message: &[u8]) {
+        tracing::debug!(group = ?self.group, "a script logs: {}", message.escape_ascii());
     }
 
     fn facts(&self) -> Facts {

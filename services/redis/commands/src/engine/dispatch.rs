@@ -6,7 +6,9 @@ use alloc::format;
 use quorate_resp::Reply;
 
 use super::Engine;
-use crate::command::flags::{ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE};
+use crate::command::flags::{
+    ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
+};
 use crate::command::{Args, Command, Handler};
 use crate::contract::Postponed;
 use crate::error::{Block, Error, Result};

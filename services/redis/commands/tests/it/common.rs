@@ -4,14 +4,17 @@
     reason = "the driver offers all that a connection can do, whether a test needs it or not"
 )]
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem::take;
 
 use quorate_commands::{
-    ClientId, Conditions, Engine, Origin, Outgoing, Postponed, Response, SessionUpdate, UnixTime, new_session,
+    ClientId, Conditions, Engine, Environment, Interpreter, Origin, Outgoing, Postponed, Response,
+    SessionUpdate, UnixTime, new_session,
 };
 use quorate_protocol::Random;
 use quorate_resp::{Frame, encode_request};
+use quorate_scripts::Lua;
 use quorate_table::Table;
 
 /// The Unix time at which a driver starts.
@@ -36,6 +39,22 @@ struct Connection {
     pushes: Vec<Frame>,
 }
 
+/// An environment whose stopwatch advances by a fixed step whenever it is read.
+struct Host {
+    now_us: Cell<u64>,
+    step_us: u64,
+}
+
+impl Environment for Host {
+    fn stopwatch_us(&self) -> u64 {
+        self.now_us.replace(self.now_us.get() + self.step_us)
+    }
+
+    fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
+        Some(Box::new(Lua::default()))
+    }
+}
+
 /// A leader whose mutations are committed after each call.
 pub struct Driver {
     pub engine: Engine,
@@ -52,15 +71,25 @@ pub struct Driver {
 impl Driver {
     /// Returns a cache without a password.
     pub fn new() -> Self {
-        let mut driver = Driver::locked();
+        Driver::with_stopwatch(0)
+    }
+
+    /// Returns a cache without a password, in which this much time passes between two looks at the stopwatch.
+    pub fn with_stopwatch(step_us: u64) -> Self {
+        let mut driver = Driver::start(step_us);
         assert_eq!(driver.ask(OPERATOR, "CONFIG SET requirepass ''"), "OK");
         driver
     }
 
     /// Returns a cache as it is created, which admits only the operator.
     pub fn locked() -> Self {
+        Driver::start(0)
+    }
+
+    fn start(step_us: u64) -> Self {
+        let host = Host { now_us: Cell::new(0), step_us };
         let mut driver = Driver {
-            engine: Engine::new(Table::new(SEED), Box::new(()), Random::new(1)),
+            engine: Engine::new(Table::new(SEED), Box::new(host), Random::new(1)),
             conditions: Conditions { memory_limit: 1 << 30, ..Conditions::default() },
             slow_calls: 0,
             connections: BTreeMap::new(),

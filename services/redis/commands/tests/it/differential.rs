@@ -15,7 +15,9 @@ mod draw;
 mod exceptions;
 mod frames;
 mod grammar;
+mod libraries;
 mod request;
+mod scripts;
 mod search;
 mod servers;
 mod values;
@@ -43,17 +45,6 @@ fn replies_and_data_are_those_of_redis() {
 fn replies_and_data_are_those_of_valkey() {
     let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
     assert_agrees(&mut Quorate::new(), &mut oracle, Some(valkey_has_changed));
-}
-
-#[test]
-#[ignore = "it tests only the generator and the exceptions, so run it after changing those"]
-fn redis_agrees_with_both_oracles() {
-    let Some(mut subject) = Process::start("REDIS_SERVER") else { return };
-    for (variable, excuse) in [("REDIS_SERVER", None), ("VALKEY_SERVER", Some(valkey_has_changed as Excuse))]
-    {
-        let Some(mut oracle) = Process::start(variable) else { return };
-        assert_agrees(&mut subject, &mut oracle, excuse);
-    }
 }
 
 #[test]

@@ -4,9 +4,11 @@ mod blocking;
 mod collections;
 mod common;
 mod differential;
+mod libraries;
 mod pressure;
 mod pubsub;
 mod scenario;
+mod scripts;
 mod sessions;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;

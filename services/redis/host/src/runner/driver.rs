@@ -43,7 +43,7 @@ thread_local! {
 
 /// Returns true if this thread runs a cache, so that a panic will be caught.
 pub fn is_running_cache() -> bool {
-    IS_RUNNING_CACHE.get()
+    IS_RUNNING_CACHE.get() || std::thread::current().name() == Some(quorate_scripts::COMPILER_THREAD)
 }
 
 #[derive(Clone, Copy)]

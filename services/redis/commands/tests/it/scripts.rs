@@ -1,0 +1,160 @@
+//! The limits and the sandbox of scripts, and the replication of their texts.
+
+use crate::common::{Driver, OPERATOR, show};
+
+const TOO_LONG: &str = "may run for 5 seconds";
+const TOO_LARGE: &str = "more than 64 MiB";
+
+fn eval(driver: &mut Driver, script: &str) -> String {
+    show(&driver.call(OPERATOR, &["EVAL", script, "0"]))
+}
+
+#[track_caller]
+fn expect(driver: &mut Driver, script: &str, part: &str) {
+    let reply = eval(driver, script);
+    assert!(reply.contains(part), "{script:.200} => {reply:.300}");
+}
+
+fn assert_rolled_back(mut driver: Driver, reason: &str, scripts: &str) {
+    let digest = driver.engine.table().digest();
+    for script in scripts.lines() {
+        expect(&mut driver, &format!("redis.call('incr', 'n') {script}"), reason);
+        assert_eq!(driver.engine.table().digest(), digest, "{script}");
+    }
+    assert_eq!(eval(&mut driver, "return redis.call('incr', 'n')"), "1");
+    driver.assert_replicated();
+}
+
+#[test]
+fn endless_scripts_change_nothing() {
+    let scripts = "while true do end
+        while true do redis.pcall('incr', 'n') end
+        while true do pcall(function() while true do end end) end
+        local function f() while true do xpcall(f, f) end end f()
+        local function f() while true do pcall(f) end end f()
+        local function f() while true do coroutine.resume(coroutine.create(f)) end end f()
+        return coroutine.resume(coroutine.create(function() while true do end end))
+        local function f() return f() end f()
+        return pcall(string.find, ('a'):rep(40), ('a*'):rep(40) .. 'b')
+        local t = {} t[1] = t t[2] = t return t";
+    assert_rolled_back(Driver::with_stopwatch(5_000), TOO_LONG, scripts);
+}
+
+#[test]
+fn growing_scripts_change_nothing() {
+    let scripts = "local s = 'x' while true do s = s .. s end
+        local s = 'x' while true do pcall(function() s = s .. s .. s .. s .. s .. s .. s .. s end) end
+        return pcall(string.rep, 'x', 2^31)
+        local t, s = {}, ('x'):rep(2^20) for i = 1, 200 do t[i] = s .. i end
+        local t, s = {}, ('x'):rep(2^20) for i = 1, 200 do t[i] = s end return t
+        local t, s = {}, ('x'):rep(2^20) for i = 1, 200 do t[i] = s end redis.call('mset', unpack(t))
+        local function f(...) f(...) end f(unpack({}, 1, 7000))";
+    assert_rolled_back(Driver::new(), TOO_LARGE, scripts);
+}
+
+#[test]
+fn garbage_does_not_count() {
+    let script = "local s, t = ('x'):rep(2^20) for i = 1, 200 do t = s .. i end return #t";
+    assert_eq!(eval(&mut Driver::new(), script), "1048579");
+}
+
+#[test]
+fn writes_far_beyond_the_memory_are_rolled_back() {
+    let mut driver = Driver::new();
+    driver.conditions.memory_limit = 1 << 20;
+    assert_rolled_back(
+        driver,
+        "-OOM the script",
+        "for i = 1, 999 do redis.pcall('set', i, ('x'):rep(9999)) end",
+    );
+}
+
+#[test]
+fn nothing_overflows_the_native_stack() {
+    let mut driver = Driver::new();
+    let recursions = "f()
+        assert(pcall(f))
+        coroutine.wrap(f)()
+        for _ in f do end
+        string.gsub('a', '.', f)
+        table.sort({1, 2, 3}, f)
+        loadstring('return' .. ('{'):rep(199)) tostring(setmetatable({}, {__tostring=f}))";
+    for body in recursions.lines() {
+        expect(&mut driver, &format!("local function f() {body} end f()"), "stack overflow");
+    }
+    expect(&mut driver, &format!("return {}", "(".repeat(9_999)), "too many syntax levels");
+    for link in ["+a", ".a", "()", "''"] {
+        expect(&mut driver, &format!("local a return a{}", link.repeat(20_000)), "attempt to");
+    }
+    expect(&mut driver, &format!("return 1{}", "+1".repeat(50_000)), "too long");
+    expect(&mut driver, "local t = {} t[1] = t return t", "reached lua stack limit");
+}
+
+#[test]
+fn a_script_leaves_nothing_for_the_next() {
+    let mut driver = Driver::new();
+    for name in "io os debug package require dofile loadfile load print setfenv getfenv newproxy".split(' ') {
+        expect(&mut driver, &format!("return {name}"), "nonexistent global variable");
+    }
+    assert_eq!(eval(&mut driver, "return {not string.dump, not loadstring('\\27Lua')}"), "[1 1]");
+    let tables =
+        "_G string cjson KEYS getmetatable('') getmetatable('').__index getmetatable(_G) rawget(_G,'redis')";
+    for table in tables.split(' ') {
+        for write in ["t[1] = 1", "rawset(t, 1, 1)", "table.insert(t, 1)", "setmetatable(t, {__index={1}})"] {
+            eval(&mut driver, &format!("local t = {table} {write}"));
+            let read = format!("return select(2, pcall(function() return {table}[1] end)) ~= 1");
+            assert_eq!(eval(&mut driver, &read), "1", "{table}: {write}");
+        }
+    }
+}
+
+#[test]
+fn a_slow_script_has_its_effects_once() {
+    let mut driver = Driver::with_stopwatch(100);
+    let subscriber = driver.connect();
+    driver.ask(subscriber, "SUBSCRIBE c");
+    let script = "local n = redis.call('incr', 'n') redis.call('publish', 'c', n) redis.call('select', 1) \
+        for i = 1, 9999 do end return n";
+    driver.ask(OPERATOR, "MULTI");
+    driver.ask(OPERATOR, "INCR n");
+    eval(&mut driver, script);
+    assert_eq!(driver.ask(OPERATOR, "EXEC"), "[1 2]");
+    assert_eq!(eval(&mut driver, script), "3");
+    assert_eq!((driver.slow_calls, driver.pushes(subscriber).len()), (2, 2));
+    driver.assert_replicated();
+}
+
+#[test]
+fn the_scripts_of_a_transaction_share_their_time() {
+    let mut driver = Driver::with_stopwatch(5_000);
+    for request in ["MULTI", "EVAL 'while true do end' 0", "EVAL 'return 1' 0"] {
+        driver.ask(OPERATOR, request);
+    }
+    assert_eq!(driver.ask(OPERATOR, "EXEC").matches(TOO_LONG).count(), 2);
+}
+
+#[test]
+fn a_full_cache_refuses_only_the_first_write() {
+    let mut driver = Driver::new();
+    driver.ask(OPERATOR, "CONFIG SET maxmemory 1");
+    expect(&mut driver, "return redis.call('set', 'a', 1)", "-OOM");
+    expect(&mut driver, "redis.call('del', 'a') return redis.call('set', 'a', 1)", "OK");
+    expect(&mut driver, "#!lua\nreturn 1", "-OOM");
+    expect(&mut driver, "#!lua flags=no-writes\nreturn redis.call('get', 'a')", "'1'");
+    expect(&mut driver, "#!lua flags=allow-oom\nreturn redis.call('set', 'a', 1)", "OK");
+    driver.conditions.is_throttled = true;
+    assert_eq!(driver.ask(OPERATOR, "EVAL 'return 1' 0"), "");
+}
+
+#[test]
+fn a_new_leader_knows_the_loaded_scripts_and_the_newest_others() {
+    let mut driver = Driver::new();
+    let ids = [0, 1, 2].map(|number| eval(&mut driver, &format!("return redis.sha1hex('return {number}')")));
+    eval(&mut driver, "return 0");
+    assert_eq!(driver.ask(OPERATOR, "SCRIPT LOAD 'return 0'"), ids[0]);
+    (1..=501).for_each(|number| _ = eval(&mut driver, &format!("return {number}")));
+    driver.change_leader();
+    assert_eq!(driver.ask(OPERATOR, &format!("SCRIPT EXISTS {}", ids.join(" "))), "[1 0 1]");
+    assert_eq!(driver.ask(OPERATOR, &format!("EVALSHA {} 0", ids[2])), "2");
+    driver.assert_replicated();
+}

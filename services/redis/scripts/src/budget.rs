@@ -1,0 +1,129 @@
+//! The time and the memory of the running script. Once either is exceeded, all functions here keep failing.
+//!
+//! The incremental collector of `rilua` is off: it forgets the sizes of strings and tables, and frees a dead
+//! string that is interned again during a sweep. Whole collections run instead, and only between two
+//! instructions. So a native function must keep its values on the stack only while it calls back into Lua.
+
+use std::cell::Cell;
+
+use quorate_commands::Abort;
+use rilua::vm::callinfo::CallInfo;
+use rilua::vm::gc::collector::GcPhase;
+use rilua::vm::state::{LuaState, MASK_COUNT};
+use rilua::{LuaError, LuaResult, Val};
+
+use crate::{running, values};
+
+/// The most memory that may be reachable. With garbage it may be twice as much.
+pub(crate) const MAX_BYTES: usize = 64 << 20;
+
+/// A script may allocate this much without a collection, and no more on a shared thread.
+const QUICK_BYTES: usize = 2 << 20;
+
+const STEPS_PER_CHECK: usize = 200;
+pub(crate) const BYTES_PER_STEP: usize = 64;
+
+thread_local! {
+    static STEPS_LEFT: Cell<usize> = const { Cell::new(0) };
+}
+
+pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
+    state.gc.gc_state.gc_threshold = usize::MAX;
+    state.hook.hook_func = values::function(state, on_instructions, &[]);
+    state.hook.hook_mask = MASK_COUNT;
+    state.hook.base_hook_count = STEPS_PER_CHECK as i32;
+    state.hook.hook_count = STEPS_PER_CHECK as i32;
+    collect(state)
+}
+
+/// Ends the running script, and returns the error that unwinds it.
+pub(crate) fn abort(reason: Abort) -> LuaError {
+    running::with(|running| _ = running.caller.abort.get_or_insert(reason));
+    STEPS_LEFT.set(0);
+    LuaError::Memory
+}
+
+/// Fails if the script is aborted or late.
+pub(crate) fn check() -> LuaResult<()> {
+    if running::with(|running| running.caller.abort.is_some() || running.caller.is_late()) {
+        return Err(abort(Abort::Time));
+    }
+    STEPS_LEFT.set(STEPS_PER_CHECK);
+    Ok(())
+}
+
+/// Announces work that is too long for a shared thread.
+pub(crate) fn take_long() -> LuaResult<()> {
+    if running::with(|running| !running.caller.may_take_long()) { Err(abort(Abort::Time)) } else { Ok(()) }
+}
+
+/// Announces work that takes about as long as this many instructions.
+pub(crate) fn step(_: &mut LuaState, count: usize) -> LuaResult<()> {
+    let left = STEPS_LEFT.get().saturating_sub(count);
+    STEPS_LEFT.set(left);
+    if left == 0 { check() } else { Ok(()) }
+}
+
+/// Announces an allocation of this size. The announcements add up until the next collection, so a growing
+/// buffer announces only its growth. The growth of a table through `raw_set` must be announced too.
+pub(crate) fn charge(state: &mut LuaState, bytes: usize) -> LuaResult<()> {
+    if bytes > MAX_BYTES || state.gc.gc_state.total_bytes + bytes > 2 * MAX_BYTES {
+        return Err(abort(Abort::Memory));
+    }
+    state.gc.gc_state.track_alloc(bytes);
+    if new_bytes(state) > QUICK_BYTES {
+        take_long()?;
+        if is_collection_due(state) {
+            state.hook.hook_count = 1;
+        }
+    }
+    step(state, 1 + bytes / BYTES_PER_STEP)
+}
+
+/// Returns what has been allocated since the last collection.
+pub(crate) fn new_bytes(state: &LuaState) -> usize {
+    state.gc.gc_state.total_bytes.saturating_sub(state.gc.gc_state.estimate)
+}
+
+pub(crate) fn stack_bytes(values: &[Val], calls: &[CallInfo]) -> usize {
+    size_of_val(values) + size_of_val(calls)
+}
+
+fn is_collection_due(state: &LuaState) -> bool {
+    new_bytes(state) > QUICK_BYTES.max(state.gc.gc_state.estimate / 2)
+}
+
+fn on_instructions(state: &mut LuaState) -> LuaResult<u32> {
+    check()?;
+    if is_collection_due(state) {
+        take_long()?;
+        collect(state)?;
+    }
+    let resumers = state.saved_threads.iter().map(|it| stack_bytes(&it.stack, &it.call_stack));
+    let stacks = stack_bytes(&state.stack, &state.call_stack) + resumers.sum::<usize>();
+    let used = state.gc.gc_state.estimate + stacks + running::with(|running| running.loaded_bytes);
+    if used > MAX_BYTES {
+        return Err(abort(Abort::Memory));
+    }
+    // One instruction, such as a comparison of strings, can take time in proportion to the memory.
+    state.hook.hook_count = (4 * MAX_BYTES / used).min(STEPS_PER_CHECK) as i32;
+    Ok(0)
+}
+
+/// Frees all garbage, and measures the rest. After a failure the state must not run another script.
+pub(crate) fn collect(state: &mut LuaState) -> LuaResult<()> {
+    state.gc_singlestep()?;
+    while state.gc.gc_state.phase != GcPhase::Pause {
+        step(state, 1)?;
+        state.gc_singlestep()?;
+    }
+    let gc = &mut state.gc;
+    let strings = gc.string_arena.iter().map(|(_, string, _)| string.len());
+    let tables = gc.tables.iter().map(|(_, table, _)| table.estimated_memory());
+    let threads = gc.threads.iter().map(|(_, it, _)| stack_bytes(&it.stack, &it.call_stack));
+    let upvalues = gc.closures.iter().filter_map(|(_, it, _)| Some(size_of_val(&*it.as_lua()?.upvalues)));
+    let bytes = gc.estimate_memory() + strings.chain(tables).chain(threads).chain(upvalues).sum::<usize>();
+    gc.gc_state.total_bytes = bytes;
+    gc.gc_state.estimate = bytes;
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! Compiles source, and never loads bytecode. It adds a check of the budget before each concatenation, since
+//! that one instruction could allocate gigabytes.
+
+use std::panic::resume_unwind;
+use std::thread;
+
+use rilua::compiler::lexer::Lexer;
+use rilua::compiler::token::Token;
+use rilua::vm::closure::{Closure, LuaClosure};
+use rilua::vm::instructions::{Instruction, OpCode};
+use rilua::vm::proto::Proto;
+use rilua::vm::state::LuaState;
+use rilua::{LuaError, LuaResult, ProtoRef, Val, runtime_error};
+
+use crate::budget::charge;
+use crate::values::{as_bytes, closure_at, field, function, string};
+
+/// The compiler cannot be interrupted, and some of its work is quadratic in the number of tokens.
+const MAX_TOKENS: usize = 100_000;
+const MAX_SOURCE_BYTES: usize = 4 << 20;
+
+/// The compiler recurses without a limit along chains such as `a.b.c` or `1 + 2 + 3`. So all but short
+/// sources get a thread whose stack is large enough.
+const SHORT_TOKENS: usize = 200;
+const STACK_BYTES_PER_TOKEN: usize = 2 << 10;
+const BASE_STACK_BYTES: usize = 2 << 20;
+
+const MAX_JUMP: u32 = (1 << 17) - 1;
+
+/// Returns the function of a source, which sees the read-only globals.
+pub(crate) fn compile(state: &mut LuaState, source: &[u8], name: &str) -> LuaResult<Val> {
+    let mut proto = translate(source, name)?;
+    let guard = function(state, before_concatenation, &[]);
+    link(state, ProtoRef::make_mut(&mut proto), guard)?;
+    let Val::Table(globals) = field(state, Val::Table(state.global), "_G") else {
+        return Err(runtime_error("the globals are missing"));
+    };
+    Ok(Val::Function(state.gc.alloc_closure(Closure::Lua(LuaClosure::new(proto, globals)))))
+}
+
+fn too_long() -> LuaError {
+    runtime_error(format!("the source is too long: at most {MAX_TOKENS} tokens and 4 MiB are compiled"))
+}
+
+fn translate(source: &[u8], name: &str) -> LuaResult<ProtoRef> {
+    if source.len() > MAX_SOURCE_BYTES {
+        return Err(too_long());
+    }
+    let mut lexer = Lexer::new(source, name);
+    let tokens = (0..=MAX_TOKENS).find(|_| matches!(lexer.next(), Ok((Token::Eos, _)) | Err(_)));
+    let tokens = tokens.ok_or_else(too_long)?;
+    if tokens <= SHORT_TOKENS {
+        return rilua::compiler::compile(source, name);
+    }
+    let stack_bytes = BASE_STACK_BYTES + tokens * STACK_BYTES_PER_TOKEN;
+    let builder = thread::Builder::new().name(crate::COMPILER_THREAD.into()).stack_size(stack_bytes);
+    thread::scope(|scope| {
+        let compiler = builder.spawn_scoped(scope, || rilua::compiler::compile(source, name))?;
+        compiler.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+fn link(state: &mut LuaState, proto: &mut Proto, guard: Val) -> LuaResult<()> {
+    for (index, bytes) in std::mem::take(&mut proto.string_pool) {
+        proto.constants[index as usize] = string(state, &bytes);
+    }
+    guard_concatenations(proto, guard)?;
+    proto.protos.iter_mut().try_for_each(|inner| link(state, ProtoRef::make_mut(inner), guard))
+}
+
+fn guard_concatenations(proto: &mut Proto, guard: Val) -> LuaResult<()> {
+    let mut code = Vec::new();
+    let mut lines = Vec::new();
+    let mut moved_to = Vec::new();
+    let mut jumps = Vec::new();
+    let mut is_operand = false;
+    for (at, (word, line)) in proto.code.iter().zip(&proto.line_info).enumerate() {
+        moved_to.push(code.len());
+        let instruction = Instruction::from_raw(*word);
+        match (!std::mem::take(&mut is_operand)).then(|| instruction.opcode()) {
+            Some(OpCode::Concat) => {
+                // The operands are the topmost registers in use.
+                let free = instruction.c() + 1;
+                proto.max_stack_size =
+                    proto.max_stack_size.max(u8::try_from(free + 1).map_err(|_| too_long())?);
+                code.push(Instruction::a_bx(OpCode::LoadK, free, proto.constants.len() as u32));
+                code.push(Instruction::abc(OpCode::Call, free, 1, 1));
+            }
+            Some(OpCode::Jmp | OpCode::ForLoop | OpCode::ForPrep) => {
+                jumps.push((code.len(), (at + 1).wrapping_add_signed(instruction.sbx() as isize)));
+            }
+            Some(OpCode::SetList) => is_operand = instruction.c() == 0,
+            _ => {}
+        }
+        code.push(instruction);
+        lines.resize(code.len(), *line);
+    }
+    moved_to.push(code.len());
+    for (at, target) in jumps {
+        let distance = moved_to.get(target).map(|target| *target as i32 - at as i32 - 1);
+        code[at].set_sbx(distance.filter(|it| it.unsigned_abs() <= MAX_JUMP).ok_or_else(too_long)?);
+    }
+    for at in proto.local_vars.iter_mut().flat_map(|local| [&mut local.start_pc, &mut local.end_pc]) {
+        *at = moved_to.get(*at as usize).map_or(code.len(), |moved| *moved) as u32;
+    }
+    proto.constants.push(guard);
+    proto.code = code.into_iter().map(Instruction::raw).collect();
+    proto.line_info = lines;
+    Ok(())
+}
+
+fn before_concatenation(state: &mut LuaState) -> LuaResult<u32> {
+    let Some(Closure::Lua(caller)) = closure_at(state, state.ci - 1) else { return Ok(0) };
+    let frame = &state.call_stack[state.ci - 1];
+    let next = Instruction::from_raw(caller.proto.code[frame.saved_pc]);
+    let operands = &state.stack[frame.base..][next.b() as usize..=next.c() as usize];
+    let lengths = operands.iter().filter_map(|value| as_bytes(state, *value)).map(<[u8]>::len);
+    charge(state, lengths.fold(0, usize::saturating_add)).map(|()| 0)
+}

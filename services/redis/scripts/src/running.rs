@@ -1,0 +1,32 @@
+//! The script that runs on this thread. Native functions are plain pointers, so they find it here.
+
+use std::cell::RefCell;
+
+use quorate_commands::Caller;
+
+pub(crate) struct Running {
+    pub caller: Box<Caller>,
+    /// The protocol in which the script gets the replies to its commands.
+    pub is_resp3: bool,
+    /// A panic now would be the engine's, and not the interpreter's.
+    pub is_in_command: bool,
+    /// The memory of what `loadstring` has compiled, which the collector cannot measure.
+    pub loaded_bytes: usize,
+}
+
+thread_local! {
+    static RUNNING: RefCell<Option<Running>> = const { RefCell::new(None) };
+}
+
+pub(crate) fn begin(caller: Box<Caller>) {
+    RUNNING.set(Some(Running { caller, is_resp3: false, is_in_command: false, loaded_bytes: 0 }));
+}
+
+pub(crate) fn end() -> Running {
+    RUNNING.take().expect("a script has begun")
+}
+
+/// Visits the running script. Without one, as while the libraries are installed, it returns the default.
+pub(crate) fn with<T: Default>(visit: impl FnOnce(&mut Running) -> T) -> T {
+    RUNNING.with_borrow_mut(|running| running.as_mut().map(visit).unwrap_or_default())
+}
