@@ -254,7 +254,7 @@ impl<R: Rules> Cache<R> {
 
     fn begin_to_lead(&mut self, round: u64, out: &mut Vec<Output>) {
         self.role = Role::Leader(Leader { round, ..Leader::default() });
-        self.engine.lead(self.now_ms);
+        self.engine.lead(self.replay.epoch, self.now_ms);
         self.attach_waiting(out);
     }
 

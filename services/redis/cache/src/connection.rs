@@ -5,7 +5,7 @@
 //!
 //! | when the leader | an unanswered call | a subscription |
 //! |---|---|---|
-//! | steps down, and says so | goes to the next leader | moves to the next leader |
+//! | steps down, and says so | goes to the next leader | moves to the next leader, or closes if it is late |
 //! | is lost | the same if it only reads; otherwise the connection is closed | closes the connection |
 
 use alloc::collections::VecDeque;
@@ -91,7 +91,9 @@ impl Connection {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {
             _ if self.is_closed => false,
-            true => buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused(),
+            true if buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused() => true,
+            // Only the end of its input shows that a blocked client has left.
+            true => may_block(&self.requests),
             false => buffered <= MAX_STRANGER_BYTES,
         }
     }
@@ -312,7 +314,10 @@ impl Connection {
         self.write(core::mem::take(&mut answer.replies));
         self.is_calling = false;
         self.is_closed |= answer.closes;
-        self.due_ms = None;
+        // A request that must be submitted again keeps its timeout.
+        if answer.consumed > 0 || self.requests.is_empty() || self.is_paused() {
+            self.due_ms = None;
+        }
         self.searching_ms = None;
         self.declined = None;
         self.last = Some(answer);

@@ -96,6 +96,7 @@ impl Database {
             }
         }
         self.published_bytes = published_bytes;
+        self.has_published = true;
         self.effects.append(&mut effects);
         Ok(count)
     }

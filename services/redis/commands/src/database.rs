@@ -72,6 +72,8 @@ pub(crate) struct Database {
     pub channels: Channels,
     /// The memory of the messages that the current call has published.
     pub published_bytes: usize,
+    /// A message has been published in this epoch, whether or not anybody received it.
+    pub has_published: bool,
     pub effects: Vec<Effect>,
     pub counters: Counters,
     /// The position of the newest mutation that the current call has seen.
@@ -96,6 +98,7 @@ impl Database {
             waits: Waits::default(),
             channels: Channels::default(),
             published_bytes: 0,
+            has_published: false,
             effects: Vec::new(),
             counters: Counters::default(),
             needs: 0,

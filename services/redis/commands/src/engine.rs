@@ -51,6 +51,7 @@ pub struct Engine {
     responses: Vec<Outgoing>,
     /// The earliest time of the next round of expiry and eviction.
     upkeep_ms: u64,
+    epoch: u64,
 }
 
 impl Engine {
@@ -68,6 +69,7 @@ impl Engine {
             is_caller_resp3: false,
             responses: Vec::new(),
             upkeep_ms: 0,
+            epoch: 0,
         }
     }
 
@@ -98,7 +100,9 @@ impl Engine {
     }
 
     /// Begins to execute calls. All that the table contains must be committed.
-    pub fn lead(&mut self, now_ms: u64) {
+    pub fn lead(&mut self, epoch: u64, now_ms: u64) {
+        self.epoch = epoch;
+        self.db.has_published = false;
         self.leading_since_ms = now_ms;
         self.db.system_changed_at = 0;
         self.read_system();
@@ -127,13 +131,19 @@ impl Engine {
         self.db.table.set_volatile(self.settings.durability == Durability::None);
     }
 
-    /// Adds a client with the session that its connection presents.
+    /// Adds a client with the session that its connection presents. A subscriber that may have missed a
+    /// message gets no further one, and is closed by its first answer.
     ///
     /// # Errors
     /// Fails if the session cannot be decoded.
     pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
-        let client = Client::restore(id, session, now_ms)?;
+        let mut client = Client::restore(id, session, now_ms)?;
         self.detach(id);
+        let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
+        if client.is_subscribed() && (self.db.has_published || has_skipped_epoch) {
+            self.unsubscribe_all(&mut client);
+            client.closes = true;
+        }
         client.all_subscriptions().for_each(|(topic, name)| self.db.channels.add(topic, name, id));
         self.put_client(Box::new(client));
         self.db.counters.connections += 1;
@@ -203,6 +213,7 @@ impl Engine {
         waited_ms: u64,
     ) -> Result<Option<Response>, Postponed> {
         let mut reply = self.new_reply(client);
+        let rewritten = client.bookmark.request.clone();
         let mut args = Vec::new();
         let mut rest = requests;
         let mut unfetched = requests.len();
@@ -214,6 +225,9 @@ impl Engine {
             if rest.len() == unfetched && !after.is_empty() {
                 unfetched = prefetch::prefetch(&self.db.table, client.profile.db, rest);
             }
+            if let Some(rewritten) = rewritten.as_ref().filter(|_| rest.len() == requests.len()) {
+                split_request(rewritten, &mut args);
+            }
             let earlier_responses = self.pending.len();
             let dispatched = self.dispatch(client, request, &args, &mut reply);
             self.is_caller_resp3 = client.profile.is_resp3;
@@ -221,6 +235,12 @@ impl Engine {
             match dispatched {
                 Ok(None) => self.serve_ready_keys(),
                 _ if rest.len() < requests.len() => break,
+                // The connection must have the bookmark before the wait begins. It then repeats the call.
+                Ok(Some(block)) if block.rewritten.is_some() => {
+                    client.bookmark.request = block.rewritten.map(Bytes::from);
+                    break;
+                }
+                Ok(Some(_)) if client.is_subscribed() && client.bookmark.epoch != self.epoch => break,
                 Ok(Some(block)) => match self.block(client, *block, request, &args, waited_ms) {
                     Ok(()) => return Ok(None),
                     refusal => self.give_up(client, refusal, &mut reply),
@@ -237,6 +257,10 @@ impl Engine {
     }
 
     fn conclude(&mut self, client: &mut Client, consumed: usize, reply: Reply) -> Response {
+        client.bookmark.request.take_if(|_| consumed > 0);
+        if client.is_subscribed() {
+            client.bookmark.epoch = self.epoch;
+        }
         self.db.counters.input_bytes += consumed as u64;
         self.db.counters.output_bytes += reply.mark() as u64;
         Response::Answer(Answer {

@@ -38,6 +38,8 @@ pub(crate) type Result<T = ()> = core::result::Result<T, Error>;
 pub(crate) const SYNTAX: Error = Error::text("ERR syntax error");
 pub(crate) const WRONG_TYPE: Error =
     Error::text("WRONGTYPE Operation against a key holding the wrong kind of value");
+pub(crate) const REPLY_TOO_LARGE: Error =
+    Error::text("ERR the reply is too large for this cache, so nothing was changed");
 pub(crate) const OUT_OF_MEMORY: Error =
     Error::text("OOM command not allowed when used memory > 'maxmemory'.");
 

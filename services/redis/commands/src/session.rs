@@ -57,6 +57,15 @@ pub(crate) struct Profile {
     pub never_touches: bool,
 }
 
+/// What a leader needs in order to continue without a gap where an earlier one has stopped.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bookmark {
+    /// The last epoch in which the client is known to have been subscribed.
+    pub epoch: u64,
+    /// This replaces the first unanswered request. It is an `XREAD` with ids in place of `$`.
+    pub request: Option<Bytes>,
+}
+
 #[derive(Debug)]
 enum Change {
     Profile(Profile),
@@ -64,6 +73,7 @@ enum Change {
     Queued(u64, Bytes),
     /// A subscription begins or ends.
     Subscribed(Topic, Bytes, bool),
+    Bookmark(Bookmark),
 }
 
 layout!(struct Origin { address, local_address, is_operator });
@@ -71,9 +81,11 @@ layout!(struct Profile {
     origin, user, db, name, library, library_version;
     flags is_resp3, is_in_transaction, is_doomed, is_watching, is_muted, skips_next_reply, never_touches
 });
+layout!(struct Bookmark { epoch, request });
 layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel });
 layout!(enum Change "session" {
-    0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed)
+    0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed),
+    3 => Bookmark(bookmark)
 });
 
 /// Returns the session of a client that has just connected.
@@ -85,6 +97,7 @@ pub fn new_session(origin: Origin) -> Bytes {
 #[derive(Debug, Default)]
 struct Saved {
     profile: Profile,
+    bookmark: Bookmark,
     queued: usize,
     /// The number of queued bytes that are still valid.
     kept: usize,
@@ -97,6 +110,7 @@ struct Saved {
 pub(crate) struct Client {
     pub id: ClientId,
     pub profile: Profile,
+    pub bookmark: Bookmark,
     /// The requests of the open transaction.
     queued: Vec<u8>,
     /// The watched keys, with their versions.
@@ -127,6 +141,7 @@ impl Client {
                 Change::Profile(profile) if profile.db < DATABASES => client.profile = profile,
                 Change::Profile(_) => return Err(Malformed("session: database")),
                 Change::Subscribed(topic, name, is_on) => client.set_subscribed(topic, name, is_on),
+                Change::Bookmark(bookmark) => client.bookmark = bookmark,
                 Change::Queued(kept, requests) => {
                     client.queued.truncate(kept as usize);
                     client.queue(&requests);
@@ -141,6 +156,7 @@ impl Client {
     /// Returns the memory that the client keeps in use between its calls.
     pub fn pinned_bytes(&self) -> usize {
         let waiting_bytes = self.wait.as_deref().map_or(0, Wait::memory);
+        let waiting_bytes = waiting_bytes.max(self.bookmark.request.as_ref().map_or(0, Bytes::len));
         self.queued.len() + self.watched_bytes + self.subscribed_bytes + waiting_bytes
     }
 
@@ -192,6 +208,9 @@ impl Client {
     /// Returns what has changed in the session since the last call of this method.
     pub fn take_update(&mut self) -> SessionUpdate {
         let Saved { queued, kept, bytes, replaced_bytes, .. } = self.saved;
+        if self.bookmark != self.saved.bookmark {
+            self.unsaved.push(Change::Bookmark(self.bookmark.clone()));
+        }
         let has_new_profile = self.profile != self.saved.profile;
         if !has_new_profile && kept == queued && kept == self.queued.len() && self.unsaved.is_empty() {
             return SessionUpdate::Keep;
@@ -204,6 +223,9 @@ impl Client {
         if replaces {
             self.unsaved =
                 self.all_subscriptions().map(|(topic, name)| Change::Subscribed(topic, name, true)).collect();
+            if self.bookmark != Bookmark::default() {
+                self.unsaved.push(Change::Bookmark(self.bookmark.clone()));
+            }
         }
         self.unsaved.iter().for_each(|change| change.encode(&mut out));
         let kept = if replaces { 0 } else { kept };
@@ -221,6 +243,7 @@ impl Client {
     fn mark_saved(&mut self) {
         self.unsaved = Vec::new();
         self.saved.profile.clone_from(&self.profile);
+        self.saved.bookmark.clone_from(&self.bookmark);
         self.saved.queued = self.queued.len();
         self.saved.kept = self.queued.len();
     }
@@ -232,12 +255,19 @@ mod tests {
 
     use quorate_golden::encodings::{Form, check};
 
-    use super::{Change, TOPICS};
+    use super::{Bookmark, Change, TOPICS};
 
     #[test]
     fn subscriptions_keep_their_encoding() {
         let samples = [true, false].map(|is_on| TOPICS.map(|it| Change::Subscribed(it, "x".into(), is_on)));
         let form = Form::of(|change| format!("{change:?}"));
         check("tests/encodings/subscriptions-level-6.txt", &form, samples.into_iter().flatten());
+    }
+
+    #[test]
+    fn bookmarks_keep_their_encoding() {
+        let samples =
+            [None, Some("x".into())].map(|request| Change::Bookmark(Bookmark { epoch: 2, request }));
+        check("tests/encodings/bookmarks-level-6.txt", &Form::of(|change| format!("{change:?}")), samples);
     }
 }

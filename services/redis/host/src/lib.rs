@@ -28,6 +28,7 @@ mod inbox;
 mod journal;
 mod link;
 mod mailbox;
+mod pushes;
 mod reports;
 mod route;
 mod runner;

@@ -6,6 +6,7 @@
 
 mod message;
 mod multiplex;
+mod payloads;
 mod transport;
 
 use std::collections::BTreeSet;

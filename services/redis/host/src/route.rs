@@ -14,6 +14,7 @@ use quorate_node::groups::GroupId;
 
 use crate::link::Link;
 use crate::mailbox::Mailbox;
+use crate::pushes::{MIN_SHARED_BYTES, Pushes};
 use crate::runner::Runner;
 use crate::transit::{Charge, Transit};
 
@@ -44,7 +45,7 @@ pub enum Mail {
     Response {
         attachment: u32,
         response: Response,
-        _charge: Option<Charge>,
+        _charge: Option<Arc<Charge>>,
     },
     Leader(Option<Claim>),
     /// The link to this member is broken.
@@ -70,6 +71,7 @@ pub struct Route {
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
     transit_bytes: Arc<AtomicUsize>,
+    pushes: Pushes,
     state: Mutex<State>,
 }
 
@@ -113,6 +115,7 @@ impl Route {
             runner: Mutex::default(),
             is_disk_full: false.into(),
             transit_bytes: Arc::default(),
+            pushes: Pushes::default(),
             state: Mutex::default(),
         }
     }
@@ -140,7 +143,7 @@ impl Route {
     }
 
     /// Posts a response, or aborts its session if too much is in transit.
-    pub fn deliver(&self, client: ClientId, attachment: u32, response: Response) {
+    pub fn deliver(&self, client: ClientId, attachment: u32, mut response: Response) {
         let size = response.size();
         let is_counted = size > SMALL_ANSWER_BYTES || matches!(response, Response::Push(_));
         let transit = self.transit();
@@ -149,11 +152,13 @@ impl Route {
         if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1)) {
             return state.abort(self.group, client);
         }
-        mailbox.post(Mail::Response {
-            attachment,
-            response,
-            _charge: is_counted.then(|| transit.charge(size)),
-        });
+        let charge = match &mut response {
+            Response::Push(bytes) if bytes.len() >= MIN_SHARED_BYTES => {
+                Some(self.pushes.hold(bytes, transit))
+            }
+            _ => is_counted.then(|| Arc::new(transit.charge(size))),
+        };
+        mailbox.post(Mail::Response { attachment, response, _charge: charge });
     }
 
     pub fn transit(&self) -> Transit<'_> {
@@ -184,7 +189,7 @@ impl Route {
 
     /// Records the size of a session's buffers. While all together are too large, the largest is aborted.
     pub fn charge(&self, client: ClientId, bytes: u64) {
-        let limit = self.buffer_limit();
+        let limit = self.buffer_limit() + self.pushes.duplicate_bytes() as u64;
         let mut state = self.state.lock();
         if state.sessions.contains_key(&client) {
             let before = state.charges.insert(client, bytes).unwrap_or(0);
@@ -242,11 +247,22 @@ mod tests {
     fn pushes_in_a_mailbox_first_pause_the_cache_and_then_close_their_client() {
         let route = Route::new(1, 0);
         let mailboxes = [1, 2].map(|client| route.join(client));
-        let push = Response::Push(vec![0; 1 << 20].into());
-        (0..200).for_each(|_| route.deliver(1, 1, push.clone()));
+        let push = || Response::Push(vec![0; 1 << 20].into());
+        (0..200).for_each(|_| route.deliver(1, 1, push()));
         route.deliver(2, 1, Response::Push("small".into()));
         assert_eq!(route.transit().room(), 0);
         assert_eq!(mailboxes.map(|it| matches!(last(&it), Some(Mail::Abort))), [true, false]);
         assert_eq!(route.transit().room() as u64, MIN_BUFFER_BYTES / 2);
+    }
+
+    #[test]
+    fn a_shared_push_counts_once_in_mailboxes_and_in_buffers() {
+        let route = Route::new(1, 0);
+        let mailboxes = Vec::from_iter((0..200).map(|client| route.join(client)));
+        let push = Response::Push(vec![0; 1 << 20].into());
+        (0..200).for_each(|client| route.deliver(client, 1, push.clone()));
+        (0..200).for_each(|client| route.charge(client, 1 << 20));
+        assert!(mailboxes.iter().all(|it| matches!(last(it), Some(Mail::Response { .. }))));
+        assert_eq!(route.pushes.duplicate_bytes(), 0);
     }
 }

@@ -44,12 +44,6 @@ impl Charge {
     }
 }
 
-impl Clone for Charge {
-    fn clone(&self) -> Charge {
-        Charge::new(&self.total, self.bytes)
-    }
-}
-
 impl Drop for Charge {
     fn drop(&mut self) {
         self.total.fetch_sub(self.bytes, Ordering::Relaxed);

@@ -138,3 +138,15 @@ fn a_cancelled_call_delivers_its_answer_and_is_never_repeated() {
         assert_eq!(connection.output().len(), replies);
     }
 }
+
+#[test]
+fn input_is_read_on_only_behind_a_call_that_may_block() {
+    for (request, reads_on) in [("BLPOP a 0\r\n", true), ("LPOP a\r\n", false)] {
+        let mut connection = with_input(b"PING\r\n");
+        answer_first_call(&mut connection, Answer { is_authenticated: true, ..Answer::default() });
+        connection.input().extend_from_slice(request.as_bytes());
+        call(&mut connection, 1, 0);
+        connection.input().extend_from_slice(&vec![b'\n'; 2 << 20]);
+        assert_eq!(connection.wants_input(), reads_on);
+    }
+}

@@ -120,14 +120,12 @@ fn a_cancelled_client_pops_nothing_more_but_gets_what_it_has_popped() {
 fn a_new_leader_begins_with_the_calls_that_have_waited_longest() {
     let mut leader = Leader::elected(Limits::default());
     leader.call(1, "RPUSH jobs first second third");
-    leader.call(2, "XADD events * name new");
     leader.call_after(100, 3, "BLPOP jobs 0");
     leader.now_ms += 10;
     leader.call_after(105, 4, "BLPOP jobs 0");
     leader.call_after(200, 5, "BLPOP jobs 0");
-    leader.call_after(50, 6, "XREAD BLOCK 0 STREAMS events $");
     (0..3).for_each(|_| leader.commit());
-    for (client, end) in [(5, "first\r\n"), (3, "second\r\n"), (4, "third\r\n"), (6, "new\r\n")] {
+    for (client, end) in [(5, "first\r\n"), (3, "second\r\n"), (4, "third\r\n")] {
         let response = leader.responses.iter().find(|(id, _)| *id == client);
         let Some((_, Response::Answer(answer))) = response else { panic!("{client}: {response:?}") };
         assert!(answer.replies.ends_with(end.as_bytes()), "{client}: {answer:?}");

@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sets and of sorted sets.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
@@ -77,10 +77,13 @@ fn sum(total: f64, score: f64) -> f64 {
 }
 
 impl<'a> Query<'a> {
-    /// Each key must be of this type, or a set.
-    fn new(db: &'a Database, keys: Args, kind: Type) -> Result<Self> {
+    /// Each key must be of this type, or a set. Repeated keys matter only if scores are combined, except
+    /// that a difference may subtract its first key.
+    fn new(db: &'a Database, keys: Args, kind: Type, combines_scores: bool) -> Result<Self> {
+        let mut seen = BTreeSet::new();
+        let others = keys.iter().skip(1).filter(|key| combines_scores || seen.insert(**key));
         let mut sources = Vec::new();
-        for key in keys {
+        for key in keys.iter().take(1).chain(others) {
             sources
                 .push((Collection::of(db, key, kind).or_else(|_| Collection::of(db, key, Type::Set))?, 1.0));
         }
@@ -155,7 +158,7 @@ impl<'a> Query<'a> {
 
 fn plain(db: &mut Database, args: Args, reply: &mut Reply, operation: Operation, output: Output) -> Result {
     let keys = &args[1 + usize::from(output == Store)..];
-    let mut found = Query::new(db, keys, Type::Set)?.run(operation)?;
+    let mut found = Query::new(db, keys, Type::Set, false)?.run(operation)?;
     if output == Store {
         return NewSet::new(db, Type::Set, Box::new(found.into_iter()))
             .map(|set| set.store(db, args[1], reply));
@@ -187,7 +190,7 @@ fn sintercard(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
             _ => return Err(SYNTAX),
         }
     }
-    reply.count(Query { limit, ..Query::new(db, keys, Type::Set)? }.run(Intersection)?.len());
+    reply.count(Query { limit, ..Query::new(db, keys, Type::Set, false)? }.run(Intersection)?.len());
     Ok(())
 }
 
@@ -200,8 +203,9 @@ fn sorted(db: &mut Database, args: Args, reply: &mut Reply, operation: Operation
             "' command",
         ));
     };
-    let mut query = Query::new(db, options.0.split_off(..count).ok_or(SYNTAX)?, Type::SortedSet)?;
     let combines_scores = operation != Difference && output != Count;
+    let mut query =
+        Query::new(db, options.0.split_off(..count).ok_or(SYNTAX)?, Type::SortedSet, combines_scores)?;
     let mut shape = Shape::Names;
     while let Some(option) = options.keyword() {
         match &*option {

@@ -56,7 +56,7 @@ impl Engine {
         let left_ms = (block.timeout_ms > 0).then(|| block.timeout_ms.saturating_sub(waited_ms));
         let wait = Wait {
             place: (lane(client.id, &block, args), self.db.waits.next_ticket()),
-            request: block.rewritten.unwrap_or_else(|| request.into()).into(),
+            request: client.bookmark.request.clone().unwrap_or_else(|| Bytes::copy_from_slice(request)),
             consumed: request.len(),
             keys: args[block.keys].iter().map(|key| (client.profile.db, key.to_vec())).collect(),
             deadline_ms: left_ms.map(|ms| self.db.conditions.monotonic_ms.saturating_add(ms)),

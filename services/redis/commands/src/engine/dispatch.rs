@@ -11,7 +11,7 @@ use crate::command::flags::{
 };
 use crate::command::{Args, Command, Handler};
 use crate::contract::Postponed;
-use crate::error::{Block, Error, Result};
+use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
 use crate::server::transaction::queued_flags;
 use crate::session::Client;
@@ -36,6 +36,16 @@ fn check_subscribed_mode(client: &Client, command: &'static Command) -> Result<&
         return Err(format!("ERR Can't execute '{name}': only {allowed} are allowed in this context").into());
     }
     Ok(command)
+}
+
+/// Returns true if a command takes many elements and returns them. Only these are worth a savepoint, which
+/// costs a further before-image of each key.
+fn consumes_many(command: &Command, args: Args) -> bool {
+    match command.name {
+        "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" => args.len() > 2,
+        "lmpop" | "blmpop" | "zmpop" | "bzmpop" | "xreadgroup" | "xclaim" | "xautoclaim" => true,
+        _ => false,
+    }
 }
 
 impl Engine {
@@ -137,6 +147,15 @@ impl Engine {
             db.needs = db.table.position();
         }
         let outcome = match command.handler {
+            Handler::Data(run) if command.has(WRITE) && consumes_many(command, args) => {
+                let savepoint = db.savepoint();
+                let outcome = run(db, args, reply);
+                let outcome = outcome.and(if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) });
+                if matches!(outcome, Err(Error::Reply(_) | Error::Slow)) {
+                    db.roll_back(savepoint);
+                }
+                outcome
+            }
             Handler::Data(run) => run(db, args, reply),
             Handler::Server(run) => run(self, client, args, reply),
             Handler::Subcommands(_) | Handler::Refused(_) => Err(Error::arity(command.name)),

@@ -8,7 +8,7 @@ use quorate_resp::{Reply, split_request};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Handler, Keys, server};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
 use crate::session::Client;
 
@@ -122,7 +122,9 @@ fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
         return Ok(());
     }
     // A transaction that could not be rolled back must not run out of time halfway.
-    if !queued_commands(client).all(|it| it.has(REVERSIBLE) || matches!(it.handler, Handler::Data(_))) {
+    let is_reversible =
+        queued_commands(client).all(|it| it.has(REVERSIBLE) || matches!(it.handler, Handler::Data(_)));
+    if !is_reversible {
         engine.db.spend(usize::MAX)?;
     }
     let savepoint = engine.db.savepoint();
@@ -130,6 +132,10 @@ fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
     let outcome = engine.run_queued(client, &requests, reply);
     if outcome.is_ok() {
         engine.end_transaction(client);
+        if is_reversible && reply.is_full() {
+            engine.db.roll_back(savepoint);
+            return Err(REPLY_TOO_LARGE);
+        }
     } else {
         engine.db.roll_back(savepoint);
         client.queue(&requests);

@@ -98,7 +98,7 @@ impl Driver {
             is_rewriting: false,
         };
         driver.set_time(START_MS);
-        driver.engine.lead(0);
+        driver.engine.lead(1, 0);
         driver.connect_from(Origin { is_operator: true, ..Origin::default() });
         driver
     }
@@ -126,9 +126,18 @@ impl Driver {
 
     /// Begins a new epoch, in which all clients present their sessions and repeat their unanswered calls.
     pub fn change_leader(&mut self) {
+        self.change_leader_after(1, "PING");
+    }
+
+    /// The same for a given epoch, in which a request is executed before the clients arrive.
+    pub fn change_leader_after(&mut self, epoch: u64, line: &str) {
         let now_ms = self.conditions.monotonic_ms;
         self.engine.follow();
-        self.engine.lead(now_ms);
+        self.engine.lead(epoch, now_ms);
+        let early = self.connect_from(Origin { is_operator: true, ..Origin::default() });
+        self.ask(early, line);
+        self.engine.detach(early);
+        self.connections.remove(&early);
         for (client, connection) in self.connections.iter_mut().filter(|(_, it)| !it.is_closed) {
             connection.is_waiting = false;
             self.engine.attach(*client, connection.session.clone().into(), now_ms).unwrap();

@@ -1,6 +1,7 @@
 //! The tests of the commands, in one binary.
 
 mod blocking;
+mod ceilings;
 mod collections;
 mod common;
 mod differential;

@@ -2,7 +2,7 @@
 
 use quorate_commands::{Response, SessionUpdate};
 
-use crate::common::show_all;
+use crate::common::{Driver, show_all};
 use crate::scenario::{play, run, three_clients};
 
 #[test]
@@ -83,4 +83,17 @@ fn subscriptions_are_saved_as_changes_and_are_limited() {
     assert!(driver.ask(b, &large).starts_with("-OOM"));
     driver.disconnect(a);
     assert!(driver.ask(b, &large).starts_with("['subscribe'"));
+}
+
+#[test]
+fn a_subscriber_that_may_have_missed_a_message_is_closed() {
+    for (epoch, line, is_closed) in [(2, "SET x 1", false), (2, "PUBLISH x 1", true), (3, "PING", true)] {
+        let mut driver = Driver::new();
+        let client = driver.connect();
+        driver.ask(client, "PUBLISH x 0");
+        driver.ask(client, "SUBSCRIBE x");
+        driver.change_leader_after(epoch, line);
+        driver.ask(client, "PING");
+        assert_eq!(driver.is_closed(client), is_closed, "{line}");
+    }
 }

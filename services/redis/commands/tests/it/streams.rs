@@ -152,3 +152,14 @@ fn trimmed_entries_do_not_count_as_lag() {
         assert!(driver.ask(OPERATOR, "XINFO GROUPS s").ends_with(end), "{line}");
     }
 }
+
+#[test]
+fn a_reader_of_new_entries_keeps_its_position_at_the_next_leader() {
+    let mut driver = with_entries(1);
+    let reader = driver.connect();
+    assert_eq!(driver.ask(reader, "XREAD BLOCK 0 STREAMS s $"), "");
+    driver.change_leader_after(2, "XADD s 2 f v");
+    assert_eq!(show_all(&driver.replies(reader)), SECOND);
+    driver.change_leader();
+    assert_eq!(driver.ask(reader, "PING"), "PONG");
+}

@@ -42,6 +42,22 @@ pub enum Message {
         is_last: bool,
     },
     Health(Health),
+    /// The next part of a [payload](super::payloads).
+    Payload {
+        payload: u64,
+        bytes: Bytes,
+    },
+    /// A response that pushes a complete payload.
+    Push {
+        group: GroupId,
+        client: ClientId,
+        attachment: u32,
+        payload: u64,
+    },
+    /// No further message refers to this payload.
+    Release {
+        payload: u64,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -52,6 +68,9 @@ layout!(enum Message "message of a cache's link" {
     4 => Response { group, client, attachment, response },
     5 => Piece { client, bytes, is_last },
     6 => Health(health),
+    7 => Payload { payload, bytes },
+    8 => Push { group, client, attachment, payload },
+    9 => Release { payload },
 });
 
 impl Message {
@@ -59,10 +78,13 @@ impl Message {
         match self {
             Message::Request { client, .. }
             | Message::Response { client, .. }
+            | Message::Push { client, .. }
             | Message::Piece { client, .. } => Some(*client),
             Message::Heartbeat { .. }
             | Message::Claim { .. }
             | Message::Reset { .. }
+            | Message::Payload { .. }
+            | Message::Release { .. }
             | Message::Health(_) => None,
         }
     }
@@ -97,6 +119,9 @@ mod tests {
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Closed },
             Message::Piece { client: 1, bytes: "ab".into(), is_last: true },
             Message::Health(Health { is_disk_full: true, listening: vec![(1, 6379)] }),
+            Message::Payload { payload: 1, bytes: "ab".into() },
+            Message::Push { group: 1, client: 2, attachment: 3, payload: 4 },
+            Message::Release { payload: 1 },
         ];
         check("tests/encodings/link-level-6.txt", &Form::of(variant), messages);
     }

@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use quorate_cache::Request;
 use quorate_commands::{ClientId, Response};
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
 
 use super::Message;
+use super::payloads::{Payloads, payload_of};
 use crate::transit::{Charge, Transit};
 
 const PIECE_BYTES: usize = 64 << 10;
@@ -22,6 +24,9 @@ const MAX_LANE_BYTES: usize = 32 << 20;
 
 const MAX_MESSAGE_BYTES: usize = 2 << 30;
 
+const TOO_LARGE: Malformed = Malformed("message of a cache's link: too large");
+const NO_PAYLOAD: Malformed = Malformed("message of a cache's link: unknown payload");
+
 #[derive(Default)]
 struct Lane {
     /// A response is charged in full until its last piece has left, to bound the peer's [`Assembly`].
@@ -32,6 +37,7 @@ struct Lane {
 #[derive(Default)]
 pub struct Outbox {
     frame: Writer,
+    payloads: Payloads,
     lanes: BTreeMap<ClientId, Lane>,
     /// The lowest id whose lane has not had its turn.
     turn: ClientId,
@@ -45,7 +51,8 @@ impl Outbox {
     /// Queues a message. Returns false if its client has too much queued; all of that is then dropped.
     pub fn push(&mut self, message: Message, transit: Option<Transit<'_>>) -> bool {
         let size = message.size();
-        let must_wait = size > PIECE_BYTES || self.frame.len() > SHARE_BYTES;
+        let must_wait =
+            size > PIECE_BYTES || self.frame.len() > SHARE_BYTES || payload_of(&message).is_some();
         let Some(client) = message.client().filter(|client| must_wait || self.lanes.contains_key(client))
         else {
             message.encode(&mut self.frame);
@@ -55,8 +62,17 @@ impl Outbox {
         let is_pushed = matches!(message, Message::Response { response: Response::Push(_), .. });
         if is_pushed && lane.bytes > MAX_LANE_BYTES || transit.is_some_and(|it| !it.admits(lane.bytes + size))
         {
+            for (dropped, _) in &lane.messages {
+                self.payloads.remove_receiver(dropped, &mut self.frame);
+            }
             self.lanes.remove(&client);
             return false;
+        }
+        if let Some(bytes) = payload_of(&message) {
+            self.payloads.add_receiver(bytes, transit);
+            lane.bytes += size;
+            lane.messages.push_back((message, transit.map(|it| it.charge(size_of::<Message>()))));
+            return true;
         }
         if matches!(message, Message::Request { request: Request::Detach, .. }) {
             // No session pays for a large call any more, and none waits for its answer.
@@ -86,9 +102,11 @@ impl Outbox {
             };
             self.turn = client.wrapping_add(1);
             let turn_end = frame.len() + PIECE_BYTES;
-            while let Some((message, _)) = lane.messages.pop_front_if(|_| frame.len() < turn_end) {
-                lane.bytes -= message.size();
-                message.encode(&mut frame);
+            while let Some((message, _)) = lane.messages.front().filter(|_| frame.len() < turn_end) {
+                if self.payloads.write(message, PIECE_BYTES, &mut frame) {
+                    lane.bytes -= message.size();
+                    lane.messages.pop_front();
+                }
             }
             if lane.messages.is_empty() {
                 self.lanes.remove(&client);
@@ -111,23 +129,47 @@ fn cut(client: ClientId, message: &Message, add: &mut dyn FnMut(Message)) {
     }
 }
 
-/// The pieces that have arrived of each client's unfinished message.
+/// The pieces that have arrived of each client's unfinished message, and the payloads.
 #[derive(Default)]
-pub struct Assembly(BTreeMap<ClientId, Vec<u8>>);
+pub struct Assembly {
+    pieces: BTreeMap<ClientId, Vec<u8>>,
+    arriving: BTreeMap<u64, Vec<u8>>,
+    payloads: BTreeMap<u64, Bytes>,
+}
 
 impl Assembly {
     /// Returns the message itself, or the one that it completes.
     pub fn add(&mut self, message: Message) -> Result<Option<Message>, Malformed> {
-        let mut begun = message.client().and_then(|client| self.0.remove(&client)).unwrap_or_default();
-        let Message::Piece { client, bytes, is_last } = message else { return Ok(Some(message)) };
+        let mut begun = message.client().and_then(|client| self.pieces.remove(&client)).unwrap_or_default();
+        let Message::Piece { client, bytes, is_last } = message else { return self.resolve(message) };
         if begun.len() > MAX_MESSAGE_BYTES {
-            return Err(Malformed("message of a cache's link: too large"));
+            return Err(TOO_LARGE);
         }
         begun.extend_from_slice(&bytes);
         if is_last {
             return Reader::whole(begun.into()).map(Some);
         }
-        self.0.insert(client, begun);
+        self.pieces.insert(client, begun);
+        Ok(None)
+    }
+
+    fn resolve(&mut self, message: Message) -> Result<Option<Message>, Malformed> {
+        match message {
+            Message::Payload { payload, bytes } => match self.arriving.entry(payload).or_default() {
+                begun if begun.len() > MAX_MESSAGE_BYTES => return Err(TOO_LARGE),
+                begun => begun.extend_from_slice(&bytes),
+            },
+            Message::Push { group, client, attachment, payload } => {
+                self.payloads.extend(self.arriving.remove(&payload).map(|bytes| (payload, bytes.into())));
+                let response = Response::Push(self.payloads.get(&payload).ok_or(NO_PAYLOAD)?.clone());
+                return Ok(Some(Message::Response { group, client, attachment, response }));
+            }
+            Message::Release { payload } => {
+                self.arriving.remove(&payload);
+                self.payloads.remove(&payload);
+            }
+            _ => return Ok(Some(message)),
+        }
         Ok(None)
     }
 }
@@ -175,6 +217,7 @@ mod tests {
         let sent = [pushed(1, 2), pushed(1, 200_000)];
         assert!(sent.iter().all(|message| outbox.push(message.clone(), None)));
         assert!(deliver(&mut outbox, &mut assembly, 3) == sent);
+        assert!(assembly.arriving.is_empty());
     }
 
     #[test]
@@ -201,6 +244,30 @@ mod tests {
         deliver(&mut outbox, &mut assembly, 1);
         outbox.push(message(Request::Detach), None);
         assert!(deliver(&mut outbox, &mut assembly, 1) == [message(Request::Detach)]);
-        assert!(outbox.is_empty() && assembly.0.is_empty());
+        assert!(outbox.is_empty() && assembly.pieces.is_empty());
+    }
+
+    #[test]
+    fn a_shared_push_is_sent_and_charged_once() {
+        let transit = Transit { bytes: &Default::default(), limit: 2 << 20 };
+        let push = Response::Push(vec![7; 1 << 20].into());
+        let to = |client| Message::Response { group: 1, client, attachment: 1, response: push.clone() };
+        let sent = Vec::from_iter((0..200).flat_map(|client| [to(client), pushed(client, 1)]));
+        let mut outbox = Outbox::default();
+        let mut assembly = Assembly::default();
+        assert!(sent.iter().all(|message| outbox.push(message.clone(), Some(transit))));
+        let mut received = deliver(&mut outbox, &mut assembly, 10);
+        received.sort_by_key(Message::client);
+        assert!(received == sent && assembly.payloads.is_empty());
+        assert_eq!(transit.room(), 1 << 20);
+    }
+
+    #[test]
+    fn a_large_call_is_assembled_from_its_pieces() {
+        let call = quorate_cache::Call { session: None, requests: vec![7; 200_000].into(), waited_ms: 0 };
+        let sent = Message::Request { group: 1, client: 1, attachment: 1, request: Request::Call(call) };
+        let mut outbox = Outbox::default();
+        outbox.push(sent.clone(), None);
+        assert!(deliver(&mut outbox, &mut Assembly::default(), 3) == [sent]);
     }
 }

@@ -17,6 +17,30 @@ const NO_STREAM: Error = Error::text(
 /// Polls that find nothing are recorded only this often, since each record costs a commit.
 const SEEN_INTERVAL_MS: u64 = 1000;
 
+/// The mutation of each pending entry contains the names of its group and its consumer.
+const MAX_NAME_BYTES: usize = 1024;
+
+/// An estimate of the memory of a pending entry, or of a consumer without its name.
+const RECORD_BYTES: usize = 128;
+
+fn check_name(name: &[u8]) -> Result {
+    if name.len() > MAX_NAME_BYTES {
+        return Err("ERR the name of a group or consumer must not be longer than 1024 bytes".into());
+    }
+    Ok(())
+}
+
+/// Checks that a consumer may exist, and may add this many pending entries. Consumers must be able to drain
+/// a full cache, so they are refused only at twice its memory.
+pub(super) fn admit_consumer(db: &Database, view: Group, name: &[u8], pending: usize) -> Result {
+    check_name(name)?;
+    let bytes = pending * RECORD_BYTES + view.consumer(name).map_or(RECORD_BYTES + 2 * name.len(), |_| 0);
+    if bytes > 0 && (db.table.memory() + bytes) as u64 > db.conditions.memory_limit.saturating_mul(2) {
+        return Err("OOM pending entries would exceed twice this cache's memory; use XACK or COUNT".into());
+    }
+    Ok(())
+}
+
 /// What a consumer's attempt to read or claim has achieved.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Attempt {
@@ -62,6 +86,7 @@ fn parse_options(args: Args, creates: bool) -> Result<(Option<u64>, bool)> {
 }
 
 pub(super) fn create(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    check_name(args[3])?;
     let (entries_read, makes_stream) = parse_options(args, true)?;
     let stream = db.stream(args[2])?;
     let last_delivered = match args[4] {
@@ -110,6 +135,7 @@ pub(super) fn destroy(db: &mut Database, args: Args, reply: &mut Reply) -> Resul
 }
 
 pub(super) fn create_consumer(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    check_name(args[4])?;
     let is_new =
         group_of_subcommand(db.stream(args[2])?.ok_or(NO_STREAM)?, args)?.consumer(args[4]).is_none();
     if is_new {

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use quorate_resp::{Reply, parse_integer};
 use quorate_table::{Edit, Group, Pending, StreamId};
 
-use super::groups::{Attempt, record_attempt};
+use super::groups::{Attempt, admit_consumer, record_attempt};
 use super::{find_group, ids, reply_entry, reply_id, spend_on};
 use crate::args::{Options, integer, is, keyword};
 use crate::command::Args;
@@ -154,6 +154,8 @@ impl Claim {
         let &[_, key, group, consumer, ..] = args else { return Err(SYNTAX) };
         let (stream, view) = find_group(db, key, group, "")?;
         db.spend_bytes((self.claimed.len() + self.deleted.len()) * (group.len() + consumer.len()))?;
+        let added = self.claimed.iter().filter(|(id, _)| self.is_forced && view.pending_entry(*id).is_none());
+        admit_consumer(db, view, consumer, added.count())?;
         reply.array(self.claimed.len());
         for &(id, _) in &self.claimed {
             match stream.get(id).filter(|_| !self.replies_only_ids && !reply.is_full()) {

@@ -9,7 +9,7 @@ use core::ops::Range;
 use quorate_resp::{Reply, encode_request, parse_integer};
 use quorate_table::{Edit, Stream, StreamId, Type};
 
-use super::groups::{Attempt, record_attempt};
+use super::groups::{Attempt, admit_consumer, record_attempt};
 use super::lag::count_delivery;
 use super::{find_group, ids, limit, reply_entries, reply_entry, spend_on};
 use crate::args::Options;
@@ -46,14 +46,7 @@ pub(super) fn xread(db: &mut Database, args: Args, reply: &mut Reply) -> Result 
 }
 
 pub(super) fn xreadgroup(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
-    let read = Read::parse(db, args, true)?;
-    // A later stream may turn out to take long after an earlier one has been changed.
-    let savepoint = (read.keys.len() > 1).then(|| db.savepoint());
-    let outcome = read.run(db, args, reply);
-    if let (Err(Error::Slow), Some(savepoint)) = (&outcome, savepoint) {
-        db.roll_back(savepoint);
-    }
-    outcome
+    Read::parse(db, args, true)?.run(db, args, reply)
 }
 
 fn timeout_ms(word: &[u8], now_ms: u64) -> Result<u64> {
@@ -210,6 +203,8 @@ impl<'a> Read<'a> {
             return Ok(());
         }
         db.spend_bytes(edits.len() * (group.len() + consumer.len()))?;
+        let added = edits.iter().filter(|it| after == UNDELIVERED && matches!(it, Edit::SetPending { .. }));
+        admit_consumer(db, view, consumer, added.count())?;
         let attempt = match after {
             _ if edits.is_empty() => Attempt::FoundNothing,
             UNDELIVERED if !self.skips_pending => Attempt::Acquired,
