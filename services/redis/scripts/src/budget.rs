@@ -9,7 +9,7 @@ use std::cell::Cell;
 use quorate_commands::Abort;
 use rilua::vm::callinfo::CallInfo;
 use rilua::vm::gc::collector::GcPhase;
-use rilua::vm::state::{LuaState, MASK_COUNT};
+use rilua::vm::state::{Gc, LuaState, MASK_COUNT};
 use rilua::{LuaError, LuaResult, Val};
 
 use crate::{running, values};
@@ -29,7 +29,7 @@ thread_local! {
 
 pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
     state.gc.gc_state.gc_threshold = usize::MAX;
-    state.hook.hook_func = values::function(state, on_instructions, &[]);
+    state.hook.hook_func = values::function(state, |state| enforce(state).map(|()| 0), &[]);
     state.hook.hook_mask = MASK_COUNT;
     state.hook.base_hook_count = STEPS_PER_CHECK as i32;
     state.hook.hook_count = STEPS_PER_CHECK as i32;
@@ -65,12 +65,13 @@ pub(crate) fn step(_: &mut LuaState, count: usize) -> LuaResult<()> {
 }
 
 /// Announces an allocation of this size. The announcements add up until the next collection, so a growing
-/// buffer announces only its growth. The growth of a table through `raw_set` must be announced too.
+/// buffer announces only its growth.
 pub(crate) fn charge(state: &mut LuaState, bytes: usize) -> LuaResult<()> {
     if bytes > MAX_BYTES || state.gc.gc_state.total_bytes + bytes > 2 * MAX_BYTES {
         return Err(abort(Abort::Memory));
     }
     state.gc.gc_state.track_alloc(bytes);
+    running::with(|running| running.surplus_bytes = running.surplus_bytes.map(|surplus| surplus + bytes));
     if new_bytes(state) > QUICK_BYTES {
         take_long()?;
         if is_collection_due(state) {
@@ -93,7 +94,8 @@ fn is_collection_due(state: &LuaState) -> bool {
     new_bytes(state) > QUICK_BYTES.max(state.gc.gc_state.estimate / 2)
 }
 
-fn on_instructions(state: &mut LuaState) -> LuaResult<u32> {
+/// Checks the time and the memory, and collects garbage if that is due.
+pub(crate) fn enforce(state: &mut LuaState) -> LuaResult<()> {
     check()?;
     if is_collection_due(state) {
         take_long()?;
@@ -101,28 +103,42 @@ fn on_instructions(state: &mut LuaState) -> LuaResult<u32> {
     }
     let resumers = state.saved_threads.iter().map(|it| stack_bytes(&it.stack, &it.call_stack));
     let stacks = stack_bytes(&state.stack, &state.call_stack) + resumers.sum::<usize>();
-    let used = state.gc.gc_state.estimate + stacks + running::with(|running| running.loaded_bytes);
+    let used = state.gc.gc_state.estimate + stacks + running::with(|running| running.hidden_bytes);
     if used > MAX_BYTES {
         return Err(abort(Abort::Memory));
     }
-    // One instruction, such as a comparison of strings, can take time in proportion to the memory.
+    // One instruction, such as arithmetic on a string, can take time in proportion to the memory.
     state.hook.hook_count = (4 * MAX_BYTES / used).min(STEPS_PER_CHECK) as i32;
-    Ok(0)
+    Ok(())
+}
+
+/// Measures all objects, live or not, as the interpreter counts them when they are made or grow.
+fn object_bytes(gc: &Gc) -> usize {
+    let strings = gc.string_arena.iter().map(|(_, string, _)| string.len());
+    let tables = gc.tables.iter().map(|(_, table, _)| table.estimated_memory());
+    gc.estimate_memory() + strings.chain(tables).sum::<usize>()
 }
 
 /// Frees all garbage, and measures the rest. After a failure the state must not run another script.
 pub(crate) fn collect(state: &mut LuaState) -> LuaResult<()> {
+    // An array keeps its capacity when it shrinks. That shows only as memory that was counted and is missing.
+    running::with(|running| {
+        if let Some(surplus) = running.surplus_bytes {
+            running.hidden_bytes +=
+                state.gc.gc_state.total_bytes.saturating_sub(surplus + object_bytes(&state.gc));
+        }
+    });
     state.gc_singlestep()?;
     while state.gc.gc_state.phase != GcPhase::Pause {
         step(state, 1)?;
         state.gc_singlestep()?;
     }
     let gc = &mut state.gc;
-    let strings = gc.string_arena.iter().map(|(_, string, _)| string.len());
-    let tables = gc.tables.iter().map(|(_, table, _)| table.estimated_memory());
     let threads = gc.threads.iter().map(|(_, it, _)| stack_bytes(&it.stack, &it.call_stack));
     let upvalues = gc.closures.iter().filter_map(|(_, it, _)| Some(size_of_val(&*it.as_lua()?.upvalues)));
-    let bytes = gc.estimate_memory() + strings.chain(tables).chain(threads).chain(upvalues).sum::<usize>();
+    let surplus: usize = threads.chain(upvalues).sum();
+    running::with(|running| running.surplus_bytes = Some(surplus));
+    let bytes = object_bytes(gc) + surplus;
     gc.gc_state.total_bytes = bytes;
     gc.gc_state.estimate = bytes;
     Ok(())

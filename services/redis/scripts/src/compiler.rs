@@ -1,5 +1,5 @@
-//! Compiles source, and never loads bytecode. It adds a check of the budget before each concatenation, since
-//! that one instruction could allocate gigabytes.
+//! Compiles source, and never loads bytecode. It adds a call of a *guard* before each concatenation, which
+//! could allocate gigabytes, and before each comparison that could take seconds on long strings.
 
 use std::panic::resume_unwind;
 use std::thread;
@@ -12,12 +12,14 @@ use rilua::vm::proto::Proto;
 use rilua::vm::state::LuaState;
 use rilua::{LuaError, LuaResult, ProtoRef, Val, runtime_error};
 
-use crate::budget::charge;
-use crate::values::{as_bytes, closure_at, field, function, string};
+use crate::budget::{BYTES_PER_STEP, charge, step};
+use crate::values::{arguments, as_bytes, bytes, closure_at, field, function, results, string};
 
 /// The compiler cannot be interrupted, and some of its work is quadratic in the number of tokens.
 const MAX_TOKENS: usize = 100_000;
 const MAX_SOURCE_BYTES: usize = 4 << 20;
+const MAX_WORK: usize = 30_000_000;
+const LOCALS_PER_FUNCTION: usize = 200;
 
 /// The compiler recurses without a limit along chains such as `a.b.c` or `1 + 2 + 3`. So all but short
 /// sources get a thread whose stack is large enough.
@@ -27,11 +29,14 @@ const BASE_STACK_BYTES: usize = 2 << 20;
 
 const MAX_JUMP: u32 = (1 << 17) - 1;
 
+/// Smaller operands name registers.
+const FIRST_CONSTANT: u32 = 256;
+
 /// Returns the function of a source, which sees the read-only globals.
 pub(crate) fn compile(state: &mut LuaState, source: &[u8], name: &str) -> LuaResult<Val> {
     let mut proto = translate(source, name)?;
-    let guard = function(state, before_concatenation, &[]);
-    link(state, ProtoRef::make_mut(&mut proto), guard)?;
+    let guards = [function(state, before_concatenation, &[]), function(state, before_comparison, &[])];
+    link(state, ProtoRef::make_mut(&mut proto), guards)?;
     let Val::Table(globals) = field(state, Val::Table(state.global), "_G") else {
         return Err(runtime_error("the globals are missing"));
     };
@@ -42,13 +47,44 @@ fn too_long() -> LuaError {
     runtime_error(format!("the source is too long: at most {MAX_TOKENS} tokens and 4 MiB are compiled"))
 }
 
+/// Fails if the compiler might take long. It searches for each name among the locals of all enclosing
+/// functions, and appends each branch to a linked list.
+fn count_tokens(source: &[u8], name: &str) -> LuaResult<usize> {
+    let mut lexer = Lexer::new(source, name);
+    let mut locals = LOCALS_PER_FUNCTION;
+    let mut outer_locals = Vec::new();
+    let mut branches = 0;
+    let mut work = 0;
+    for count in 0..=MAX_TOKENS {
+        match lexer.next().map_or(Token::Eos, |(token, _)| token) {
+            Token::Eos => return Ok(count),
+            Token::Do | Token::If => outer_locals.push(locals),
+            Token::Function => {
+                outer_locals.push(locals);
+                locals += LOCALS_PER_FUNCTION;
+            }
+            Token::End => locals = outer_locals.pop().unwrap_or(locals),
+            Token::Name(_) => work += locals,
+            Token::And | Token::Or | Token::ElseIf | Token::Break => {
+                branches += 1;
+                work += branches / 2;
+            }
+            _ => {}
+        }
+        if work > MAX_WORK {
+            return Err(runtime_error(
+                "the source is too complex: it has too many branches or nested functions",
+            ));
+        }
+    }
+    Err(too_long())
+}
+
 fn translate(source: &[u8], name: &str) -> LuaResult<ProtoRef> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(too_long());
     }
-    let mut lexer = Lexer::new(source, name);
-    let tokens = (0..=MAX_TOKENS).find(|_| matches!(lexer.next(), Ok((Token::Eos, _)) | Err(_)));
-    let tokens = tokens.ok_or_else(too_long)?;
+    let tokens = count_tokens(source, name)?;
     if tokens <= SHORT_TOKENS {
         return rilua::compiler::compile(source, name);
     }
@@ -60,23 +96,28 @@ fn translate(source: &[u8], name: &str) -> LuaResult<ProtoRef> {
     })
 }
 
-fn link(state: &mut LuaState, proto: &mut Proto, guard: Val) -> LuaResult<()> {
+fn link(state: &mut LuaState, proto: &mut Proto, guards: [Val; 2]) -> LuaResult<()> {
     for (index, bytes) in std::mem::take(&mut proto.string_pool) {
         proto.constants[index as usize] = string(state, &bytes);
     }
-    guard_concatenations(proto, guard)?;
-    proto.protos.iter_mut().try_for_each(|inner| link(state, ProtoRef::make_mut(inner), guard))
+    add_guards(state, proto, guards)?;
+    proto.protos.iter_mut().try_for_each(|inner| link(state, ProtoRef::make_mut(inner), guards))
 }
 
-fn guard_concatenations(proto: &mut Proto, guard: Val) -> LuaResult<()> {
+fn add_guards(state: &LuaState, proto: &mut Proto, guards: [Val; 2]) -> LuaResult<()> {
     let mut code = Vec::new();
     let mut lines = Vec::new();
     let mut moved_to = Vec::new();
     let mut jumps = Vec::new();
     let mut is_operand = false;
+    let spare = u32::from(proto.max_stack_size);
+    let may_be_long = |operand: u32| {
+        let Some(index) = operand.checked_sub(FIRST_CONSTANT) else { return true };
+        as_bytes(state, proto.constants[index as usize]).is_some_and(|text| text.len() > BYTES_PER_STEP)
+    };
     for (at, (word, line)) in proto.code.iter().zip(&proto.line_info).enumerate() {
         moved_to.push(code.len());
-        let instruction = Instruction::from_raw(*word);
+        let mut instruction = Instruction::from_raw(*word);
         match (!std::mem::take(&mut is_operand)).then(|| instruction.opcode()) {
             Some(OpCode::Concat) => {
                 // The operands are the topmost registers in use.
@@ -85,6 +126,15 @@ fn guard_concatenations(proto: &mut Proto, guard: Val) -> LuaResult<()> {
                     proto.max_stack_size.max(u8::try_from(free + 1).map_err(|_| too_long())?);
                 code.push(Instruction::a_bx(OpCode::LoadK, free, proto.constants.len() as u32));
                 code.push(Instruction::abc(OpCode::Call, free, 1, 1));
+            }
+            Some(order @ (OpCode::Lt | OpCode::Le))
+                if may_be_long(instruction.b()) && may_be_long(instruction.c()) =>
+            {
+                proto.max_stack_size = u8::try_from(spare + 3).map_err(|_| too_long())?;
+                code.push(Instruction::a_bx(OpCode::LoadK, spare, proto.constants.len() as u32 + 1));
+                code.extend([load(spare + 1, instruction.b()), load(spare + 2, instruction.c())]);
+                code.push(Instruction::abc(OpCode::Call, spare, 3, 3));
+                instruction = Instruction::abc(order, instruction.a(), spare, spare + 1);
             }
             Some(OpCode::Jmp | OpCode::ForLoop | OpCode::ForPrep) => {
                 jumps.push((code.len(), (at + 1).wrapping_add_signed(instruction.sbx() as isize)));
@@ -103,10 +153,25 @@ fn guard_concatenations(proto: &mut Proto, guard: Val) -> LuaResult<()> {
     for at in proto.local_vars.iter_mut().flat_map(|local| [&mut local.start_pc, &mut local.end_pc]) {
         *at = moved_to.get(*at as usize).map_or(code.len(), |moved| *moved) as u32;
     }
-    proto.constants.push(guard);
+    proto.constants.extend(guards);
     proto.code = code.into_iter().map(Instruction::raw).collect();
     proto.line_info = lines;
     Ok(())
+}
+
+fn load(register: u32, operand: u32) -> Instruction {
+    match operand.checked_sub(FIRST_CONSTANT) {
+        Some(index) => Instruction::a_bx(OpCode::LoadK, register, index),
+        None => Instruction::abc(OpCode::Move, register, operand, 0),
+    }
+}
+
+/// Replaces two strings by numbers in the same order, because `rilua` allocates twice for each zero byte.
+fn before_comparison(state: &mut LuaState) -> LuaResult<u32> {
+    let [Val::Str(left), Val::Str(right)] = *arguments(state) else { return Ok(2) };
+    step(state, bytes(state, left).len().min(bytes(state, right).len()) / 8)?;
+    let order = bytes(state, left).cmp(bytes(state, right));
+    results(state, &[Val::Num((order as i8).into()), Val::Num(0.0)])
 }
 
 fn before_concatenation(state: &mut LuaState) -> LuaResult<u32> {

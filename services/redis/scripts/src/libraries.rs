@@ -13,7 +13,6 @@ mod patterns;
 mod strings;
 mod structs;
 mod tables;
-mod values;
 
 use rilua::{Lua, LuaApiMut, LuaResult, RustFn, Val};
 

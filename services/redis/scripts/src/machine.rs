@@ -8,11 +8,12 @@ use rilua::vm::gc::collector::GcPhase;
 use rilua::vm::state::LuaState;
 use rilua::{Lua, LuaApiMut, LuaError, LuaResult, StdLib, Val};
 
-use crate::values::{self, as_bytes, closure_at, set, set_field, string, string_field};
+use crate::values::{self, as_bytes, closure_at, field, set, set_field, string, until_nul};
 use crate::{budget, compiler, libraries, protected, redis, replies, running, sandbox};
 
 const MAX_SCRIPTS: usize = 2_000;
 const MAX_SOURCE_BYTES: usize = 8 << 20;
+const MAX_ERROR_BYTES: usize = 4 << 10;
 
 /// Garbage is collected between two scripts once there is this much.
 const GARBAGE_BYTES: usize = 256 << 10;
@@ -129,17 +130,19 @@ fn evaluate(
 
 /// Returns the text for an error that a script has not caught. Its frames are still on the call stack.
 fn describe(state: &mut LuaState, id: &ScriptId, error: &LuaError) -> Vec<u8> {
+    let cut = |code: &[u8], text: &[u8]| [code, until_nul(&text[..text.len().min(MAX_ERROR_BYTES)])].concat();
     let text = match state.error_object {
         Some(table @ Val::Table(_)) => {
-            string_field(state, table, "err").unwrap_or("ERR unknown error".into())
+            let text = field(state, table, "err");
+            cut(b"", as_bytes(state, text).unwrap_or(b"ERR unknown error"))
         }
-        Some(value) => [b"ERR ", as_bytes(state, value).unwrap_or(value.to_string().as_bytes())].concat(),
-        None => format!("ERR {error}").into(),
+        Some(value) => cut(b"ERR ", as_bytes(state, value).unwrap_or(value.to_string().as_bytes())),
+        None => cut(b"ERR ", error.to_string().as_bytes()),
     };
     let place = (1..=state.ci).rev().find_map(|frame| {
         let proto = &closure_at(state, frame)?.as_lua()?.proto;
         let line = proto.line_info.get(state.call_stack[frame].saved_pc.saturating_sub(1))?;
         Some(format!(" script: {}, on {}:{line}.", id.escape_ascii(), proto.source))
     });
-    [replies::line(&text), place.unwrap_or_default().as_bytes()].concat()
+    [text, place.unwrap_or_default().into()].concat()
 }

@@ -1,12 +1,15 @@
 //! The functions that catch errors: `pcall`, `xpcall` and those of coroutines. None catches an abort.
+//!
+//! On a nearly full stack, the call of the hook itself fails with an error that a script can catch. So
+//! whatever catches an error does the work of the hook.
 
 use rilua::stdlib::{base, coroutine};
 use rilua::vm::callinfo::{CallInfo, LUA_MULTRET};
 use rilua::vm::state::{LuaState, MAXCCALLS};
 use rilua::{LuaResult, Val, runtime_error};
 
-use crate::budget::{charge, check, stack_bytes};
-use crate::values::{closure_at, field, first_argument, function, give, set_functions, throw};
+use crate::budget::{charge, check, enforce, stack_bytes};
+use crate::values::{arg, closure_at, field, function, give, set_functions, throw};
 
 pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
     let globals = Val::Table(state.global);
@@ -19,7 +22,7 @@ pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
 fn pcall(state: &mut LuaState) -> LuaResult<u32> {
     let results = base::lua_pcall(state)?;
     if !state.stack_get(state.base).is_truthy() {
-        check()?;
+        enforce(state)?;
         if let text @ Val::Str(_) = field(state, state.stack_get(state.base + 1), "err") {
             state.stack_set(state.base + 1, text);
         }
@@ -34,12 +37,12 @@ fn xpcall(state: &mut LuaState) -> LuaResult<u32> {
     // A handler that has failed leaves its error and its upvalues behind.
     state.error_object = None;
     state.close_upvalues(state.base);
-    check().map(|()| results)
+    enforce(state).map(|()| results)
 }
 
 /// A coroutine inherits the hook, and the depth of the native stack.
 fn resume(state: &mut LuaState) -> LuaResult<u32> {
-    let Val::Thread(id) = first_argument(state) else { return Err(state.arg_error(1, "coroutine expected")) };
+    let Val::Thread(id) = arg(state, 1) else { return Err(state.arg_error(1, "coroutine expected")) };
     if state.call_depth >= MAXCCALLS {
         return Err(runtime_error("C stack overflow"));
     }
@@ -53,7 +56,11 @@ fn resume(state: &mut LuaState) -> LuaResult<u32> {
         |state: &LuaState| state.gc.threads.get(id).map_or(0, |it| stack_bytes(&it.stack, &it.call_stack));
     let before = size(state);
     let results = coroutine::co_resume(state)?;
-    charge(state, size(state).saturating_sub(before)).map(|()| results)
+    charge(state, size(state).saturating_sub(before))?;
+    if !arg(state, 1).is_truthy() {
+        enforce(state)?;
+    }
+    Ok(results)
 }
 
 /// When a call that was suspended returns, `rilua` leaves the top of the stack after its results, where the

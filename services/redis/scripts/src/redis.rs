@@ -103,7 +103,7 @@ fn call(state: &mut LuaState, throws: bool) -> LuaResult<u32> {
 
 fn error_reply(state: &mut LuaState) -> LuaResult<u32> {
     let given = if let [value] = arguments(state) { as_bytes(state, *value) } else { None };
-    let text = replies::line(given.unwrap_or(BAD_ARGUMENTS));
+    let text = values::until_nul(given.unwrap_or(BAD_ARGUMENTS));
     let mut text = text.strip_prefix(b"-").unwrap_or(text);
     while let [rest @ .., b'\r' | b'\n'] = text {
         text = rest;

@@ -6,7 +6,8 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use crate::values::{
-    self, as_bytes, as_table, field, get, set, set_field, string, string_field, tagged, tagged_string,
+    self, TableRef, as_bytes, as_table, field, get, set, set_field, string, string_field, tagged,
+    tagged_string, until_nul,
 };
 use crate::{budget, running};
 
@@ -52,11 +53,6 @@ pub(crate) fn to_value(state: &mut LuaState, frame: &Frame) -> LuaResult<Val> {
     }
 }
 
-/// Returns the part of a status or an error that Redis sends.
-pub(crate) fn line(text: &[u8]) -> &[u8] {
-    text.split(|byte| *byte == 0).next().unwrap_or(text)
-}
-
 /// Writes a script's result. Tables can be shared or cyclic, so this is under the script's budget.
 pub(crate) fn write(state: &mut LuaState, value: Val, depth: usize, reply: &mut Reply) -> LuaResult<()> {
     budget::step(state, 1 + as_bytes(state, value).map_or(0, <[u8]>::len) / budget::BYTES_PER_STEP)?;
@@ -78,7 +74,7 @@ fn write_table(state: &mut LuaState, table: Val, depth: usize, reply: &mut Reply
             return budget::check();
         }
         for name in ["map", "set"] {
-            if let entries @ Val::Table(_) = field(state, table, name) {
+            if let Val::Table(entries) = field(state, table, name) {
                 return write_entries(state, entries, name == "map", depth, reply);
             }
         }
@@ -93,9 +89,9 @@ fn write_table(state: &mut LuaState, table: Val, depth: usize, reply: &mut Reply
 /// Returns `None` unless the table stands for a single value.
 fn write_scalar(state: &mut LuaState, table: Val, reply: &mut Reply) -> Option<()> {
     if let Some(text) = string_field(state, table, "err") {
-        reply.error(line(&text));
+        reply.error(until_nul(&text));
     } else if let Some(text) = string_field(state, table, "ok") {
-        reply.status(line(&text));
+        reply.status(until_nul(&text));
     } else if let Val::Num(number) = field(state, table, "double") {
         reply.double(number);
     } else if let Some(digits) = string_field(state, table, "big_number") {
@@ -111,7 +107,7 @@ fn write_scalar(state: &mut LuaState, table: Val, reply: &mut Reply) -> Option<(
 
 fn write_entries(
     state: &mut LuaState,
-    table: Val,
+    table: TableRef,
     is_map: bool,
     depth: usize,
     reply: &mut Reply,

@@ -10,8 +10,11 @@ pub(crate) struct Running {
     pub is_resp3: bool,
     /// A panic now would be the engine's, and not the interpreter's.
     pub is_in_command: bool,
-    /// The memory of what `loadstring` has compiled, which the collector cannot measure.
-    pub loaded_bytes: usize,
+    /// Memory that the collector cannot measure: what `loadstring` has compiled, and what tables keep when
+    /// they shrink. It counts until the script ends.
+    pub hidden_bytes: usize,
+    /// The part of the counted memory that belongs to no object. It is known from the first collection on.
+    pub surplus_bytes: Option<usize>,
 }
 
 thread_local! {
@@ -19,7 +22,13 @@ thread_local! {
 }
 
 pub(crate) fn begin(caller: Box<Caller>) {
-    RUNNING.set(Some(Running { caller, is_resp3: false, is_in_command: false, loaded_bytes: 0 }));
+    RUNNING.set(Some(Running {
+        caller,
+        is_resp3: false,
+        is_in_command: false,
+        hidden_bytes: 0,
+        surplus_bytes: None,
+    }));
 }
 
 pub(crate) fn end() -> Running {

@@ -8,7 +8,7 @@ use rilua::vm::metatable::type_tag;
 use rilua::vm::state::LuaState;
 use rilua::{LuaResult, RustFn, Val, runtime_error};
 
-use crate::values::{self, as_table, field, first_argument, get, give, set, set_field, set_functions};
+use crate::values::{self, arg, as_table, field, get, give, set, set_field, set_functions};
 use crate::{budget, compiler, running};
 
 /// All other globals are removed.
@@ -60,7 +60,7 @@ pub(crate) fn seal(state: &mut LuaState) -> LuaResult<Vec<Val>> {
     Ok(views)
 }
 
-/// Returns false if a function that ignores metatables, such as `table.insert`, has written to a view.
+/// Returns false if a function that ignores metatables has written to a view.
 pub(crate) fn is_intact(state: &LuaState, views: &[Val]) -> bool {
     views.iter().all(|view| as_table(state, *view).is_some_and(|view| view.estimated_memory() == 0))
 }
@@ -87,7 +87,7 @@ fn add_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult
 
 /// Returns the table behind the first argument, if that is a view.
 fn viewed(state: &LuaState) -> Option<Val> {
-    let view = first_argument(state);
+    let view = arg(state, 1);
     as_table(state, view)?.metatable()?;
     Some(get(state, Val::Table(state.registry), view)).filter(|table| !table.is_nil())
 }
@@ -101,7 +101,8 @@ fn look_through_view(state: &mut LuaState) -> &mut LuaState {
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
-fn unless_view(state: &mut LuaState, write: RustFn) -> LuaResult<u32> {
+/// Runs a function that writes to its first argument and ignores metatables.
+pub(crate) fn unless_view(state: &mut LuaState, write: RustFn) -> LuaResult<u32> {
     if viewed(state).is_none() {
         return write(state);
     }
@@ -150,7 +151,7 @@ fn load_string(state: &mut LuaState) -> LuaResult<u32> {
     match compiler::compile(state, &source, &name) {
         Ok(function) => {
             let bytes = MAX_NAME_BYTES + source.len() * COMPILED_BYTES_PER_BYTE;
-            running::with(|running| running.loaded_bytes += bytes);
+            running::with(|running| running.hidden_bytes += bytes);
             budget::charge(state, bytes)?;
             give(state, function)
         }

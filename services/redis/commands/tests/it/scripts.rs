@@ -1,5 +1,12 @@
 //! The limits and the sandbox of scripts, and the replication of their texts.
 
+use std::cell::Cell;
+
+use quorate_commands::{Engine, Environment, Interpreter};
+use quorate_protocol::Random;
+use quorate_scripts::Lua;
+use quorate_table::Table;
+
 use crate::common::{Driver, OPERATOR, show};
 
 const TOO_LONG: &str = "may run for 5 seconds";
@@ -50,6 +57,81 @@ fn growing_scripts_change_nothing() {
         local t, s = {}, ('x'):rep(2^20) for i = 1, 200 do t[i] = s end redis.call('mset', unpack(t))
         local function f(...) f(...) end f(unpack({}, 1, 7000))";
     assert_rolled_back(Driver::new(), TOO_LARGE, scripts);
+}
+
+#[test]
+fn memory_is_limited_where_the_stack_has_no_room_for_the_hook() {
+    for catch in ["pcall(g)", "xpcall(g, type)", "coroutine.resume(coroutine.create(g))"] {
+        let script = format!(
+            "local t, e = {{}}, {{}} local function g() while true do t[#t + 1] = {{unpack(e, 1, 7000)}} end end \
+            local function f(n) if n > 0 then pcall(f, n - 1) else while #t < 1000 do {catch} end t = nil end end \
+            f(197)"
+        );
+        // Near the limit the hook is due so often that `g` may get nowhere, and the time ends the script.
+        assert_rolled_back(Driver::with_stopwatch(1_000), "rolled back", &script);
+    }
+}
+
+#[test]
+fn arrays_that_have_shrunk_still_count() {
+    let script = "local t = {} for i = 1, 1000 do t[i] = {unpack({}, 1, 7000)} t[i].x = 1 end";
+    assert_rolled_back(Driver::new(), TOO_LARGE, script);
+    let garbage = "for i = 1, 1000 do local t = {unpack({}, 1, 7000)} end return 1";
+    assert_eq!(eval(&mut Driver::new(), garbage), "1");
+}
+
+#[test]
+fn comparisons_of_strings_count_as_work() {
+    let script = r"local a = ('\0'):rep(2000) for i = 1, 2000 do local _ = a <= a end";
+    assert_rolled_back(Driver::with_stopwatch(5_000), TOO_LONG, script);
+    let script =
+        r"local a, b, x, y = 'a\0a', 'a\0\255', 1, 2 return {a < b, a >= b, a <= a, a < a, x < y, a > 'a'}";
+    assert_eq!(eval(&mut Driver::new(), script), "[1 nil 1 nil 1 1]");
+}
+
+#[test]
+fn errors_keep_their_bytes_and_are_cut_only_in_the_reply() {
+    let mut driver = Driver::new();
+    for throw in ["error(text)", "assert(false, text)"] {
+        let script = format!(r"local text = '\255' return select(2, pcall(function() {throw} end))");
+        assert_eq!(eval(&mut driver, &script), r"'user_script:1: \xff'");
+        assert!(eval(&mut driver, &format!("local text = ('x'):rep(1e5) {throw}")).len() < 5_000);
+    }
+}
+
+#[test]
+fn sources_that_would_compile_for_seconds_are_refused() {
+    let mut driver = Driver::new();
+    expect(&mut driver, &format!("local a return a{}", " or a".repeat(20_000)), "too complex");
+    let nested = format!("{}{}{}", "return function() ".repeat(50), "a() ".repeat(9_999), "end ".repeat(50));
+    expect(&mut driver, &nested, "too complex");
+    expect(&mut driver, &format!("local a {} return 7", "a = function() return a end ".repeat(5_000)), "7");
+}
+
+#[test]
+fn nothing_is_inserted_into_a_library() {
+    expect(&mut Driver::new(), "table.insert(math, 1)", "readonly table");
+}
+
+#[test]
+fn a_panic_in_the_interpreter_ends_only_the_script() {
+    struct Faulty(Cell<u32>);
+
+    impl Environment for Faulty {
+        fn stopwatch_us(&self) -> u64 {
+            assert_ne!(self.0.replace(self.0.get() + 1), 500, "a planted panic");
+            0
+        }
+
+        fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
+            Some(Box::new(Lua::default()))
+        }
+    }
+
+    let mut driver = Driver::locked();
+    driver.engine = Engine::new(Table::new([3, 4]), Box::new(Faulty(Cell::new(0))), Random::new(1));
+    driver.change_leader();
+    assert_rolled_back(driver, "interpreter", "pcall(function() while true do end end)");
 }
 
 #[test]

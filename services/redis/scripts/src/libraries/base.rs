@@ -5,12 +5,46 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
-use super::values::{
-    arg, arg_count, bytes, bytes_arg, element, integer_arg, integer_or, length, reserve, results, step_over,
-    table_arg,
+use crate::values::{
+    Buffer, StringRef, arg, arg_count, bytes, bytes_arg, element, integer_arg, integer_or, length, reserve,
+    results, step_over, string, string_arg, table_arg, throw, to_string, until_nul,
 };
 
-pub(super) const FUNCTIONS: Functions = &[("select", select), ("tonumber", tonumber), ("unpack", unpack)];
+pub(super) const FUNCTIONS: Functions =
+    &[("assert", assert), ("error", error), ("select", select), ("tonumber", tonumber), ("unpack", unpack)];
+
+fn assert(state: &mut LuaState) -> LuaResult<u32> {
+    if arg(state, 1).is_truthy() || arg(state, 2).is_nil() {
+        return base::lua_assert(state);
+    }
+    let text = string_arg(state, 2)?;
+    throw_with_place(state, text, until_nul(bytes(state, text)).len(), 1)
+}
+
+fn error(state: &mut LuaState) -> LuaResult<u32> {
+    let level = integer_or(state, 2, 1)?;
+    match to_string(state, arg(state, 1)) {
+        Some(text) if level > 0 => throw_with_place(state, text, bytes(state, text).len(), level),
+        _ => Err(throw(state, arg(state, 1))),
+    }
+}
+
+/// Throws the start of a text, after the source and the line of the caller at this level.
+fn throw_with_place(state: &mut LuaState, text: StringRef, len: usize, level: i64) -> LuaResult<u32> {
+    // For an empty text, the interpreter's `error` throws just the place.
+    let empty = string(state, b"");
+    state.top = state.base;
+    results(state, &[empty, Val::Num(level as f64)])?;
+    _ = base::lua_error(state);
+    let mut out = Buffer::default();
+    if let Some(Val::Str(place)) = state.error_object.take() {
+        out.push_string(state, place)?;
+    }
+    out.push_part(state, text, 0..len)?;
+    out.finish(state)?;
+    let message = state.pop();
+    Err(throw(state, message))
+}
 
 fn select(state: &mut LuaState) -> LuaResult<u32> {
     let count = arg_count(state) as i64;

@@ -5,10 +5,10 @@ use rilua::error::runtime_error;
 use rilua::vm::state::LuaState;
 
 use super::Functions;
-use super::values::{
+use crate::budget::step;
+use crate::values::{
     Buffer, arg_count, bytes, bytes_arg, integer_arg, number_arg, string_arg, to_unsigned, until_nul,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions = &[("format", format)];
 

@@ -7,11 +7,11 @@ use rilua::{LuaResult, Val};
 use super::Functions;
 use super::base::parse_digits;
 use super::format::{float, take_while};
-use super::values::{
+use crate::budget::step;
+use crate::values::{
     Buffer, TableRef, arg, arg_count, bytes_arg, element, new_string, new_table, next, results, set, shape,
     until_nul,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions = &[
     ("encode", encode),
@@ -190,7 +190,7 @@ impl Parser<'_> {
             };
             loop {
                 let Some((table, key)) = open.pop() else { return Ok(value) };
-                set(self.state, table, key, value)?;
+                set(self.state, Val::Table(table), key, value)?;
                 if self.accept(b',')? {
                     open.push((
                         table,

@@ -7,11 +7,11 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
-use super::values::{
+use crate::budget::step;
+use crate::values::{
     Buffer, StringRef, TableRef, arg, arg_count, bytes, element, integer_arg, integer_or, new_table, next,
     reserve, set, shape, string_arg, substring,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions = &[
     ("pack", pack),
@@ -184,7 +184,12 @@ impl Reader {
                 parent.key = Some(value);
             } else {
                 parent.done += 1;
-                set(state, parent.table, parent.key.take().unwrap_or(Val::Num(parent.done as f64)), value)?;
+                set(
+                    state,
+                    Val::Table(parent.table),
+                    parent.key.take().unwrap_or(Val::Num(parent.done as f64)),
+                    value,
+                )?;
             }
         }
     }

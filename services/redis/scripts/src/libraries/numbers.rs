@@ -6,7 +6,7 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
-use super::values::{arg_count, integer_arg, new_string, number_arg, results};
+use crate::values::{arg_count, integer_arg, new_string, number_arg, results};
 
 pub(super) const BIT: Functions = &[
     ("tobit", |state| fold(state, 1, |word, _| word)),

@@ -9,11 +9,11 @@ use rilua::{LuaResult, Val};
 
 use super::Functions;
 use super::matcher::{Capture, Matcher, Progress};
-use super::values::{
+use crate::budget::step;
+use crate::values::{
     Buffer, StringRef, arg, bytes, integer_or, position_or, results, step_over, string_arg, substring,
     to_string, until_nul,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions =
     &[("find", find), ("match", first_match), ("gmatch", gmatch), ("gfind", gmatch), ("gsub", gsub)];

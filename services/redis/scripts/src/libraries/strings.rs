@@ -6,11 +6,11 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
-use super::values::{
+use crate::budget::charge;
+use crate::values::{
     Buffer, StringRef, arg_count, bytes, bytes_arg, integer_arg, integer_or, new_string, number_arg,
     position_or, reserve, results, string_arg, substring,
 };
-use crate::budget::charge;
 
 pub(super) const FUNCTIONS: Functions = &[
     ("byte", byte),

@@ -7,11 +7,11 @@ use rilua::{LuaResult, Val};
 use super::Functions;
 use super::base::parse_digits;
 use super::format::take_while;
-use super::values::{
+use crate::budget::step;
+use crate::values::{
     Buffer, arg_count, bytes, bytes_arg, integer_or, number_arg, reserve, results, string_arg, substring,
     to_unsigned, until_nul,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions = &[("pack", pack), ("unpack", unpack), ("size", size)];
 

@@ -5,17 +5,18 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
-use super::values::{
+use crate::budget::step;
+use crate::sandbox::unless_view;
+use crate::values::{
     Buffer, TableRef, arg, arg_count, bytes, bytes_arg, call, element, integer_arg, integer_or, length, next,
     results, set_element, step_over, table_arg,
 };
-use crate::budget::step;
 
 pub(super) const FUNCTIONS: Functions = &[
     ("concat", concat),
     ("foreach", foreach),
     ("foreachi", foreachi),
-    ("insert", insert),
+    ("insert", |state| unless_view(state, insert)),
     ("maxn", maxn),
     ("remove", remove),
     ("sort", sort),
