@@ -16,15 +16,18 @@ const MAX_NAME_BYTES: usize = 32;
 /// An error quotes about this much of a request.
 const MAX_QUOTED_BYTES: usize = 128;
 
+/// A command with the category of its group.
+type Slot = Option<(&'static Command, &'static str)>;
+
 /// A hash table with linear probing, which the compiler fills.
-static BY_NAME: [Option<&Command>; SLOTS] = {
+static BY_NAME: [Slot; SLOTS] = {
     let mut slots = [None; SLOTS];
     insert(&mut slots, crate::data::GROUPS);
     insert(&mut slots, crate::server::GROUPS);
     slots
 };
 
-const fn insert(slots: &mut [Option<&Command>; SLOTS], mut groups: &[Group]) {
+const fn insert(slots: &mut [Slot; SLOTS], mut groups: &[Group]) {
     while let [group, later @ ..] = groups {
         let mut commands = group.1;
         while let [command, rest @ ..] = commands {
@@ -32,7 +35,7 @@ const fn insert(slots: &mut [Option<&Command>; SLOTS], mut groups: &[Group]) {
             while slots[slot].is_some() {
                 slot = (slot + 1) % SLOTS;
             }
-            slots[slot] = Some(command);
+            slots[slot] = Some((command, group.0));
             commands = rest;
         }
         groups = later;
@@ -58,9 +61,13 @@ pub fn commands() -> impl Iterator<Item = &'static Command> {
 }
 
 pub(crate) fn by_name(name: &[u8]) -> Option<&'static Command> {
+    find(name).map(|(command, _)| command)
+}
+
+fn find(name: &[u8]) -> Slot {
     let first = (name.len() <= MAX_NAME_BYTES).then(|| first_slot(name))?;
     let mut probed = (first..).map_while(|slot| BY_NAME[slot % SLOTS]);
-    probed.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    probed.find(|(command, _)| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// Finds a command that is served, by a name such as `get` or `config|get`.
@@ -71,20 +78,25 @@ pub(crate) fn by_full_name(name: &[u8]) -> Option<&'static Command> {
 
 /// Returns the category of a command's [`Group`].
 pub(crate) fn subject(command: &Command) -> &'static str {
-    let name = command.name.split('|').next();
-    groups().find(|group| group.1.iter().any(|other| Some(other.name) == name)).map_or("", |group| group.0)
+    command.name.split('|').next().and_then(|name| find(name.as_bytes())).map_or("", |(_, subject)| subject)
 }
 
 /// Returns the ACL categories of a command.
 pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str> {
     let flagged = |flags, name| if command.has(flags) { name } else { "" };
+    let subject = match command.name {
+        "asking" | "command" | "readonly" | "readwrite" | "wait" | "waitaof" => "connection",
+        "pubsub|help" => "",
+        _ if !command.subcommands().is_empty() => "",
+        _ => subject(command),
+    };
     let names = [
-        flagged(READ, "read"),
+        if subject == "scripting" { "" } else { flagged(READ, "read") },
         flagged(WRITE, "write"),
-        subject(command),
+        subject,
         flagged(ADMIN, "admin"),
         if command.has(FAST) { "fast" } else { "slow" },
-        flagged(BLOCKING, "blocking"),
+        if subject == "connection" { "" } else { flagged(BLOCKING, "blocking") },
         flagged(ADMIN | DANGEROUS, "dangerous"),
     ];
     names.into_iter().filter(|name| !name.is_empty())

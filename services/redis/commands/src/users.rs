@@ -1,7 +1,11 @@
 //! Users and logins.
 //!
-//! A hash in the hidden database maps each name to its rules, in the syntax of Redis's ACL. It has only the
-//! SHA-256 of passwords. A new cache has no user, so only an operator gets in.
+//! A hash in the hidden database maps each name to lines of text: the user's id, its own rules in the syntax
+//! of Redis's ACL, and one line for each further selector. It has only the SHA-256 of passwords. A new cache
+//! has no user, so only an operator gets in.
+
+pub(crate) mod log;
+pub(crate) mod selector;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -10,39 +14,108 @@ use alloc::vec::Vec;
 use core::hint::black_box;
 
 use bytes::Bytes;
-use quorate_table::{Hash, Table};
+use quorate_table::{Edit, Hash, SYSTEM, Table};
 use sha2::{Digest, Sha256};
 
-use crate::command::flags::NO_AUTH;
-use crate::command::{Args, Command};
+use self::log::Log;
+use self::selector::{Applied, NameCheck, Selector, is_separator};
+use crate::args::keyword;
 use crate::database::{Database, system_hash};
-use crate::error::{Error, Result};
-use crate::session::Profile;
+use crate::session::{Login, Profile};
 
 pub(crate) const DEFAULT_USER: &[u8] = b"default";
 
 const KEY: &[u8] = b"users";
-const ALL_RIGHTS: &str = "~* &* +@all";
 
-#[derive(Debug, Default)]
-struct User {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct User {
+    /// This tells the user from deleted ones of the same name, whose sessions may still be presented.
+    id: u64,
+    is_enabled: bool,
     needs_no_password: bool,
-    password_hashes: Vec<String>,
+    /// The flag is only shown. Payloads are always validated.
+    skips_sanitizing: bool,
+    pub password_hashes: Vec<String>,
+    pub root: Selector,
+    pub further: Vec<Selector>,
 }
 
 impl User {
-    /// Returns `None` for any rule that cannot be enforced, so that such a user gets no rights at all.
-    fn parse(rules: &[u8]) -> Option<User> {
-        let mut user = User::default();
-        for rule in
-            str::from_utf8(rules).ok()?.strip_prefix("on ")?.strip_suffix(ALL_RIGHTS)?.split_whitespace()
-        {
-            match rule {
-                "nopass" => user.needs_no_password = true,
-                _ => user.password_hashes.push(rule.strip_prefix('#')?.into()),
-            }
-        }
+    pub fn new(db: &Database) -> Self {
+        User { id: db.random() ^ db.conditions.time.now_us, ..User::default() }
+    }
+
+    /// Returns `None` for any rule that cannot be enforced. An unknown command's name is harmless.
+    fn decode(text: &[u8]) -> Option<User> {
+        let any_name: NameCheck = |_, _| Ok(());
+        let mut lines = text.split(|byte| *byte == b'\n');
+        let mut user = User { id: str::from_utf8(lines.next()?).ok()?.parse().ok()?, ..User::default() };
+        lines.next()?.split(is_separator).try_for_each(|rule| user.apply(rule, any_name)).ok()?;
+        user.further = lines.map(|line| Selector::parse(line, any_name).ok()).collect::<Option<_>>()?;
         Some(user)
+    }
+
+    /// Parentheses would be ambiguous here, because a pattern may end with one.
+    fn encode(&self) -> Vec<u8> {
+        [format!("{}\n", self.id).into_bytes(), self.rules_with(b"\n", b"")].concat()
+    }
+
+    pub fn text(&self) -> Vec<u8> {
+        self.rules_with(b" (", b")")
+    }
+
+    fn rules_with(&self, opening: &[u8], closing: &[u8]) -> Vec<u8> {
+        let mut text = (self.flags().join(" ") + " ").into_bytes();
+        self.password_hashes.iter().for_each(|hash| text.extend(format!("#{hash} ").bytes()));
+        text.extend(self.root.text());
+        self.further.iter().for_each(|selector| text.extend([opening, &selector.text(), closing].concat()));
+        text
+    }
+
+    pub fn flags(&self) -> Vec<&'static str> {
+        let mut flags = Vec::from([if self.is_enabled { "on" } else { "off" }]);
+        flags.extend(self.needs_no_password.then_some("nopass"));
+        flags.push(if self.skips_sanitizing { "skip-sanitize-payload" } else { "sanitize-payload" });
+        flags
+    }
+
+    pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        [&self.root].into_iter().chain(&self.further)
+    }
+
+    pub fn apply(&mut self, rule: &[u8], check: NameCheck) -> Applied {
+        match (&*keyword(rule), rule) {
+            (word @ (b"on" | b"off"), _) => self.is_enabled = word == b"on",
+            (b"sanitize-payload", _) => self.skips_sanitizing = false,
+            (b"skip-sanitize-payload", _) => self.skips_sanitizing = true,
+            (word @ (b"nopass" | b"resetpass"), _) => {
+                self.needs_no_password = word == b"nopass";
+                self.password_hashes.clear();
+            }
+            (b"reset", _) => *self = User { id: self.id, ..User::default() },
+            (b"clearselectors", _) => self.further.clear(),
+            (_, [b'>', password @ ..]) => self.add_password(hash_password(password)),
+            (_, [b'#', hash @ ..]) => self.add_password(parse_hash(hash)?),
+            (_, [b'<', password @ ..]) => self.remove_password(&hash_password(password))?,
+            (_, [b'!', hash @ ..]) => self.remove_password(&parse_hash(hash)?)?,
+            (_, [b'(', rules @ .., b')']) => self.further.push(Selector::parse(rules, check)?),
+            _ => self.root.apply(rule, check)?,
+        }
+        Ok(())
+    }
+
+    fn add_password(&mut self, hash: String) {
+        self.needs_no_password = false;
+        if !self.password_hashes.contains(&hash) {
+            self.password_hashes.push(hash);
+        }
+    }
+
+    fn remove_password(&mut self, hash: &str) -> Applied {
+        let at = self.password_hashes.iter().position(|known| known == hash);
+        let at = at.ok_or("The password you are trying to remove from the user does not exist")?;
+        self.password_hashes.remove(at);
+        Ok(())
     }
 
     fn accepts(&self, hash: &str) -> bool {
@@ -50,9 +123,19 @@ impl User {
     }
 }
 
-fn hash_password(password: &[u8]) -> String {
-    let nibbles = Sha256::digest(password).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    let nibbles = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     nibbles.filter_map(|nibble| char::from_digit(nibble.into(), 16)).collect()
+}
+
+fn hash_password(password: &[u8]) -> String {
+    hex(&Sha256::digest(password))
+}
+
+fn parse_hash(word: &[u8]) -> Result<String, &'static str> {
+    (word.len() == 64 && word.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')))
+        .then(|| String::from_utf8_lossy(word).into())
+        .ok_or("The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters")
 }
 
 fn equal_in_constant_time(first: &str, second: &str) -> bool {
@@ -60,52 +143,75 @@ fn equal_in_constant_time(first: &str, second: &str) -> bool {
     first.len() == second.len() && difference == 0
 }
 
-/// Stores the password of the default user. An empty one lets everybody in.
-pub(crate) fn set_default_password(db: &mut Database, password: &[u8]) {
-    let login = if password.is_empty() { "nopass".into() } else { format!("#{}", hash_password(password)) };
-    db.set_system_field(KEY, DEFAULT_USER, format!("on {login} {ALL_RIGHTS}").as_bytes());
+#[derive(Debug, Default)]
+pub(crate) struct Users {
+    by_name: BTreeMap<Vec<u8>, User>,
+    pub log: Log,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Users(BTreeMap<Vec<u8>, User>);
-
 impl Users {
+    /// A user whose text cannot be decoded is disabled and has no rights.
     pub fn read(table: &Table) -> Self {
         let stored = system_hash(table, KEY).into_iter().flat_map(Hash::iter);
-        Users(stored.filter_map(|(name, rules)| Some((name.into(), User::parse(rules)?))).collect())
+        let users = stored.map(|(name, text)| (name.into(), User::decode(text).unwrap_or_default()));
+        Users { by_name: users.collect(), log: Log::default() }
+    }
+
+    pub fn all(&self) -> &BTreeMap<Vec<u8>, User> {
+        &self.by_name
     }
 
     pub fn contains(&self, name: &[u8]) -> bool {
-        self.0.contains_key(name)
+        self.by_name.contains_key(name)
+    }
+
+    pub fn store(&mut self, db: &mut Database, name: &[u8], user: User) {
+        db.set_system_field(KEY, name, &user.encode());
+        self.by_name.insert(name.into(), user);
+    }
+
+    /// Returns true if there was such a user.
+    pub fn delete(&mut self, db: &mut Database, name: &[u8]) -> bool {
+        self.by_name.remove(name).inspect(|_| db.write_in(SYSTEM, KEY, Edit::RemoveField(name))).is_some()
+    }
+
+    /// Replaces the passwords of the default user. An empty one lets everybody in. So that no cache stays
+    /// locked, an operator also enables the user, and gives it all rights if it has no command at all.
+    pub fn set_default_password(&mut self, db: &mut Database, password: &[u8], is_operator: bool) {
+        let mut user = self.by_name.remove(DEFAULT_USER).unwrap_or_default();
+        user.needs_no_password = password.is_empty();
+        user.password_hashes = Vec::from_iter((!password.is_empty()).then(|| hash_password(password)));
+        user.is_enabled |= is_operator;
+        if is_operator && !user.selectors().any(Selector::has_any_command) {
+            user.root = Selector::unrestricted();
+        }
+        self.store(db, DEFAULT_USER, user);
     }
 
     /// Returns true if the default user has no password.
     pub fn needs_no_password(&self) -> bool {
-        self.0.get(DEFAULT_USER).is_some_and(|user| user.needs_no_password)
+        self.by_name.get(DEFAULT_USER).is_some_and(|user| user.needs_no_password)
     }
 
     pub fn log_in_without_password(&self, profile: &mut Profile) {
         if profile.user.is_none() && self.needs_no_password() {
-            profile.user = Some(Bytes::from_static(DEFAULT_USER));
+            profile.user = self.authenticate(DEFAULT_USER, b"");
         }
     }
 
-    pub fn log_in(&self, profile: &mut Profile, name: &[u8], password: &[u8]) -> Result {
+    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Login> {
         let hash = hash_password(password);
-        if !self.0.get(name).is_some_and(|user| user.accepts(&hash)) {
-            return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
-        }
-        profile.user = Some(Bytes::copy_from_slice(name));
-        Ok(())
+        let user = self.by_name.get(name).filter(|user| user.is_enabled && user.accepts(&hash))?;
+        Some(Login { name: Bytes::copy_from_slice(name), id: user.id })
+    }
+
+    /// Returns the user as which a client has logged in, unless it has been deleted.
+    pub fn of(&self, profile: &Profile) -> Option<&User> {
+        let login = profile.user.as_ref()?;
+        self.by_name.get(&login.name[..]).filter(|user| user.id == login.id)
     }
 
     pub fn is_logged_in(&self, profile: &Profile) -> bool {
-        profile.origin.is_operator || profile.user.as_ref().is_some_and(|name| self.contains(name))
-    }
-
-    /// Checks that a client may make a request.
-    pub fn check(&self, profile: &Profile, command: &Command, _: Args) -> Result {
-        let is_allowed = command.has(NO_AUTH) || self.is_logged_in(profile);
-        is_allowed.then_some(()).ok_or(Error::text("NOAUTH Authentication required."))
+        profile.origin.is_operator || self.of(profile).is_some()
     }
 }

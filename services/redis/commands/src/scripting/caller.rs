@@ -7,6 +7,7 @@ use quorate_protocol::Random;
 use quorate_resp::Reply;
 use quorate_table::Table;
 
+use crate::access::Source;
 use crate::command::Args;
 use crate::command::flags::{DENY_OOM, NO_SCRIPT, WRITE};
 use crate::database::QUICK_WORK;
@@ -53,9 +54,13 @@ impl Caller {
     }
 
     /// Returns whether the client has the rights for a request, or `None` if there is no such command.
-    pub fn is_allowed(&self, args: &[&[u8]]) -> Option<bool> {
+    pub fn is_allowed(&mut self, args: &[&[u8]]) -> Option<bool> {
         let command = args.first().and_then(|_| look_up(args).ok())?;
-        Some(self.engine.users.check(&self.client.profile, command, args).is_ok())
+        let denial = self.engine.denial(&self.client.profile, command, args);
+        if denial == Err(Error::Slow) {
+            self.abort = Some(Abort::Time);
+        }
+        Some(denial == Ok(None))
     }
 
     /// Executes a request, and writes its result or its error to an empty reply.
@@ -79,11 +84,7 @@ impl Caller {
         if command.has(NO_SCRIPT) {
             return Err("ERR This Redis command is not allowed from script".into());
         }
-        if let Err(error) = self.engine.users.check(&self.client.profile, command, args) {
-            let Error::Reply(text) = &error else { return Err(error) };
-            let reason = text.strip_prefix(b"NOPERM ").unwrap_or(text);
-            return Err(Error::joined(&[b"ERR ACL failure in script: ", reason]));
-        }
+        self.engine.authorize(&self.client, command, args, Source::Script)?;
         if self.flags.is_read_only && (command.has(WRITE) || matches!(command.name, "publish" | "spublish")) {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
@@ -130,7 +131,7 @@ impl Engine {
         let deadline_us = self.script_deadline_us()?;
         let max_footprint = footprint(&self.db.table).saturating_add(self.db.reply_limit());
         let savepoint = self.db.savepoint();
-        let choices = (client.profile.db, client.profile.is_resp3);
+        let choices = (client.profile.db, client.profile.is_resp3, client.profile.is_read_only);
 
         let empty = || Box::new(Engine::new(Table::new([0, 0]), Box::new(()), Random::new(0)));
         let mut engine = self.scripting.stand_in.take().unwrap_or_else(empty);
@@ -148,7 +149,7 @@ impl Engine {
         swap(self, &mut caller.engine);
         self.scripting.stand_in = Some(caller.engine);
         *client = caller.client;
-        (client.profile.db, client.profile.is_resp3) = choices;
+        (client.profile.db, client.profile.is_resp3, client.profile.is_read_only) = choices;
 
         // The time counts against the call's later requests. This script need not be repeated for it.
         let elapsed_us = self.environment.stopwatch_us().saturating_sub(began_us);

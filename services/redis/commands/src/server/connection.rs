@@ -62,8 +62,8 @@ fn select(_: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) ->
 fn auth(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     match args {
         [_, _] if engine.users.needs_no_password() => return Err(NEEDLESS_PASSWORD),
-        [_, password] => engine.users.log_in(&mut client.profile, DEFAULT_USER, password)?,
-        [_, user, password] => engine.users.log_in(&mut client.profile, user, password)?,
+        [_, password] => engine.log_in(client, args[0], DEFAULT_USER, password)?,
+        [_, user, password] => engine.log_in(client, args[0], user, password)?,
         _ => return Err(SYNTAX),
     }
     reply.ok();
@@ -94,7 +94,7 @@ fn hello(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
         };
     }
     if let Some((user, password)) = login {
-        engine.users.log_in(&mut client.profile, user, password)?;
+        engine.log_in(client, args[0], user, password)?;
     }
     if !engine.users.is_logged_in(&client.profile) {
         return Err(HELLO_WITHOUT_LOGIN);

@@ -1,0 +1,232 @@
+//! Decides which requests a user may make. One of its selectors must allow the whole request.
+
+mod keys;
+
+use alloc::vec::Vec;
+
+use self::keys::needed_access;
+use crate::args::is;
+use crate::channels::Topic;
+use crate::command::flags::NO_AUTH;
+use crate::command::{Args, Command};
+use crate::database::Database;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::glob;
+use crate::registry::categories;
+use crate::server::clients::{describe, user_of};
+use crate::session::{Client, Profile};
+use crate::users::User;
+use crate::users::log::Incident;
+use crate::users::selector::{READS, Selector};
+
+const MAX_LOGGED_BYTES: usize = 1024;
+
+const CHANGED_MEANWHILE: &[u8] =
+    b"NOPERM ACLs rules changed between the moment the transaction was accumulated \
+    and the EXEC call. This command is no longer allowed for the following reason: no permission to ";
+
+/// What makes a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Client,
+    Exec,
+    Script,
+}
+
+/// What is forbidden, with its position in the request. The greatest denial of all selectors is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Denial {
+    Command,
+    Key(usize),
+    Channel(usize),
+}
+
+impl Denial {
+    /// Returns the kind and the name of what is forbidden.
+    fn object<'a>(self, command: &Command, args: Args<'a>) -> (&'static str, &'a [u8]) {
+        match self {
+            Denial::Command => ("command", command.name.as_bytes()),
+            Denial::Key(at) => ("key", args[at]),
+            Denial::Channel(at) => ("channel", args[at]),
+        }
+    }
+
+    pub fn explain(self, user: &[u8], command: &Command, args: Args) -> Vec<u8> {
+        let (kind, name) = self.object(command, args);
+        let verb: &[u8] = if self == Denial::Command { b"run" } else { b"access" };
+        [b"User ", user, b" has no permissions to ", verb, b" the '", name, b"' ", kind.as_bytes()].concat()
+    }
+
+    fn error(self, user: &[u8], command: &Command, args: Args, source: Source) -> Error {
+        let prefix: &[u8] = match source {
+            Source::Client => b"NOPERM ",
+            Source::Exec => CHANGED_MEANWHILE,
+            Source::Script => b"ERR ACL failure in script: ",
+        };
+        let reason: &[u8] = match (source, self) {
+            (Source::Exec, Denial::Command) => b"execute the command or subcommand",
+            (Source::Exec, Denial::Key(_)) => b"touch the specified keys",
+            (Source::Exec, Denial::Channel(_)) => b"access one of the channels used as arguments",
+            (_, Denial::Command) => &self.explain(user, command, args),
+            (_, Denial::Key(_)) => b"No permissions to access a key",
+            (_, Denial::Channel(_)) => b"No permissions to access a channel",
+        };
+        Error::joined(&[prefix, reason])
+    }
+}
+
+/// A pattern that is too costly to match allows nothing. As in Redis, no star matches the empty name.
+fn covers(pattern: &[u8], name: &[u8]) -> bool {
+    name.is_empty() == pattern.is_empty() && glob::matches(pattern, name, &mut 0) == Ok(true)
+}
+
+impl Selector {
+    fn allows_command(&self, command: &Command, args: Args) -> bool {
+        let container = command.name.split('|').next().unwrap_or_default().as_bytes();
+        let applies = |name: &[u8]| match (name, name.strip_prefix(container)) {
+            ([b'@', category @ ..], _) => categories(command).any(|own| is(category, own)),
+            (_, Some([b'|', first @ ..])) => args.get(1).is_some_and(|word| word.eq_ignore_ascii_case(first)),
+            _ => name == container,
+        };
+        let rule = self.commands.iter().rfind(|rule| applies(&rule.0));
+        command.has(NO_AUTH) || rule.map_or(self.allows_by_default, |rule| rule.1)
+    }
+
+    fn allows_key(&self, key: &[u8], needed: u8) -> bool {
+        self.keys.iter().any(|(pattern, access)| access & needed == needed && covers(pattern, key))
+    }
+
+    /// A subscriber's pattern must be literally one of the selector's.
+    fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
+        self.has_all_channels()
+            || self.channels.iter().any(|own| if is_pattern { own == name } else { covers(own, name) })
+    }
+
+    fn denial(&self, db: &Database, command: &Command, args: Args) -> Result<Option<Denial>> {
+        let spend = |patterns: usize, at: usize| db.spend(patterns.saturating_mul(1 + args[at].len() / 16));
+        db.spend(1 + self.commands.len() / 4)?;
+        if !self.allows_command(command, args) {
+            return Ok(Some(Denial::Command));
+        }
+        let mut outcome = Ok(None);
+        command.for_each_key(args, &mut |at| {
+            // A script may ask about a request that is too short.
+            if at < args.len() && matches!(outcome, Ok(None)) && !self.has_all_keys() {
+                let is_allowed = || self.allows_key(args[at], needed_access(command, args, at));
+                outcome = spend(self.keys.len(), at).map(|()| (!is_allowed()).then_some(Denial::Key(at)));
+            }
+        });
+        let channels = match command.name {
+            "publish" | "spublish" => 1..args.len().min(2),
+            "subscribe" | "ssubscribe" | "psubscribe" => 1..args.len(),
+            _ => return outcome,
+        };
+        for at in channels {
+            spend(self.channels.len(), at)?;
+            if !self.allows_channel(args[at], command.name == "psubscribe") {
+                return Ok(Some(Denial::Channel(at)));
+            }
+        }
+        outcome
+    }
+}
+
+impl User {
+    /// Returns why the user may not make a request. Fails only with [`Error::Slow`].
+    pub fn denial(&self, db: &Database, command: &Command, args: Args) -> Result<Option<Denial>> {
+        let mut greatest = Denial::Command;
+        for selector in self.selectors() {
+            let Some(denial) = selector.denial(db, command, args)? else { return Ok(None) };
+            greatest = greatest.max(denial);
+        }
+        Ok(Some(greatest))
+    }
+}
+
+impl Engine {
+    /// Checks that a client may make a request, and logs it if not.
+    pub(crate) fn authorize(
+        &mut self,
+        client: &Client,
+        command: &Command,
+        args: Args,
+        source: Source,
+    ) -> Result {
+        let Some(denial) = self.denial(&client.profile, command, args)? else { return Ok(()) };
+        self.log_denial(client, user_of(client), denial.object(command, args), source)?;
+        Err(denial.error(user_of(client), command, args, source))
+    }
+
+    /// Returns why a client may not make a request. Fails if it has not logged in.
+    pub(crate) fn denial(&self, profile: &Profile, command: &Command, args: Args) -> Result<Option<Denial>> {
+        match self.users.of(profile) {
+            _ if profile.origin.is_operator || command.has(NO_AUTH) => Ok(None),
+            Some(user) if user.root.is_unrestricted() => Ok(None),
+            Some(user) => user.denial(&self.db, command, args),
+            None => Err("NOAUTH Authentication required.".into()),
+        }
+    }
+
+    /// Returns true if a request may also read keys that it does not name.
+    #[allow(dead_code, reason = "it is for the patterns of `SORT`, and for commands that observe all keys")]
+    pub(crate) fn may_read_all_keys(&self, profile: &Profile, command: &Command, args: Args) -> Result<bool> {
+        for selector in self.users.of(profile).into_iter().flat_map(User::selectors) {
+            let reads_all =
+                selector.keys.iter().any(|(pattern, access)| pattern == b"*" && access & READS != 0);
+            if reads_all && selector.denial(&self.db, command, args)?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(profile.origin.is_operator)
+    }
+
+    /// Returns true if a client must be closed, because its user is gone or has lost one of its channels.
+    pub(crate) fn is_revoked(&self, client: &Client) -> bool {
+        match self.users.of(&client.profile) {
+            _ if client.profile.origin.is_operator => false,
+            Some(user) if user.root.has_all_channels() => false,
+            Some(user) => client.all_subscriptions().filter(|it| it.0 != Topic::Monitor).any(|(topic, name)| {
+                !user.selectors().any(|selector| selector.allows_channel(&name, topic == Topic::Pattern))
+            }),
+            None => client.profile.user.is_some(),
+        }
+    }
+
+    /// Logs a client in. `command` is the name of the command that does so.
+    pub(crate) fn log_in(
+        &mut self,
+        client: &mut Client,
+        command: &[u8],
+        name: &[u8],
+        password: &[u8],
+    ) -> Result {
+        let Some(login) = self.users.authenticate(name, password) else {
+            self.log_denial(client, name, ("auth", command), Source::Client)?;
+            return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
+        };
+        client.profile.user = Some(login);
+        // Otherwise a subscriber could keep a channel for good by becoming a user that never had it.
+        client.closes |= self.is_revoked(client);
+        Ok(())
+    }
+
+    fn log_denial(
+        &mut self,
+        client: &Client,
+        user: &[u8],
+        denied: (&'static str, &[u8]),
+        source: Source,
+    ) -> Result {
+        let context = match source {
+            Source::Script => "lua",
+            _ if client.profile.is_in_transaction => "multi",
+            _ => "toplevel",
+        };
+        let cut = |name: &[u8]| name[..name.len().min(MAX_LOGGED_BYTES)].to_vec();
+        let incident = Incident { reason: denied.0, context, object: cut(denied.1), user: cut(user) };
+        let client = describe(self, client)?.trim_end().into();
+        self.users.log.add(incident, client, self.db.now_ms());
+        Ok(())
+    }
+}
