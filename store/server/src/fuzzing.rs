@@ -15,13 +15,20 @@
 
 mod batches;
 mod client;
+mod commands;
 mod cores;
 mod files;
 mod image;
 mod json;
 mod kafka;
+mod links;
+mod lua;
+mod mutations;
 mod peer;
+mod rdb;
 mod requests;
+mod resp;
+mod sessions;
 mod shard;
 mod snapshot;
 #[cfg(test)]
@@ -39,16 +46,23 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 20] = [
     Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
+    Target { name: "commands", run: commands::run, seeds: commands::seeds },
     Target { name: "cores", run: cores::run, seeds: cores::seeds },
     Target { name: "files", run: files::run, seeds: files::seeds },
     Target { name: "image", run: image::run, seeds: image::seeds },
     Target { name: "json", run: json::run, seeds: json::seeds },
     Target { name: "kafka", run: kafka::run, seeds: kafka::seeds },
+    Target { name: "links", run: links::run, seeds: links::seeds },
+    Target { name: "lua", run: lua::run, seeds: lua::seeds },
+    Target { name: "mutations", run: mutations::run, seeds: mutations::seeds },
     Target { name: "peer", run: peer::run, seeds: peer::seeds },
+    Target { name: "rdb", run: rdb::run, seeds: rdb::seeds },
     Target { name: "requests", run: requests::run, seeds: requests::seeds },
+    Target { name: "resp", run: resp::run, seeds: resp::seeds },
+    Target { name: "sessions", run: sessions::run, seeds: sessions::seeds },
     Target { name: "shard", run: shard::run, seeds: shard::seeds },
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
     Target { name: "tls", run: tls::run, seeds: tls::seeds },
