@@ -50,6 +50,11 @@ tests:
       - {series: 'quorate_streams_group_lag_records{group="steady"}', values: 900000x40}
       - {series: 'process_open_fds{job="quorate"}', values: 79x40}
       - {series: 'process_max_fds{job="quorate"}', values: 100x40}
+      - {series: 'quorate_cache_full{cache="jobs"}', values: 0x40}
+      - {series: 'quorate_cache_has_leader{cache="jobs"}', values: 1x40}
+      - {series: 'quorate_cache_damaged{cache="jobs"}', values: 0x40}
+      - {series: 'quorate_cache_loading{cache="jobs"}', values: 0x40}
+      - {series: 'quorate_cache_listening{cache="jobs"}', values: 1x40}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
   - name: past every limit
@@ -95,6 +100,11 @@ tests:
       - {series: 'quorate_streams_group_lag_records{group="g",instance="b"}', values: _x25 102501+100x15}
       - {series: 'process_open_fds{job="quorate"}', values: 81x40}
       - {series: 'process_max_fds{job="quorate"}', values: 100x40}
+      - {series: 'quorate_cache_full{cache="jobs"}', values: 1x40}
+      - {series: 'quorate_cache_has_leader{cache="jobs"}', values: 0x40}
+      - {series: 'quorate_cache_damaged{cache="jobs"}', values: 1x40}
+      - {series: 'quorate_cache_loading{cache="jobs"}', values: 1x40}
+      - {series: 'quorate_cache_listening{cache="jobs"}', values: 0x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -123,3 +133,8 @@ tests:
           - {labels: '{alertname="QuorateProducersWait"}', value: 1}
           - {labels: '{alertname="QuorateKafkaRequestsFail"}', value: 1}
           - {labels: '{alertname="QuorateConsumersFallBehind"}', value: 1}
+          - {labels: '{alertname="QuorateCacheFull"}', value: 1}
+          - {labels: '{alertname="QuorateCacheNoLeader"}', value: 1}
+          - {labels: '{alertname="QuorateCacheDamaged"}', value: 1}
+          - {labels: '{alertname="QuorateCacheLoading"}', value: 1}
+          - {labels: '{alertname="QuorateCachePortClosed"}', value: 1}

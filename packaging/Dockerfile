@@ -14,6 +14,6 @@ COPY --from=build /source/target/dist/quorate /usr/bin/quorate
 COPY --from=build --chown=65532:65532 /data /data
 ENV ETCD_DATA_DIR=/data/member
 VOLUME /data
-EXPOSE 2379 2380 2381 9092
+EXPOSE 2379 2380 2381 6379 9092
 ENTRYPOINT ["quorate"]
 CMD ["serve"]

@@ -1,5 +1,6 @@
 # Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379,
-# and Kafka's clients quorate-client:9092.
+# and Kafka's clients quorate-client:9092. A cache that is created with --port 6379 is at quorate-client:6379;
+# add the port of each further cache to both services.
 #
 #   kubectl apply -f quorate.yaml
 #
@@ -19,6 +20,7 @@ spec:
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
     - {name: kafka, port: 9092}
+    - {name: cache, port: 6379}
 ---
 apiVersion: v1
 kind: Service
@@ -30,6 +32,7 @@ spec:
   ports:
     - {name: client, port: 2379}
     - {name: kafka, port: 9092}
+    - {name: cache, port: 6379}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -94,6 +97,8 @@ spec:
             - --advertise-kafka-urls=http://$(POD).quorate.$(NAMESPACE).svc:9092
             - --initial-cluster=quorate-0=http://quorate-0.quorate:2380,quorate-1=http://quorate-1.quorate:2380,quorate-2=http://quorate-2.quorate:2380
             - --initial-cluster-token=quorate
+            # For all caches together. Raise the memory's request and limit with it.
+            - --cache-memory=1GB
             - --auto-compaction-retention=1h
           env:
             - name: POD
@@ -107,9 +112,11 @@ spec:
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
             - {name: kafka, containerPort: 9092}
-          # Clients are sent here only while the member can read with a majority.
+            - {name: cache, containerPort: 6379}
+          # Clients are sent here only while the member can read with a majority. A rolling update, and the disruption
+          # budget, also wait until it has loaded its caches.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?include=caches", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
@@ -120,7 +127,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            requests: {cpu: 500m, memory: 512Mi}
+            requests: {cpu: 500m, memory: 1536Mi}
             limits: {memory: 4Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -154,3 +154,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The consumer group {{ $labels.group }} is {{ $value | humanize }} records behind, and its lag grows."
+      - alert: QuorateCacheFull
+        expr: max by (job, cache) (quorate_cache_full) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cache {{ $labels.cache }} is nearly full and can evict nothing: at its limit it refuses writes."
+      - alert: QuorateCacheNoLeader
+        expr: quorate_cache_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader of the cache {{ $labels.cache }}."
+      - alert: QuorateCacheDamaged
+        expr: quorate_cache_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its replica of the cache {{ $labels.cache }}."
+      - alert: QuorateCacheLoading
+        expr: quorate_cache_loading == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is still loading the cache {{ $labels.cache }}."
+      - alert: QuorateCachePortClosed
+        expr: quorate_cache_listening == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open the port of the cache {{ $labels.cache }}."

@@ -60,8 +60,9 @@ export class Console {
 
   /** The list that is open, if one is. */
   get #list() {
-    const { leases, users, keyspaces, buckets, objects, access, topics } = this.shown.data;
+    const { leases, users, keyspaces, buckets, objects, access, topics, caches } = this.shown.data;
     const lists = new Map(Object.entries({ leases, users, keyspaces, buckets: this.route.key ? objects.list : buckets, access }));
+    if (this.route.view === "caches") return caches.list;
     return this.route.view === "topics" ? topics.list : lists.get(this.route.view);
   }
 
@@ -153,6 +154,7 @@ export class Console {
       this.opened = opened;
       this.home.data.objects.open(route.view === "buckets" ? path : "");
       this.home.data.topics.open(route.view === "topics" ? path : "");
+      this.home.data.caches.open(route.view === "caches" ? path : "");
       // A question must not outlive the page that it is about.
       const actions = [...this.scopes.values()].flatMap(({ data }) => Object.values(data.actions));
       for (const action of actions) if (action.asked) action.clear();

@@ -1,9 +1,9 @@
-// The address of what is shown: `#cluster`, `#keys/` and a key, `#buckets/` and a bucket with a prefix, or `#topics/` and a
-// topic with a partition. Their bytes are percent-encoded.
+// The address of what is shown: `#cluster`, `#keys/` and a key, `#buckets/` and a bucket with a prefix, `#topics/` and a
+// topic with a partition, or `#caches/` and a cache. Their bytes are percent-encoded.
 
 /** In the order of the buttons. */
 export const VIEWS = /** @type {const} */ ([
-  "cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "topics", "repairs",
+  "cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "topics", "caches", "repairs",
 ]);
 
 /** @typedef {typeof VIEWS[number]} ViewName */
@@ -28,7 +28,7 @@ export function parseHash(hash) {
   const [name = "", ...rest] = hash.replace(/^#/u, "").split("/");
   const view = VIEWS.find((known) => known === name) ?? "cluster";
   const encoded = rest.join("/");
-  if (!["keys", "buckets", "topics"].includes(view) || encoded === "") return { view, key: null };
+  if (!["keys", "buckets", "topics", "caches"].includes(view) || encoded === "") return { view, key: null };
   const bytes = encoded.match(/%[0-9a-f]{2}|[^%]/giu) ?? [];
   const key = bytes.map((part) => (part.length === 3 ? Number.parseInt(part.slice(1), 16) : part.charCodeAt(0) % 256));
   return { view, key: Uint8Array.from(key) };

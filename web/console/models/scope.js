@@ -2,6 +2,7 @@
 
 import { Api } from "../api.js";
 import { Action } from "./action.js";
+import { Caches } from "./caches.js";
 import { Keys } from "./keys.js";
 import { List, readAccessKeys, readBuckets, readKeyspaces, readLeases, readUsers } from "./lists.js";
 import { Live } from "./live.js";
@@ -44,6 +45,7 @@ export class Scope {
       access: new List(() => readAccessKeys(api), changed),
       objects: new Objects(api, changed),
       topics: new Topics(api, changed),
+      caches: new Caches(api, changed),
       actions: {
         drain: new Action(changed),
         keyspace: new Action(changed),

@@ -3,6 +3,7 @@
 import { h } from "../dom.js";
 import { VIEWS } from "../route.js";
 import { accessView, bucketsView } from "./buckets.js";
+import { cachesView } from "./caches.js";
 import { clusterView } from "./cluster.js";
 import { keysView } from "./keys.js";
 import { keyspacesView } from "./keyspaces.js";
@@ -98,6 +99,8 @@ function service(console) {
       return route.key ? objectsView(words, home.data.objects, home.data.actions.object) : bucketsView(words, cluster, home);
     case "access":
       return accessView(words, home);
+    case "caches":
+      return cachesView(words, cluster.known.members, home.data.caches);
     case "repairs":
       return repairsView(words, cluster);
     default:

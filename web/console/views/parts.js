@@ -98,3 +98,11 @@ export function loaded(words, list, draw) {
   if (list.isDenied) return h("p.soft", {}, words.denied);
   return [problem(words, list.error), list.content ? draw(list.content) : list.error === "" && h("p.soft", {}, words.loading)];
 }
+
+/**
+ * @param {string} title
+ * @param {import('../dom.js').Child[]} children
+ */
+export function card(title, ...children) {
+  return h("section.card", { "aria-label": title }, h("h2", {}, title), children);
+}

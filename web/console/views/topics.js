@@ -3,7 +3,7 @@
 import { fromText, spell } from "../bytes.js";
 import { h } from "../dom.js";
 import { keyHash } from "../route.js";
-import { button, loaded, preview, problem, size, table } from "./parts.js";
+import { button, card, loaded, preview, problem, size, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
 /** @typedef {import('../models/topics.js').Topic} Topic */
@@ -44,14 +44,6 @@ export function topicsView(words, { all, one }) {
     ),
     groupsCard(words, all, groups),
   ]);
-}
-
-/**
- * @param {string} title
- * @param {import('../dom.js').Child[]} children
- */
-function card(title, ...children) {
-  return h("section.card", { "aria-label": title }, h("h2", {}, title), children);
 }
 
 /**

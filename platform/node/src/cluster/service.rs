@@ -83,6 +83,11 @@ pub trait Service: Any + Send + Sync {
         None
     }
 
+    /// Returns the groups whose replicas on this member run, but have not loaded what they need to serve.
+    fn unloaded_groups(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
+
     fn metrics(&self) -> Vec<Family> {
         Vec::new()
     }

@@ -3,6 +3,7 @@
 //! Reports are collected only on request. A member runs one survey at a time, and callers share its result,
 //! so that health probes and metrics scrapes cannot multiply the traffic between members.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -152,7 +153,11 @@ impl Cluster {
         let _ = timeout(SPACE_TIMEOUT, self.measure_disks()).await;
         let [data_disk, files_disk] = *self.surveys.disks.lock();
         let all = Vec::from_iter(self.first.all_others().into_iter().chain([Arc::clone(&self.first)]));
-        let replicas = all.iter().filter_map(|replica| Some((replica.id, replica.report()?))).collect();
+        let mut replicas = BTreeMap::from_iter(all.iter().filter_map(|it| Some((it.id, it.report()?))));
+        // A replica that could not serve names itself as lagging: it votes, but does not count as current.
+        for group in self.services().iter().flat_map(|service| service.unloaded_groups()) {
+            replicas.entry(group).and_modify(|replica| replica.lagging.push(NodeId(self.member())));
+        }
         let machines = all.iter().filter_map(|replica| replica.machine());
         let undecided = machines.flat_map(|machine| machine.undecided_groups()).collect();
         Some(MemberReport { replicas, blocks: self.blocks_report(), data_disk, files_disk, undecided })

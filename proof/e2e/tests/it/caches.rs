@@ -1,11 +1,15 @@
 //! Caches on real members, through Redis's protocol and `quorate cache`.
 
+mod backups;
 mod client;
 mod commands;
 mod dev;
 mod failures;
 mod limits;
+mod monitoring;
+mod moving;
 mod outages;
+mod reads;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::Value;

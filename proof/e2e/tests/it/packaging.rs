@@ -25,6 +25,9 @@ pub const MONITORING: [&str; 2] = ["monitoring/alerts.yaml", "monitoring/dashboa
 /// The prefix of the metrics that need topics. `topics::operation` checks those, on its cluster.
 pub const TOPIC_METRICS: &str = "quorate_streams_";
 
+/// The same for caches, and `caches::monitoring`.
+pub const CACHE_METRICS: &str = "quorate_cache_";
+
 /// Returns the names of all metrics that occur in a file.
 pub fn named_metrics(file: &str) -> BTreeSet<String> {
     let text = read(file);
@@ -54,7 +57,8 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     for file in MONITORING {
         let named = named_metrics(file);
         assert!(named.len() > 10, "{file}: {named:?}");
-        let is_missing = |name: &&String| !known.contains(name.as_str()) && !name.starts_with(TOPIC_METRICS);
+        let needs_service = |name: &str| name.starts_with(TOPIC_METRICS) || name.starts_with(CACHE_METRICS);
+        let is_missing = |name: &&String| !known.contains(name.as_str()) && !needs_service(name);
         let missing: Vec<&String> = named.iter().filter(is_missing).collect();
         assert!(missing.is_empty(), "{file}: no metric is called {missing:?}");
     }

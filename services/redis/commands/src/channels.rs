@@ -18,9 +18,11 @@ pub(crate) enum Topic {
     Channel,
     Pattern,
     ShardChannel,
+    /// All commands. The name is empty.
+    Monitor,
 }
 
-pub(crate) const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::ShardChannel];
+pub(crate) const TOPICS: [Topic; 4] = [Topic::Channel, Topic::Pattern, Topic::ShardChannel, Topic::Monitor];
 
 #[derive(Debug, Default)]
 pub(crate) struct Channels([BTreeMap<Bytes, BTreeSet<ClientId>>; TOPICS.len()]);
@@ -55,6 +57,11 @@ impl Message {
         reply.push(words.len());
         words.iter().for_each(|word| reply.bulk(word));
         Message { resp2: reply.into_bytes().into(), resp3: None }
+    }
+
+    /// Takes bytes that are the same in both protocols.
+    pub fn raw(bytes: Bytes) -> Self {
+        Message { resp2: bytes.clone(), resp3: Some(bytes) }
     }
 
     pub fn encoded(&mut self, is_resp3: bool) -> Bytes {

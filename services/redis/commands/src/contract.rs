@@ -41,6 +41,16 @@ pub enum Postponed {
     Slow,
 }
 
+/// Requests that are offered to the follower on the client's own member.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalCall<'a> {
+    pub client: ClientId,
+    pub session: &'a [u8],
+    pub requests: &'a [u8],
+    /// The member can reach a leader.
+    pub has_leader: bool,
+}
+
 /// The result of executing the first requests of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
@@ -55,9 +65,13 @@ pub struct Answer {
     pub is_tracking: bool,
     /// The connection ends after these replies.
     pub closes: bool,
+    /// A follower may answer the client's reads.
+    pub reads_locally: bool,
 }
 
-layout!(struct Answer { consumed, replies, session; flags is_authenticated, is_subscribed, is_tracking, closes });
+layout!(struct Answer {
+    consumed, replies, session; flags is_authenticated, is_subscribed, is_tracking, closes, reads_locally
+});
 
 /// A change of the encoded session, which a connection keeps in order to present it to the next leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -130,6 +144,8 @@ pub struct Facts {
     pub replicas: Vec<(String, u16)>,
     /// The names of the running members that do not listen on the cache's port.
     pub not_listening: Vec<String>,
+    /// The connections that this member takes for all its caches together.
+    pub max_clients: usize,
     pub process_id: u32,
     pub resident_bytes: u64,
 }

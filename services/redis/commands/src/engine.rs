@@ -1,12 +1,14 @@
 //! Executes the calls of clients, and says what each response must wait for.
 
 mod blocking;
+mod commits;
 mod dispatch;
+mod following;
 mod prefetch;
 mod upkeep;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::{Drain, Vec};
 
 use bytes::Bytes;
@@ -21,10 +23,12 @@ use crate::database::{Counters, Database, Effect};
 use crate::environment::Environment;
 use crate::interpreter::Scripting;
 use crate::session::Client;
-use crate::settings::{Durability, Settings};
+use crate::settings::{Durability, Reads, Settings};
+use crate::slow_log::SlowLog;
 use crate::users::Users;
 use crate::waits::Waits;
 use crate::watches::Watches;
+pub(crate) use commits::Fate;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -38,6 +42,7 @@ pub struct Engine {
     /// The client whose call is being executed is taken out of its place meanwhile.
     pub(crate) clients: BTreeMap<ClientId, Option<Box<Client>>>,
     pub(crate) settings: Settings,
+    pub(crate) slow_log: SlowLog,
     pub(crate) users: Users,
     pub(crate) scripting: Scripting,
     pub(crate) environment: Box<dyn Environment>,
@@ -52,6 +57,10 @@ pub struct Engine {
     /// The earliest time of the next round of expiry and eviction.
     upkeep_ms: u64,
     epoch: u64,
+    /// The position up to which the table is committed.
+    committed: u64,
+    /// The clients that are or were blocked until a position is committed.
+    pub(crate) commit_waits: BTreeSet<(u64, ClientId)>,
 }
 
 impl Engine {
@@ -60,6 +69,7 @@ impl Engine {
             db: Database::new(table, random),
             clients: BTreeMap::new(),
             settings: Settings::default(),
+            slow_log: SlowLog::default(),
             users: Users::default(),
             scripting: Scripting::default(),
             environment,
@@ -70,6 +80,8 @@ impl Engine {
             responses: Vec::new(),
             upkeep_ms: 0,
             epoch: 0,
+            committed: 0,
+            commit_waits: BTreeSet::new(),
         }
     }
 
@@ -95,6 +107,19 @@ impl Engine {
         &self.settings
     }
 
+    pub fn key_count(&self) -> usize {
+        (0..DATABASES).map(|db| self.db.table.len(db)).sum()
+    }
+
+    /// Returns false if the policy protects all keys from eviction.
+    pub fn can_evict(&self) -> bool {
+        match self.settings.eviction {
+            Eviction::None => false,
+            Eviction::AllKeysLru | Eviction::AllKeysLfu | Eviction::AllKeysRandom => true,
+            _ => (0..DATABASES).any(|db| self.db.table.expiring(db) > 0),
+        }
+    }
+
     pub fn client_count(&self) -> usize {
         self.clients.len()
     }
@@ -102,6 +127,7 @@ impl Engine {
     /// Begins to execute calls. All that the table contains must be committed.
     pub fn lead(&mut self, epoch: u64, now_ms: u64) {
         self.epoch = epoch;
+        self.committed = self.db.table.position();
         self.db.has_published = false;
         self.leading_since_ms = now_ms;
         self.db.system_changed_at = 0;
@@ -111,6 +137,7 @@ impl Engine {
     /// Forgets all clients, and all data that are not replicated. The table must have been rolled back.
     pub fn follow(&mut self) {
         self.clients.clear();
+        self.commit_waits.clear();
         self.scripting = Scripting::default();
         self.pinned_bytes = 0;
         self.db.watches = Watches::default();
@@ -124,23 +151,29 @@ impl Engine {
     }
 
     /// Reads the settings and the users from the hidden database.
-    pub(crate) fn read_system(&mut self) {
+    pub fn read_system(&mut self) {
+        self.users = Users::read(&self.db.table);
+        self.read_settings();
+    }
+
+    pub(crate) fn read_settings(&mut self) {
         self.settings = Settings::read(&self.db.table);
         self.db.evicts = self.settings.eviction != Eviction::None;
-        self.users = Users::read(&self.db.table);
         self.db.table.set_volatile(self.settings.durability == Durability::None);
     }
 
     /// Adds a client with the session that its connection presents. A subscriber that may have missed a
-    /// message gets no further one, and is closed by its first answer.
+    /// message gets no further one, and is closed by its first answer. So is a client whose user or channel
+    /// has been taken away.
     ///
     /// # Errors
     /// Fails if the session cannot be decoded.
     pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
         let mut client = Client::restore(id, session, now_ms)?;
         self.detach(id);
+        client.written_at = self.db.table.position();
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
-        if client.is_subscribed() && (self.db.has_published || has_skipped_epoch) {
+        if client.is_subscribed() && (self.db.has_published || has_skipped_epoch) || self.is_revoked(&client) {
             self.unsubscribe_all(&mut client);
             client.closes = true;
         }
@@ -225,8 +258,10 @@ impl Engine {
             if rest.len() == unfetched && !after.is_empty() {
                 unfetched = prefetch::prefetch(&self.db.table, client.profile.db, rest);
             }
-            if let Some(rewritten) = rewritten.as_ref().filter(|_| rest.len() == requests.len()) {
-                split_request(rewritten, &mut args);
+            if let Some(rewritten) = rewritten.as_ref().filter(|_| rest.len() == requests.len())
+                && split_request(rewritten, &mut args).is_none()
+            {
+                return Ok(Some(Response::Closed));
             }
             let earlier_responses = self.pending.len();
             let dispatched = self.dispatch(client, request, &args, &mut reply);
@@ -271,6 +306,7 @@ impl Engine {
             is_subscribed: client.is_subscribed(),
             is_tracking: false,
             closes: client.closes,
+            reads_locally: self.reads_of(client) != Reads::Linearizable,
         })
     }
 

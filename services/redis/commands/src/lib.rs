@@ -14,7 +14,7 @@
 //! | behaviour | `registry`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
 //! | description of a command | `command` |
 //! | engine | `engine`, `environment`, `interpreter` |
-//! | state of the server | `session`, `settings`, `users` |
+//! | state of the server | `session`, `settings`, `slow_log`, `users` |
 //! | state that all commands see | `database`, `channels`, `waits`, `watches` |
 //! | vocabulary | `contract`, `error`, `args`, `float`, `glob` |
 //!
@@ -44,13 +44,15 @@ mod scripting;
 mod server;
 mod session;
 mod settings;
+mod slow_log;
 mod users;
 mod waits;
 mod watches;
 
 pub use command::Command;
 pub use contract::{
-    Answer, ClientId, Conditions, Facts, Outgoing, Postponed, Reason, Response, SessionUpdate, UnixTime,
+    Answer, ClientId, Conditions, Facts, LocalCall, Outgoing, Postponed, Reason, Response, SessionUpdate,
+    UnixTime,
 };
 pub use database::Counters;
 pub use engine::Engine;
@@ -59,4 +61,4 @@ pub use interpreter::{Abort, Caller, Interpreter, ScriptId};
 pub use registry::{commands, is_repeatable, may_block};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session};
-pub use settings::{Durability, Settings};
+pub use settings::{Durability, Reads, Settings};

@@ -1,13 +1,18 @@
 //! The commands that also see the clients, the settings and the users.
 
-mod clients;
+mod acl;
+pub(crate) mod clients;
 mod config;
 mod connection;
+mod consistency;
+mod diagnostics;
 mod info;
 mod introspection;
 mod pubsub;
 mod refusals;
+mod sentinel;
 pub(crate) mod transaction;
+pub(crate) mod transfer;
 
 use crate::command::Group;
 
@@ -17,11 +22,16 @@ pub const REDIS_VERSION: &str = "7.2.11";
 pub(crate) static GROUPS: &[Group] = &[
     ("connection", connection::COMMANDS),
     ("connection", clients::COMMANDS),
+    ("connection", consistency::COMMANDS),
     ("connection", introspection::COMMANDS),
     ("transaction", transaction::COMMANDS),
     ("pubsub", pubsub::COMMANDS),
     ("scripting", crate::scripting::COMMANDS),
+    ("", acl::COMMANDS),
     ("", config::COMMANDS),
+    ("", diagnostics::COMMANDS),
     ("", info::COMMANDS),
+    ("", sentinel::COMMANDS),
+    ("", transfer::COMMANDS),
     ("", refusals::COMMANDS),
 ];

@@ -36,11 +36,18 @@ pub struct Origin {
     pub is_operator: bool,
 }
 
+/// The user as which a client has logged in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Login {
+    pub name: Bytes,
+    pub id: u64,
+}
+
 /// The small parts of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
     pub origin: Origin,
-    pub user: Option<Bytes>,
+    pub user: Option<Login>,
     pub db: Db,
     pub name: Bytes,
     pub library: Bytes,
@@ -55,6 +62,8 @@ pub(crate) struct Profile {
     pub skips_next_reply: bool,
     /// Only `TOUCH` counts as a use of a key for eviction.
     pub never_touches: bool,
+    /// The client has said `READONLY`, so any replica may answer its reads.
+    pub is_read_only: bool,
 }
 
 /// What a leader needs in order to continue without a gap where an earlier one has stopped.
@@ -64,6 +73,10 @@ pub(crate) struct Bookmark {
     pub epoch: u64,
     /// This replaces the first unanswered request. It is an `XREAD` with ids in place of `$`.
     pub request: Option<Bytes>,
+    /// The epoch of the oldest write that was answered before its commit, and that no `WAIT` has confirmed.
+    pub unconfirmed_epoch: Option<u64>,
+    /// The client has been told that this write may be lost.
+    pub is_doubt_reported: bool,
 }
 
 #[derive(Debug)]
@@ -77,12 +90,14 @@ enum Change {
 }
 
 layout!(struct Origin { address, local_address, is_operator });
+layout!(struct Login { name, id });
 layout!(struct Profile {
     origin, user, db, name, library, library_version;
-    flags is_resp3, is_in_transaction, is_doomed, is_watching, is_muted, skips_next_reply, never_touches
+    flags is_resp3, is_in_transaction, is_doomed, is_watching, is_muted, skips_next_reply, never_touches,
+    is_read_only
 });
-layout!(struct Bookmark { epoch, request });
-layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel });
+layout!(struct Bookmark { epoch, request, unconfirmed_epoch; flags is_doubt_reported });
+layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel, 3 => Monitor });
 layout!(enum Change "session" {
     0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed),
     3 => Bookmark(bookmark)
@@ -122,6 +137,8 @@ pub(crate) struct Client {
     pub closes: bool,
     pub attached_ms: u64,
     pub active_ms: u64,
+    /// The client's writes in this epoch are committed once this position is.
+    pub written_at: u64,
     pub last_command: &'static str,
     pub wait: Option<Box<Wait>>,
     subscriptions: [BTreeSet<Bytes>; TOPICS.len()],
@@ -265,9 +282,21 @@ mod tests {
     }
 
     #[test]
+    fn logins_keep_their_encoding() {
+        let samples = [super::Login { name: "x".into(), id: 2 }];
+        check("tests/encodings/logins-level-6.txt", &Form::of(|login| format!("{login:?}")), samples);
+    }
+
+    #[test]
     fn bookmarks_keep_their_encoding() {
-        let samples =
-            [None, Some("x".into())].map(|request| Change::Bookmark(Bookmark { epoch: 2, request }));
+        let samples = [false, true].map(|is_set| {
+            Change::Bookmark(Bookmark {
+                epoch: 2,
+                request: is_set.then(|| "x".into()),
+                unconfirmed_epoch: is_set.then_some(1),
+                is_doubt_reported: is_set,
+            })
+        });
         check("tests/encodings/bookmarks-level-6.txt", &Form::of(|change| format!("{change:?}")), samples);
     }
 }

@@ -26,6 +26,16 @@ pub enum Durability {
     None,
 }
 
+/// How current the data of a read must be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    #[default]
+    Linearizable,
+    /// It has all that was committed this many milliseconds ago.
+    Bounded(u64),
+    Any,
+}
+
 const DURABILITIES: &[(&str, Durability)] =
     &[("sync", Durability::Sync), ("async", Durability::Async), ("none", Durability::None)];
 
@@ -43,9 +53,27 @@ const POLICIES: &[(&str, Eviction)] = &[
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     pub durability: Durability,
+    pub reads: Reads,
     pub eviction: Eviction,
     /// A limit below the memory that the operator has given the cache.
     pub max_memory: Option<u64>,
+    pub(crate) slow_log: SlowLogSettings,
+}
+
+/// The slow log does not count towards the cache's memory, so it stays within a few megabytes.
+const MAX_SLOW_LOG_ENTRIES: i64 = 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SlowLogSettings {
+    /// Nothing is logged if this is negative.
+    pub threshold_us: i64,
+    pub max_entries: usize,
+}
+
+impl Default for SlowLogSettings {
+    fn default() -> Self {
+        SlowLogSettings { threshold_us: 10_000, max_entries: 128 }
+    }
 }
 
 impl Settings {
@@ -62,6 +90,14 @@ impl Settings {
 
     pub fn durability_name(&self) -> &'static str {
         DURABILITIES.iter().find(|choice| choice.1 == self.durability).map_or("", |choice| choice.0)
+    }
+
+    pub fn reads_name(&self) -> String {
+        match self.reads {
+            Reads::Linearizable => "linearizable".into(),
+            Reads::Bounded(ms) => format!("bounded={ms}"),
+            Reads::Any => "any".into(),
+        }
     }
 
     pub fn eviction_name(&self) -> &'static str {
@@ -109,8 +145,17 @@ const fn derived(name: &'static str) -> Parameter {
 
 pub(crate) static PARAMETERS: &[Parameter] = &[
     stored("durability", "sync", |settings, word| choose(&mut settings.durability, DURABILITIES, word)),
+    stored("reads", "linearizable", set_reads),
     stored("maxmemory-policy", "noeviction", |settings, word| choose(&mut settings.eviction, POLICIES, word)),
     stored("maxmemory", "0", set_max_memory),
+    stored("slowlog-log-slower-than", "10000", |settings, word| {
+        settings.slow_log.threshold_us = parse_between(word, -1, i64::MAX)?;
+        Ok(settings.slow_log.threshold_us.to_string())
+    }),
+    stored("slowlog-max-len", "128", |settings, word| {
+        settings.slow_log.max_entries = parse_between(word, 0, MAX_SLOW_LOG_ENTRIES)? as usize;
+        Ok(settings.slow_log.max_entries.to_string())
+    }),
     Parameter { name: "requirepass", default: "", kind: Kind::Password },
     // Only a cache without users takes this one, so only one of several concurrent creations succeeds.
     Parameter { name: "first-requirepass", default: "", kind: Kind::Password },
@@ -134,7 +179,9 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     derived("appendonly"),
     derived("appendfsync"),
     derived("port"),
-    fixed("maxclients", "10000"),
+    derived("maxclients"),
+    fixed("latency-monitor-threshold", "0"),
+    fixed("latency-tracking", "no"),
     fixed("cluster-enabled", "no"),
     fixed("databases", "16"),
     fixed("notify-keyspace-events", ""),
@@ -156,10 +203,27 @@ fn choose<T: Copy>(setting: &mut T, choices: &[(&str, T)], word: &[u8]) -> Resul
     Ok(name.into())
 }
 
+fn set_reads(settings: &mut Settings, word: &[u8]) -> Result<String, String> {
+    let bound = |word: &[u8]| u64::try_from(parse_integer(word.strip_prefix(b"bounded=")?)?).ok();
+    settings.reads = match &*keyword(word) {
+        b"linearizable" => Reads::Linearizable,
+        b"any" => Reads::Any,
+        word => Reads::Bounded(bound(word).ok_or("argument must be linearizable, bounded=MS or any")?),
+    };
+    Ok(settings.reads_name())
+}
+
 fn set_max_memory(settings: &mut Settings, word: &[u8]) -> Result<String, String> {
     let bytes = parse_memory(word).ok_or("argument must be a memory value")?;
     settings.max_memory = (bytes > 0).then_some(bytes);
     Ok(bytes.to_string())
+}
+
+fn parse_between(word: &[u8], min: i64, max: i64) -> Result<i64, String> {
+    match parse_integer(word).ok_or("argument couldn't be parsed into an integer")? {
+        number if (min..=max).contains(&number) => Ok(number),
+        _ => Err(format!("argument must be between {min} and {max} inclusive")),
+    }
 }
 
 fn parse_memory(word: &[u8]) -> Option<u64> {

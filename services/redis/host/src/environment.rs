@@ -8,6 +8,7 @@ use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
 use quorate_node::process;
 use quorate_scripts::Lua;
+use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::shared::Shared;
 use crate::time::monotonic_us;
@@ -38,6 +39,7 @@ impl MemberEnvironment {
                 .filter_map(address)
                 .collect(),
             not_listening: shared.not_listening(entry),
+            max_clients: shared.connections.get().map_or(0, |connections| connections.usage().limit),
             process_id: std::process::id(),
             resident_bytes: process::resident_bytes_and_cpu_ms().0,
         })
@@ -53,8 +55,19 @@ impl Environment for MemberEnvironment {
         Some(Box::new(Lua::default()))
     }
 
+    fn fill_secret(&self, secret: &mut [u8]) -> bool {
+        SystemRandom::new().fill(secret).is_ok()
+    }
+
     fn log_for_script(&self, message: &[u8]) {
         tracing::debug!(group = ?self.group, "a script logs: {}", message.escape_ascii());
+    }
+
+    fn replica_count(&self) -> usize {
+        let Some(shared) = self.shared.upgrade() else { return 1 };
+        let directory = shared.cluster.directory();
+        let found = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.group);
+        found.map_or(1, |(_, entry)| entry.replicas.len().saturating_sub(entry.joining.len()))
     }
 
     fn facts(&self) -> Facts {

@@ -12,6 +12,7 @@
 //! | `route` | cache, also without a replica here | its leader, and this member's sessions |
 //! | `runner`, `journal` | replica | the `Cache`; the group's state |
 //! | `link` | other member and direction | a tunnel |
+//! | `export` | journal that is being saved | a checkpoint |
 //! | `shared` | member | threads, time, and the tables of routes and links |
 //!
 //! Invariants:
@@ -22,12 +23,15 @@
 
 mod client;
 mod environment;
+mod figures;
+mod export;
 mod frontend;
 mod health;
 mod inbox;
 mod journal;
 mod link;
 mod mailbox;
+mod metrics;
 mod pushes;
 mod reports;
 mod route;
@@ -39,5 +43,6 @@ mod threads;
 mod time;
 mod transit;
 
+pub use link::Message as LinkMessage;
 pub use runner::is_running_cache;
 pub use service::{RedisBuilder, RedisService, Unavailable};

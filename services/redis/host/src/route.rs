@@ -124,6 +124,10 @@ impl Route {
         self.runner.lock().clone()
     }
 
+    pub fn has_leader(&self) -> bool {
+        !self.state.lock().claims.is_empty()
+    }
+
     pub fn join(&self, client: ClientId) -> Arc<Mailbox<Mail>> {
         let mailbox = Arc::new(Mailbox::default());
         let mut state = self.state.lock();

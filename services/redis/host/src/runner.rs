@@ -12,21 +12,23 @@ mod driver;
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_cache::{Address, Input, Request};
+use quorate_commands::{Answer, LocalCall};
 use tokio::task::spawn_blocking;
 
+use crate::figures::Figures;
 use crate::inbox::{self, Inbox};
 use crate::journal::JournalHost;
 use crate::route::Route;
 use crate::shared::Shared;
 use crate::threads::yield_to_ready;
-use crate::time::Alarm;
+use crate::time::{Alarm, monotonic_ms};
 pub use driver::is_running_cache;
 use driver::{Driver, Next};
 
@@ -38,10 +40,12 @@ const FOLLOWER_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct Runner {
     pub inbox: Arc<Inbox>,
+    pub journal: Weak<JournalHost>,
     /// Why the replica cannot load its table, if that is so.
     pub damage: Mutex<Option<String>>,
     /// `None` once the replica has stopped.
     driver: Mutex<Option<Driver>>,
+    figures: Mutex<Figures>,
     is_stopping: AtomicBool,
 }
 
@@ -49,8 +53,10 @@ impl Runner {
     pub fn new(shared: &Arc<Shared>, route: &Arc<Route>, journal: &Arc<JournalHost>) -> Arc<Runner> {
         Arc::new_cyclic(|runner| Runner {
             inbox: Arc::clone(&journal.inbox),
+            journal: Arc::downgrade(journal),
             damage: Mutex::default(),
             driver: Mutex::new(Some(Driver::new(shared, route, journal, runner))),
+            figures: Mutex::default(),
             is_stopping: false.into(),
         })
     }
@@ -69,9 +75,31 @@ impl Runner {
         self.inbox.push([Input::Request(address, request)]);
     }
 
+    /// Offers a call to this replica as a follower. It is pending if another thread has the cache.
+    pub fn read_locally(&self, call: LocalCall) -> Poll<Option<Answer>> {
+        if call.requests.len() + call.session.len() > inbox::LONG_BYTES {
+            return Poll::Ready(None);
+        }
+        for _ in 0..LOCK_ATTEMPTS {
+            if let Some(mut driver) = self.driver.try_lock() {
+                return Poll::Ready(driver.as_mut().and_then(|driver| driver.read_locally(call)));
+            }
+            std::hint::spin_loop();
+        }
+        Poll::Pending
+    }
+
     /// Returns true if the replica could stop now without leaving the outcome of a call open.
     pub fn is_settled(&self) -> bool {
         self.driver.try_lock().is_some_and(|driver| driver.as_ref().is_none_or(Driver::is_settled))
+    }
+
+    /// Returns the current figures, or those of the last turn if the cache is busy.
+    pub fn figures(&self) -> Figures {
+        if let Some(Some(driver)) = self.driver.try_lock().as_deref() {
+            self.figures.lock().update(driver.cache(), monotonic_ms());
+        }
+        *self.figures.lock()
     }
 
     pub fn stop(&self) {
@@ -107,6 +135,10 @@ impl Runner {
     }
 
     fn turn(&self, may_take_long: bool) -> Next {
-        self.driver.lock().as_mut().expect("only the task removes the driver").turn(may_take_long)
+        let mut driver = self.driver.lock();
+        let driver = driver.as_mut().expect("only the task removes the driver");
+        let next = driver.turn(may_take_long);
+        self.figures.lock().update(driver.cache(), monotonic_ms());
+        next
     }
 }

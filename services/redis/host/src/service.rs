@@ -3,26 +3,27 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_budget::Connections;
 use quorate_cache::Journal;
 use quorate_commands::Origin;
 use quorate_config::Config;
 use quorate_kv::{Directory, GroupKind};
 use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
 use quorate_node::groups::GroupId;
+use quorate_node::metrics::family::Family;
 use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::{Frontend, GroupPorts, Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
 
+use crate::export::{self, ExportCalls};
 use crate::frontend::{self, CacheFrontend};
 use crate::journal::JournalHost;
 use crate::link;
@@ -56,11 +57,7 @@ impl ServiceBuilder for RedisBuilder {
     }
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
-        Arc::new(RedisService {
-            shared: Shared::new(cluster),
-            ports: Mutex::default(),
-            connections: OnceLock::new(),
-        })
+        Arc::new(RedisService { shared: Shared::new(cluster), ports: Mutex::default() })
     }
 }
 
@@ -68,8 +65,6 @@ pub struct RedisService {
     shared: Arc<Shared>,
     /// `None` while the service is not running.
     ports: Mutex<Option<GroupPorts>>,
-    /// Created with the first port, since it takes file descriptors from the other services.
-    connections: OnceLock<Arc<Connections>>,
 }
 
 impl RedisService {
@@ -90,6 +85,24 @@ impl RedisService {
         }
     }
 
+    /// Returns a part of a cache's journal from one of its `replicas`, and the cursor of the next part. The
+    /// cursors before the first part and after the last are empty.
+    ///
+    /// # Errors
+    /// Fails if the cache has no leader, or if the member that has sent the earlier parts is lost.
+    pub async fn export(
+        &self,
+        group: GroupId,
+        replicas: Vec<u64>,
+        from: Bytes,
+    ) -> Result<(Bytes, Bytes), Unavailable> {
+        let shared = Arc::clone(&self.shared);
+        // A call between members must not be dropped early.
+        let fetch = async move { export::fetch(&shared, group, &replicas, from).await };
+        let fetched = self.shared.cluster.node.runtime.spawn(fetch).await;
+        fetched.unwrap_or_else(|_| Err("the member stops".into())).map_err(Unavailable)
+    }
+
     /// Returns why this member's replica of a cache cannot load its data, if that is so.
     pub fn damage(&self, group: GroupId) -> Option<String> {
         self.runner(group)?.damage.lock().clone()
@@ -100,7 +113,8 @@ impl RedisService {
     }
 
     fn frontend(&self, route: &Arc<Route>) -> Arc<dyn Frontend> {
-        let connections = self.connections.get_or_init(|| frontend::connections(&self.shared.cluster.node));
+        let connections =
+            self.shared.connections.get_or_init(|| frontend::connections(&self.shared.cluster.node));
         Arc::new(CacheFrontend {
             shared: Arc::clone(&self.shared),
             route: Arc::clone(route),
@@ -151,6 +165,9 @@ impl Service for RedisService {
             shared.threads().near(0, number).spawn(link::serve(Arc::clone(&shared), number, tunnel));
         };
         self.shared.cluster.node.peers.set_tunnels(Purpose::Sessions, Some(Box::new(take)));
+        let shared = Arc::clone(&self.shared);
+        let answer = move |request| export::answer(Arc::clone(&shared), request);
+        self.shared.cluster.rpc.serve::<ExportCalls, _>(&self.shared.cluster.node.runtime, answer);
         Vec::new()
     }
 
@@ -215,6 +232,16 @@ impl Service for RedisService {
 
     fn group_sockets(&self) -> usize {
         self.ports.lock().as_ref().map_or(0, GroupPorts::sockets)
+    }
+
+    fn unloaded_groups(&self) -> Vec<GroupId> {
+        let is_loaded = |group| self.runner(group).is_some_and(|runner| runner.figures().is_loaded);
+        let groups = self.shared.all_routes().into_iter().map(|route| route.group);
+        groups.filter(|group| !is_loaded(*group) || self.damage(*group).is_some()).collect()
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        crate::metrics::families(&self.shared)
     }
 
     fn hand_over(&self) {

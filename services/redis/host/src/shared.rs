@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use quorate_budget::Connections;
 use quorate_commands::ClientId;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
@@ -31,6 +32,8 @@ pub struct Shared {
     pub proposed_bytes: AtomicUsize,
     /// The reports of this member and of those to which it has a link. `links` is locked first.
     pub health: Mutex<BTreeMap<u64, Health>>,
+    /// Created with the first port, since it takes file descriptors from the other services.
+    pub connections: OnceLock<Arc<Connections>>,
     next_id: AtomicU64,
     threads: OnceLock<Threads>,
 }
@@ -49,6 +52,7 @@ impl Shared {
             links: RwLock::default(),
             proposed_bytes: 0.into(),
             health: Mutex::default(),
+            connections: OnceLock::new(),
             next_id: (1 + (secret_number() >> 12)).into(),
             threads: OnceLock::new(),
         })

@@ -9,7 +9,7 @@
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
 //! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
-//! are always listed.
+//! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode, Uri, header};
 use quorate_api::ApiError;
 use quorate_group::cluster::assessment::{self, State as GroupState};
-use quorate_kv::{KeyRange, Range};
+use quorate_kv::{GroupKind, KeyRange, Range};
 
 use crate::keyspace::KeyspaceReplica;
 
@@ -34,6 +34,7 @@ enum Check {
     SerializableRead,
     LinearizableRead,
     NonLearner,
+    Caches,
 }
 
 /// How long health probes and metrics scrapes reuse a survey of the cluster. They need no authentication, so
@@ -129,6 +130,20 @@ async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Returns true if this member is behind in a cache, and another voter is behind in none. So the check holds
+/// up a rolling restart, but does not keep clients from their keyspaces when all members start together.
+async fn awaits_caches(group: &KeyspaceReplica) -> bool {
+    if group.cluster.directory().of_kind(GroupKind::Cache).next().is_none() {
+        return false;
+    }
+    let assessed = group.cluster.survey(SURVEY_AGE).await;
+    let survey = &assessed.survey;
+    let is_behind =
+        |member| assessed.groups.iter().any(|it| it.kind == GroupKind::Cache && it.absent.contains(&member));
+    is_behind(group.cluster.member())
+        && survey.members.voters().any(|member| survey.report(member).is_some() && !is_behind(member))
+}
+
 /// Runs these checks, and reports those that failed.
 async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks: &[Check]) -> Response {
     if request.method() != Method::GET {
@@ -136,7 +151,8 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
     }
     let uri = request.uri();
     let (mut report, mut is_good) = (String::new(), true);
-    for check in checks {
+    let optional = parameters(uri, "include").any(|name| name == Check::Caches.name());
+    for check in checks.iter().chain(optional.then_some(&Check::Caches)) {
         if parameters(uri, "exclude").any(|excluded| excluded == check.name()) {
             continue;
         }
@@ -163,6 +179,7 @@ impl Check {
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
+            Check::Caches => "caches",
         }
     }
 
@@ -170,7 +187,8 @@ impl Check {
         match self {
             Check::DataCorruption if alarms(group).contains(&"CORRUPT") => Err("alarm activated: CORRUPT"),
             Check::NonLearner if group.replica.is_learner() => Err("not supported for learner"),
-            Check::DataCorruption | Check::NonLearner => Ok(()),
+            Check::Caches if awaits_caches(group).await => Err("a replica of a cache is not up to date"),
+            Check::DataCorruption | Check::NonLearner | Check::Caches => Ok(()),
             Check::SerializableRead => read(group, true).await.map_err(ApiError::text),
             Check::LinearizableRead => read(group, false).await.map_err(ApiError::text),
         }

@@ -1,7 +1,7 @@
 //! The commands that take keys of any type.
 
 use quorate_resp::{Reply, parse_integer};
-use quorate_table::{Edit, Value};
+use quorate_table::{DATABASES, Edit, Value};
 
 use crate::args::{Options, database, integer32};
 use crate::command::flags::*;
@@ -52,9 +52,26 @@ static MEMORY: &[Command] = &[
     refused("memory|doctor", NO_ALLOCATOR),
     refused("memory|malloc-stats", NO_ALLOCATOR),
     refused("memory|purge", NO_ALLOCATOR),
-    refused("memory|stats", NO_ALLOCATOR),
+    data("memory|stats", 2, ANY_KEY | REPEATABLE, Keys::None, memory_statistics),
     help("memory|help"),
 ];
+
+fn memory_statistics(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
+    let keys = (0..DATABASES).map(|number| db.table.len(number)).sum();
+    let bytes = db.table.memory();
+    let fields = [
+        ("total.allocated", bytes + db.table.undo_memory()),
+        ("keys.count", keys),
+        ("keys.bytes-per-key", bytes.checked_div(keys).unwrap_or(0)),
+        ("dataset.bytes", bytes),
+    ];
+    reply.map(fields.len());
+    for (name, value) in fields {
+        reply.bulk(name.as_bytes());
+        reply.count(value);
+    }
+    Ok(())
+}
 
 fn del(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let mut deleted = 0;

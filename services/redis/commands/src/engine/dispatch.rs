@@ -6,6 +6,7 @@ use alloc::format;
 use quorate_resp::Reply;
 
 use super::Engine;
+use crate::access::Source;
 use crate::command::flags::{
     ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
 };
@@ -14,7 +15,9 @@ use crate::contract::Postponed;
 use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
 use crate::server::transaction::queued_flags;
+use crate::server::transfer::check_not_restoring;
 use crate::session::Client;
+use crate::settings::Durability;
 
 /// No request or transaction may be larger, however much memory the cache has.
 const MAX_REQUEST_BYTES: u64 = 1 << 30;
@@ -59,7 +62,7 @@ impl Engine {
     ) -> core::result::Result<Option<Box<Block>>, Postponed> {
         let mark = reply.mark();
         let command = resolve(args)
-            .and_then(|command| self.users.check(&client.profile, command, args).map(|()| command))
+            .and_then(|command| self.authorize(client, command, args, Source::Client).map(|()| command))
             .and_then(|command| check_subscribed_mode(client, command));
         let is_queued =
             client.profile.is_in_transaction && command.as_ref().is_ok_and(|it| !it.has(NOT_QUEUED));
@@ -73,6 +76,9 @@ impl Engine {
         }
         let admitted = command.and_then(|command| {
             client.last_command = command.name;
+            if client.profile.origin.is_operator && (command.has(WRITE) || command.name == "config|set") {
+                check_not_restoring(&self.db)?;
+            }
             if is_queued {
                 self.check_pinning(client, bytes)?;
             }
@@ -89,7 +95,7 @@ impl Engine {
                 reply.status(b"QUEUED");
                 Ok(())
             }
-            Ok(command) => self.invoke(client, command, args, reply),
+            Ok(command) => self.invoke_timed(client, command, args, reply),
             Err(error) => Err(self.reject(client, args, error)),
         };
         let is_confirmation = own_flags & CONFIRMS != 0 && !is_queued && outcome.is_ok();
@@ -146,6 +152,7 @@ impl Engine {
         if command.has(ANY_KEY) {
             db.needs = db.table.position();
         }
+        let position = db.table.position();
         let outcome = match command.handler {
             Handler::Data(run) if command.has(WRITE) && consumes_many(command, args) => {
                 let savepoint = db.savepoint();
@@ -160,7 +167,12 @@ impl Engine {
             Handler::Server(run) => run(self, client, args, reply),
             Handler::Subcommands(_) | Handler::Refused(_) => Err(Error::arity(command.name)),
         };
+        let is_async = self.settings.durability == Durability::Async;
+        if is_async && !command.has(READ) && self.db.table.position() != position {
+            self.on_async_write(client);
+        }
         if !matches!(outcome, Err(Error::Slow | Error::Block(_))) {
+            self.feed_monitors(client, command, args);
             let counters = &mut self.db.counters;
             counters.commands += 1;
             if command.has(READ) {

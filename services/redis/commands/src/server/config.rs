@@ -17,7 +17,7 @@ use crate::error::{Error, Result, SYNTAX};
 use crate::registry::help;
 use crate::session::Client;
 use crate::settings::{Durability, Kind, PARAMETERS, Parameter, SETTINGS_KEY, Settings, parameter};
-use crate::users::{DEFAULT_USER, set_default_password};
+use crate::users::DEFAULT_USER;
 
 pub(super) static COMMANDS: &[Command] = &[container("config", SUBCOMMANDS)];
 
@@ -35,6 +35,7 @@ fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
         ("requirepass", _) if !engine.users.needs_no_password() => return None,
         ("first-requirepass", _) => return None,
         ("maxmemory", _) => engine.memory_limit().to_string(),
+        ("maxclients", _) => engine.environment.facts().max_clients.to_string(),
         ("port", _) => engine.environment.facts().address.1.to_string(),
         ("appendonly" | "appendfsync", Durability::None) => "no".into(),
         ("appendonly", _) => "yes".into(),
@@ -97,7 +98,7 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
     let memory = engine.db.conditions.memory_limit;
     let reason = match name {
         "first-requirepass" if is_in_use => "the cache is in use",
-        "durability" if !client.profile.origin.is_operator => "only `quorate cache set` can change it",
+        "durability" | "reads" if !client.profile.origin.is_operator => "only `quorate cache set` can change it",
         "durability" if is_in_use && is_volatile(new) != is_volatile(&engine.settings) => {
             "only a new cache can change to or from 'none'"
         }
@@ -129,9 +130,9 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
         engine.db.set_system_field(SETTINGS_KEY, name.as_bytes(), value.as_bytes());
     }
     if let Some(password) = password {
-        set_default_password(&mut engine.db, password);
+        engine.users.set_default_password(&mut engine.db, password, client.profile.origin.is_operator);
     }
-    engine.read_system();
+    engine.read_settings();
     reply.ok();
     Ok(())
 }

@@ -86,8 +86,9 @@ fn process(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("uptime_in_days", &(seconds / 86_400));
 }
 
-fn clients(engine: &Engine, _: &Facts, report: &mut Report) {
+fn clients(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("connected_clients", &engine.clients.len());
+    report.field("maxclients", &facts.max_clients);
     let waits = || engine.clients.values().filter_map(|client| client.as_ref()?.wait.as_ref());
     report.field("blocked_clients", &waits().count());
     report.field("clients_in_timeout_table", &waits().filter(|wait| wait.deadline_ms.is_some()).count());
@@ -134,6 +135,7 @@ fn replication(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("role", &"master");
     report.field("connected_slaves", &0);
     report.field("master_repl_offset", &engine.db.table.position());
+    report.field("quorate_reads", &engine.settings.reads_name());
     report.field("quorate_leader", &format!("{}:{}", facts.address.0, facts.address.1));
     report.field("quorate_not_listening", &facts.not_listening.join(","));
     report.field("quorate_replicas", &(facts.replicas.len() + 1));

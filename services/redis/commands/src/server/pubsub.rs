@@ -71,7 +71,7 @@ fn confirm(client: &Client, command: &[u8], name: Option<&[u8]>, reply: &mut Rep
     reply.bulk_or_null(name);
     reply.count(match topic_of(command) {
         ShardChannel => count(ShardChannel),
-        Channel | Pattern => count(Channel) + count(Pattern),
+        _ => count(Channel) + count(Pattern),
     });
 }
 

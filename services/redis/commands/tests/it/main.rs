@@ -4,6 +4,8 @@ mod blocking;
 mod ceilings;
 mod collections;
 mod common;
+mod consistency;
+mod diagnostics;
 mod differential;
 mod libraries;
 mod pressure;
@@ -14,3 +16,4 @@ mod sessions;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;
 mod streams;
+mod users;

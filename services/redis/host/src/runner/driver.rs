@@ -8,8 +8,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use quorate_cache::{Address, Cache, Clock, Event, Input, Limits, Output, Request};
-use quorate_commands::Response;
+use quorate_cache::{Address, Cache, Clock, Event, Input, Limits, Mark, Output, Request};
+use quorate_commands::{Answer, LocalCall, Response};
 use quorate_node::replica::apply::KindHost;
 use tokio::task::{AbortHandle, spawn_blocking};
 
@@ -126,6 +126,18 @@ impl Driver {
         }
     }
 
+    pub fn read_locally(&mut self, call: LocalCall) -> Option<Answer> {
+        let mut answer = None;
+        if !self.is_damaged {
+            self.run(|cache, clock, out| answer = cache.read_locally(call, clock, out));
+        }
+        // After a panic, the table must be loaded again.
+        if self.has_long_work() {
+            self.journal.inbox.due.notify_one();
+        }
+        answer
+    }
+
     pub fn turn(&mut self, may_take_long: bool) -> Next {
         let Some(inputs) = self.journal.inbox.take(may_take_long) else { return Next::LongTurn };
         inputs.into_iter().for_each(|input| self.step(input));
@@ -147,6 +159,10 @@ impl Driver {
             true => Next::LongTurn,
             false => Next::Wait { until_ms, is_following: self.round.is_none() && uncommitted_bytes == 0 },
         }
+    }
+
+    pub fn cache(&self) -> &Cache {
+        &self.cache
     }
 
     pub fn is_settled(&self) -> bool {
@@ -224,6 +240,7 @@ impl Driver {
             Output::ProposeAsLeader { round, entry } => {
                 replica.orderer().propose_as_leader(round, vec![entry])
             }
+            Output::Confirm(_) if self.round.is_none() => self.mark(),
             Output::Confirm(id) => self.confirm(id),
             Output::Read(offset) => self.reading = (!self.is_damaged).then_some(offset),
             Output::Free(garbage) => drop(spawn_blocking(move || drop(garbage))),
@@ -251,6 +268,16 @@ impl Driver {
             inbox.push([Input::Confirmed { id, is_confirmed }]);
         });
         self.confirmation = Some(task.abort_handle());
+    }
+
+    fn mark(&self) {
+        let journal = Arc::clone(&self.journal);
+        let requested_ms = monotonic_ms();
+        tokio::spawn(async move {
+            let confirmed = journal.replica().confirm_read().await.ok();
+            let mark = confirmed.map(|()| Mark { requested_ms, end: journal.state().read().bounds().end });
+            journal.inbox.push([Input::Marked(mark)]);
+        });
     }
 
     fn load(&mut self) {

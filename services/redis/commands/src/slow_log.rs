@@ -1,0 +1,54 @@
+//! The slowest recent commands of a leader, and the form in which operators see a request.
+
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::args::{is, keyword};
+
+const MAX_WORDS: usize = 32;
+const MAX_WORD_BYTES: usize = 128;
+
+pub(crate) struct SlowCommand {
+    pub id: i64,
+    pub unix_seconds: u64,
+    pub duration_us: u64,
+    pub words: Vec<Vec<u8>>,
+    pub address: String,
+    pub client_name: Vec<u8>,
+}
+
+#[derive(Default)]
+pub(crate) struct SlowLog {
+    /// The newest comes first.
+    pub entries: VecDeque<SlowCommand>,
+    pub next_id: i64,
+}
+
+/// Returns the number of a request's first words that cannot contain a password, even if it is malformed.
+fn public_words(args: &[&[u8]]) -> usize {
+    let has_subcommand = |name| args.get(1).is_some_and(|word| is(word, name));
+    match &*keyword(args[0]) {
+        b"auth" => 1,
+        b"hello" | b"acl" => 2,
+        b"config" if has_subcommand("set") => 3,
+        _ => args.len(),
+    }
+}
+
+pub(crate) fn shortened(word: &[u8]) -> Vec<u8> {
+    match word.len().saturating_sub(MAX_WORD_BYTES) {
+        0 => word.to_vec(),
+        more => [&word[..MAX_WORD_BYTES], format!("... ({more} more bytes)").as_bytes()].concat(),
+    }
+}
+
+/// Returns the beginning of a request, without its secrets.
+pub(crate) fn excerpt(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    let public = public_words(args);
+    let shown = if args.len() > MAX_WORDS { MAX_WORDS - 1 } else { args.len() };
+    let words = (0..shown).map(|at| shortened(if at < public { args[at] } else { b"(redacted)" }));
+    let rest = (shown < args.len()).then(|| format!("... ({} more arguments)", args.len() - shown).into());
+    words.chain(rest).collect()
+}
