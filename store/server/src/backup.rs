@@ -21,6 +21,7 @@ use quorate_kv::{Command, DEFAULT_KEYSPACE, Directory, DirectoryChange, GroupKin
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use crate::admin::{in_object_store, object_store};
+use crate::caches::describe_settings;
 use blobs::Answers;
 
 pub const BACKUPS: AdminService = (pb::backups_server::NAME, |keyspace, call| {
@@ -39,7 +40,12 @@ struct Backups {
 /// `match` below has no catch-all arm, and neither has the client's code that handles the result. So adding a
 /// kind without support for backup and restore is a compile error.
 #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_group::Kind> {
+fn saved_kind(
+    directory: &Directory,
+    kind: GroupKind,
+    name: &str,
+    settings: GroupSettings,
+) -> Option<pb::saved_group::Kind> {
     use pb::saved_group::Kind;
     let GroupSettings { port, quota_bytes, replicas, writes_per_second } = settings;
     match kind {
@@ -52,8 +58,7 @@ fn saved_kind(kind: GroupKind, settings: GroupSettings) -> Option<pb::saved_grou
         GroupKind::Volume => None,
         // A topic spans several shards, so `topics::plan` lists topics instead.
         GroupKind::Shard => None,
-        // Caches are not saved. `quorate backup` warns of each by its name.
-        GroupKind::Cache => None,
+        GroupKind::Cache => Some(Kind::Cache(describe_settings(directory, directory.get(&kind.name(name))?))),
     }
 }
 
@@ -63,7 +68,7 @@ fn plan(directory: &Directory, authentication: bool) -> pb::BackupPlanResponse {
         .flat_map(|kind| directory.of_kind(kind).map(move |(name, entry)| (kind, name, entry.settings)));
     let all = [(GroupKind::Keyspace, DEFAULT_KEYSPACE, GroupSettings::default())].into_iter().chain(listed);
     let groups = all.filter_map(|(kind, name, settings)| {
-        Some(pb::SavedGroup { name: name.into(), kind: Some(saved_kind(kind, settings)?) })
+        Some(pb::SavedGroup { name: name.into(), kind: Some(saved_kind(directory, kind, name, settings)?) })
     });
     let settings = pb::SavedSettings {
         replicas: directory.chosen_replicas().unwrap_or(0),

@@ -12,11 +12,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::placement;
-use quorate_kv::{CacheSettings, Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
+use quorate_kv::{
+    CacheSettings, Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings,
+};
 use quorate_node::Cluster;
 use quorate_protocol::NodeId;
-use quorate_redis_host::RedisService;
+use quorate_redis_host::{RedisService, Unavailable};
 use tonic::Status;
 
 use crate::Node;
@@ -156,11 +159,31 @@ pub async fn check_change(
     Ok(())
 }
 
+pub fn service(cluster: &Cluster) -> Result<Arc<RedisService>, ApiError> {
+    let service: Arc<dyn Any + Send + Sync> = cluster.service(GroupKind::Cache).ok_or(ApiError::Stopped)?;
+    service.downcast().map_err(|_| ApiError::Stopped)
+}
+
+pub fn unavailable(why: Unavailable) -> Status {
+    Status::unavailable(format!("quorate: {why}"))
+}
+
+/// Returns the settings of a cache as the API has them.
+pub fn describe_settings(directory: &Directory, entry: &DirectoryEntry) -> pb::CacheSettings {
+    let cache = directory.cache_settings(entry.id);
+    pb::CacheSettings {
+        port: entry.settings.port.into(),
+        memory_bytes: entry.settings.quota_bytes,
+        replicas: entry.settings.replicas,
+        copies: cache.copies,
+        volatile: cache.is_volatile,
+        complete: cache.is_complete,
+    }
+}
+
 /// Runs encoded requests on an operator's session, and returns the encoded replies.
 pub async fn execute(cluster: &Cluster, id: u32, requests: Bytes) -> Result<Bytes, Status> {
-    let service: Arc<dyn Any + Send + Sync> = cluster.service(GroupKind::Cache).ok_or(ApiError::Stopped)?;
-    let service: Arc<RedisService> = service.downcast().map_err(|_| ApiError::Stopped)?;
-    service.execute(id, requests).await.map_err(|why| Status::unavailable(format!("quorate: {}", why.0)))
+    service(cluster)?.execute(id, requests).await.map_err(unavailable)
 }
 
 impl Node {

@@ -4,12 +4,14 @@
 //! cut into records of equal size, whose keys in the store are their numbers. The unfinished record is saved
 //! with the store's metadata. So a checkpoint writes only what is new, however large the cache is.
 
+pub(crate) mod export;
+
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use bytes::Bytes;
 use quorate_group::{Context, Kind, Replicated};
-use quorate_kv::{Command, DeleteRange, KeyRange, Principal, Put, Range, State, Storage};
+use quorate_kv::{Command, DeleteRange, KeyRange, Meta, Principal, Put, Range, State, Storage};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
@@ -65,7 +67,22 @@ fn record_key(offset: u64) -> Bytes {
     Bytes::copy_from_slice(&(offset / RECORD_BYTES).to_be_bytes())
 }
 
+/// Returns the head and the unfinished record.
+fn read_head(meta: &Meta) -> Result<(Head, Bytes), Malformed> {
+    let saved = meta.transactions.clone();
+    let (head, unfinished): (Head, Bytes) =
+        if saved.is_empty() { Default::default() } else { Reader::whole(saved)? };
+    if head.end % RECORD_BYTES != unfinished.len() as u64 || head.start > head.end {
+        return Err(Malformed("journal: head"));
+    }
+    Ok((head, unfinished))
+}
+
 impl<S: Storage> JournalState<S> {
+    pub fn storage(&self) -> &S {
+        self.store.storage()
+    }
+
     /// Returns the offsets between which the journal lies.
     pub fn bounds(&self) -> core::ops::Range<u64> {
         self.head.start..self.head.end
@@ -122,12 +139,7 @@ impl<S: Storage> Replicated for JournalState<S> {
     type Storage = S;
 
     fn restore(store: State<S>) -> Result<Self, Malformed> {
-        let saved = store.meta().transactions.clone();
-        let (head, unfinished): (Head, Bytes) =
-            if saved.is_empty() { Default::default() } else { Reader::whole(saved)? };
-        if head.end % RECORD_BYTES != unfinished.len() as u64 || head.start > head.end {
-            return Err(Malformed("journal: head"));
-        }
+        let (head, unfinished) = read_head(store.meta())?;
         Ok(JournalState { store, head, unfinished: unfinished.into() })
     }
 

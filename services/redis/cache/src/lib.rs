@@ -19,6 +19,7 @@
 //!
 //! Invariants:
 //! 1. A call runs only if it arrived before the leader's lease ended. No later epoch had begun by then.
+//!    Only a client that accepts older data [reads from a follower](Cache::read_locally).
 //! 2. Under the durability `sync`, a response is sent only when all that it depends on is committed.
 //! 3. The mutations of a call are in one batch, which counts whole or not at all.
 //! 4. A call that may write is sent again only if it has certainly had no effect.
@@ -35,9 +36,10 @@ mod entry;
 mod journal;
 mod rules;
 
-pub use cache::Cache;
+pub use cache::{Cache, Loader};
 pub use connection::{Connection, Step};
-pub use contract::{Address, Call, Clock, Input, Limits, Output, Request};
+pub use contract::{Address, Call, Clock, Input, Limits, Mark, Output, Request};
 pub use entry::{Content, Entry};
+pub use journal::export::Export;
 pub use journal::{Chunk, Event, Journal, JournalState};
 pub use rules::{Correct, Rules};

@@ -23,7 +23,7 @@ use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
 
-use crate::export::{self, ExportCalls};
+use crate::export::{self, ExportCalls, Exports};
 use crate::frontend::{self, CacheFrontend};
 use crate::journal::JournalHost;
 use crate::link;
@@ -57,12 +57,15 @@ impl ServiceBuilder for RedisBuilder {
     }
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
-        Arc::new(RedisService { shared: Shared::new(cluster), ports: Mutex::default() })
+        let shared = Shared::new(cluster);
+        let exports = Arc::new(Exports { shared: Arc::clone(&shared), running: Mutex::default() });
+        Arc::new(RedisService { shared, exports, ports: Mutex::default() })
     }
 }
 
 pub struct RedisService {
     shared: Arc<Shared>,
+    exports: Arc<Exports>,
     /// `None` while the service is not running.
     ports: Mutex<Option<GroupPorts>>,
 }
@@ -96,9 +99,9 @@ impl RedisService {
         replicas: Vec<u64>,
         from: Bytes,
     ) -> Result<(Bytes, Bytes), Unavailable> {
-        let shared = Arc::clone(&self.shared);
+        let exports = Arc::clone(&self.exports);
         // A call between members must not be dropped early.
-        let fetch = async move { export::fetch(&shared, group, &replicas, from).await };
+        let fetch = async move { export::fetch(&exports, group, &replicas, from).await };
         let fetched = self.shared.cluster.node.runtime.spawn(fetch).await;
         fetched.unwrap_or_else(|_| Err("the member stops".into())).map_err(Unavailable)
     }
@@ -165,8 +168,8 @@ impl Service for RedisService {
             shared.threads().near(0, number).spawn(link::serve(Arc::clone(&shared), number, tunnel));
         };
         self.shared.cluster.node.peers.set_tunnels(Purpose::Sessions, Some(Box::new(take)));
-        let shared = Arc::clone(&self.shared);
-        let answer = move |request| export::answer(Arc::clone(&shared), request);
+        let exports = Arc::clone(&self.exports);
+        let answer = move |request| export::answer(Arc::clone(&exports), request);
         self.shared.cluster.rpc.serve::<ExportCalls, _>(&self.shared.cluster.node.runtime, answer);
         Vec::new()
     }
@@ -255,6 +258,7 @@ impl Service for RedisService {
 
     fn stop(&self) {
         *self.ports.lock() = None;
+        self.exports.running.lock().clear();
         self.shared.stop();
     }
 }

@@ -251,7 +251,11 @@ impl BatchWriter {
         edit.put_fields(&mut self.bytes);
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
         self.bytes.len()
     }
 

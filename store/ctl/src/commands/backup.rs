@@ -6,12 +6,14 @@
 //! | `sealed` | files that end with their SHA-256 |
 //! | `pool` | the bytes of objects and the batches of topics, which all runs share |
 //! | `session` | calls that are retried, transfers in parallel, and progress |
+//! | `cache` | the journals of caches, and `quorate cache save` |
 //! | `save`, `restore`, `verify`, `prune` | the commands |
 //!
 //! The work is mostly on files, so it is blocking code in threads of its own. The async runtime handles only
 //! the connection to the cluster. Memory use does not grow with the number of objects: records and blobs are
 //! streamed.
 
+mod cache;
 mod folder;
 mod pool;
 mod prune;
@@ -33,6 +35,7 @@ use serde_json::{Value, json};
 use super::Context;
 use super::files::{bytes, counted};
 use super::output::with_commas;
+pub(super) use cache::save_cache;
 use folder::Folder;
 pub(super) use restore::Restore;
 use session::Session;
@@ -42,8 +45,8 @@ type Result<T, E = ClientError> = std::result::Result<T, E>;
 /// Back up the whole cluster to a folder; list, verify and prune backups
 ///
 /// Each backup in the folder is called a run. A run saves the cluster's settings and all keyspaces, access
-/// keys, buckets and topics, while clients keep working. It copies only the objects and records that are not
-/// yet in the folder.
+/// keys, buckets, topics and caches, while clients keep working. It copies only the objects and records that
+/// are not yet in the folder.
 #[derive(Debug, Clone, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
@@ -59,7 +62,7 @@ enum Action {
     /// List the runs (backups) in a folder, or the contents of one run
     List {
         dir: PathBuf,
-        /// List the keyspaces, buckets and topics of this run; `latest` is the newest run
+        /// List the keyspaces, buckets, topics and caches of this run; `latest` is the newest run
         #[arg(long)]
         run: Option<String>,
     },
@@ -89,7 +92,7 @@ impl Backup {
     }
 }
 
-/// A keyspace, bucket or topic in a backup. Its `Display` implementation gives the name that messages use.
+/// A keyspace, bucket, topic or cache in a backup. `Display` gives the name that messages use.
 #[derive(Clone, Copy)]
 struct Group<'a> {
     name: &'a str,
@@ -114,6 +117,7 @@ impl<'a> Group<'a> {
             Kind::Keyspace(_) => "keyspace",
             Kind::Bucket(_) => "bucket",
             Kind::Topic(_) => "topic",
+            Kind::Cache(_) => "cache",
         }
     }
 
@@ -128,6 +132,7 @@ impl<'a> Group<'a> {
         let extension = match self.kind {
             Kind::Keyspace(_) => "db",
             Kind::Bucket(_) => "records",
+            Kind::Cache(_) => "journal",
             // The file is named by the topic's id, because a topic's name can be too long for a file name.
             Kind::Topic(topic) => return run.join(format!("topic-{}.records", hex(&topic.id))),
         };
@@ -212,7 +217,7 @@ fn census<'a>(groups: impl Iterator<Item = Group<'a>>) -> String {
     }
     let parts: Vec<String> = counts.into_iter().map(|(noun, count)| counted(count, noun)).collect();
     match parts.split_last() {
-        None => "no keyspace, bucket or topic".into(),
+        None => "no keyspace, bucket, topic or cache".into(),
         Some((only, [])) => only.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }

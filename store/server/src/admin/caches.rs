@@ -38,23 +38,15 @@ fn settings(message: Option<pb::CacheSettings>) -> Result<(GroupSettings, CacheS
 }
 
 fn describe(caller: &Caller<'_>, directory: &Directory, name: &str) -> Option<pb::Cache> {
-    let DirectoryEntry { id, settings, replicas, joining, leaving, .. } =
-        directory.get(&GroupKind::Cache.name(name))?.clone();
-    let cache = directory.cache_settings(id);
+    let entry = directory.get(&GroupKind::Cache.name(name))?;
+    let DirectoryEntry { id, settings, replicas, joining, leaving, .. } = entry.clone();
     let config = caller.config();
     let hosts = config.advertise_client_urls.iter().filter(|url| url.socket_path().is_none());
     let urls = hosts.map(|url| {
         let scheme = if url.is_secure() { "rediss" } else { "redis" };
         format!("{scheme}://{}", config.keyspace_url(settings.port, url).authority())
     });
-    let settings = Some(pb::CacheSettings {
-        port: settings.port.into(),
-        memory_bytes: settings.quota_bytes,
-        replicas: settings.replicas,
-        copies: cache.copies,
-        volatile: cache.is_volatile,
-        complete: cache.is_complete,
-    });
+    let settings = Some(caches::describe_settings(directory, entry));
     Some(pb::Cache {
         name: name.into(),
         id,
@@ -178,5 +170,18 @@ impl pb::caches_server::Caches for CachesAdmin {
         find(&directory, id)?;
         let replies = caller.patiently(caches::execute(&caller.as_node().cluster, id, requests)).await??;
         Ok(Response::new(pb::CacheExecuteResponse { replies }))
+    }
+
+    async fn cache_save(
+        &self,
+        request: Request<pb::CacheSaveRequest>,
+    ) -> Result<Response<pb::CacheSaveResponse>, Status> {
+        let (caller, pb::CacheSaveRequest { id, from }) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let (_, entry) = find(&directory, id)?;
+        let replicas = [&entry.leaving[..], &entry.replicas].concat();
+        let service = caches::service(&caller.as_node().cluster)?;
+        let (data, next) = service.export(id, replicas, from).await.map_err(caches::unavailable)?;
+        Ok(Response::new(pb::CacheSaveResponse { data, next }))
     }
 }

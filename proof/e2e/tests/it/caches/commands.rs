@@ -6,7 +6,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 
 use super::client::{Redis, retry};
-use super::{assert_refused, create, json, placement, said, setup, start};
+use super::{assert_refused, create, json, placement, setup, start};
 use crate::common::{program, refused};
 use crate::released::{program_of, releases};
 
@@ -92,13 +92,6 @@ async fn an_interrupted_creation_lets_nobody_in_and_can_be_completed() {
     json(&cluster, 0, &format!("cache set jobs --port {port}"));
     wait_until!(Redis::connect(port).is_ok(), TIMEOUT, "the new port stays closed");
     assert_eq!(Redis::connect(port).expect("a connection").call("GET a"), "1");
-}
-
-#[test]
-fn a_backup_names_the_caches_that_it_leaves_out() {
-    let cluster = start(setup(1), "");
-    let output = cluster.run(&[0], &["backup", cluster.home().join("saved").to_str().expect("a path")]);
-    assert!(said(&output).contains("cache jobs is not saved"), "{output:?}");
 }
 
 #[test]

@@ -135,7 +135,7 @@ unary! {
 
 unary! {
     quorate, writes: CacheCreateRequest, CacheExecuteRequest;
-    others: CacheListRequest, CacheSetRequest, CacheDeleteRequest,
+    others: CacheListRequest, CacheSaveRequest, CacheSetRequest, CacheDeleteRequest,
 }
 
 unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }

@@ -73,7 +73,8 @@ needs! {
         ConsumerGroupDeleteRequest, ConsumerGroupResetRequest
     }
     Root: quorate {
-        CacheCreateRequest, CacheListRequest, CacheSetRequest, CacheDeleteRequest, CacheExecuteRequest
+        CacheCreateRequest, CacheListRequest, CacheSetRequest, CacheDeleteRequest, CacheExecuteRequest,
+        CacheSaveRequest
     }
     Root: quorate { TopicLossesRequest, OffsetsRewindRequest, ShardsResetRequest }
     Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }

@@ -1,5 +1,7 @@
 //! Follows the journal: loads the table, applies other leaders' batches, and commits this leader's own.
 
+pub(super) mod loader;
+
 use alloc::vec::Vec;
 
 use bytes::{Buf, BytesMut};
@@ -23,7 +25,7 @@ pub(super) struct Replay {
     /// The offsets of the last complete rewrite, of the newest rewrite, and of the next entry.
     start: u64,
     rewrite: u64,
-    offset: u64,
+    pub offset: u64,
     /// The offset that the journal is known to have reached.
     pub end: u64,
     /// The bytes from `offset` on that do not form a whole entry yet.
@@ -197,7 +199,7 @@ impl<R: Rules> Cache<R> {
     pub(super) fn commit(&mut self, position: u64, out: &mut Vec<Output>) {
         self.clients.commit(position, out);
         match self.role {
-            Role::Leader(_) => self.engine.table_mut().commit(position),
+            Role::Leader(_) => self.engine.commit(position),
             _ => self.clients.detach_settled(out),
         }
     }

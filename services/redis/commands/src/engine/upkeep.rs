@@ -25,6 +25,10 @@ impl Engine {
         self.db.table.memory() as u64 > self.memory_limit()
     }
 
+    fn must_shrink(&self) -> bool {
+        self.is_full() && !self.fits_as_restored()
+    }
+
     /// Checks that data may be added, and evicts keys for that if the policy allows it.
     pub(crate) fn make_room(&mut self) -> Result {
         if self.db.conditions.is_disk_full && self.settings.durability != Durability::None {
@@ -53,6 +57,7 @@ impl Engine {
     pub fn tick(&mut self, conditions: Conditions) {
         let position = self.db.table.position();
         self.db.begin_call(conditions);
+        self.serve_committed();
         self.fire_timeouts();
         if conditions.monotonic_ms >= self.upkeep_ms && !conditions.is_throttled {
             self.delete_keys(conditions);
@@ -65,7 +70,7 @@ impl Engine {
         for (db, key) in self.db.table.expired(conditions.time.expiry_ms, ROUND_KEYS) {
             self.db.expire(db, &key);
         }
-        let is_evicting = (0..ROUND_KEYS).all(|_| self.is_full() && self.free_one());
+        let is_evicting = (0..ROUND_KEYS).all(|_| self.must_shrink() && self.free_one());
         let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();
@@ -84,7 +89,7 @@ impl Engine {
     fn deletion_ms(&self, conditions: Conditions) -> Option<u64> {
         let delay_ms = match self.settings.eviction {
             _ if conditions.is_throttled => return None,
-            eviction if eviction != Eviction::None && self.is_full() => 0,
+            eviction if eviction != Eviction::None && self.must_shrink() => 0,
             _ => {
                 self.db.table.next_expiry_ms()?.saturating_sub(conditions.time.expiry_ms).min(MAX_SLEEP_MS)
                     + 1

@@ -96,7 +96,7 @@ impl Table {
             // No other copy may share a mutation with a last piece: what was held back comes between them.
             let had_snapshot = self.snapshot.is_some();
             self.copy_piece(&mut copies, room);
-            if had_snapshot || copies.len() > 0 {
+            if had_snapshot || !copies.is_empty() {
                 self.log
                     .push(Mutation::Copies { batch: &copies.take(), unfinished: self.snapshot.is_some() });
             }

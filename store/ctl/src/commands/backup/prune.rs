@@ -120,7 +120,7 @@ fn checked_records(
         let file = group.file(&folder.run_dir(run));
         sealed::check_against(&file, &entry.sha256, |size| session.advance(size))?;
         match group.kind {
-            Kind::Keyspace(_) => {}
+            Kind::Keyspace(_) | Kind::Cache(_) => {}
             Kind::Bucket(_) | Kind::Topic(_) => {
                 // Do not check a group whose backup failed: it may lack pool files. That is safe, because an
                 // incomplete run does not count towards `--keep`.

@@ -2,8 +2,8 @@
 //!
 //! The members decide what may be written. A keyspace must never have been written before. A bucket must
 //! either be empty and without settings, or have been partly restored from the same content. A topic must
-//! either not exist, or have been partly restored from the same content. The members also track the progress,
-//! so this command keeps no state of its own, and can be repeated.
+//! either not exist, or have been partly restored from the same content. A cache must never have been in use.
+//! The members also track the progress, so this command keeps no state of its own, and can be repeated.
 //!
 //! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
 //! everything that is restored later. If that keyspace cannot be restored, the other groups might be left
@@ -11,6 +11,7 @@
 //! cluster that was backed up.
 
 mod bucket;
+mod cache;
 mod keyspace;
 mod topic;
 
@@ -34,36 +35,39 @@ const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their
                           those that were here before: see `quorate auth keyspaces`";
 
 /// Restore a backup made by `quorate backup` into a new, running cluster, or restore single keyspaces,
-/// buckets and topics
+/// buckets, topics and caches
 ///
-/// Nothing is overwritten: a keyspace or bucket that already has other content, and a topic that exists, are
-/// skipped and reported. If the restore is interrupted, run the same command again to continue.
+/// Nothing is overwritten: a keyspace or bucket that already has other content, and a topic or cache that
+/// exists, are skipped and reported. If the restore is interrupted, run the same command again to continue.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Restore {
     dir: PathBuf,
     /// The run (backup) to restore, as `quorate backup list` shows it
     #[arg(long, default_value = "latest")]
     run: String,
-    /// Restore only this keyspace, bucket or topic; can be repeated. Write `keyspace/NAME`, `bucket/NAME` or
-    /// `topic/NAME` if several share the name, and `.keys` for the access keys
+    /// Restore only this keyspace, bucket, topic or cache; can be repeated. Write `keyspace/NAME`,
+    /// `bucket/NAME`, `topic/NAME` or `cache/NAME` if several share the name, and `.keys` for the access keys
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
     /// Restore what --only names under this name. A renamed keyspace gets no port of its own
     #[arg(long = "as", value_name = "NAME", requires = "only")]
     new_name: Option<String>,
+    /// Give the cache that is restored as NAME another port than it had; can be repeated
+    #[arg(long, value_name = "NAME=PORT", value_parser = cache::parse_port)]
+    cache_port: Vec<(String, u16)>,
     /// Skip and report object versions and records whose backup files are damaged or missing
     #[arg(long)]
     skip_damaged: bool,
 }
 
-/// The restore of one keyspace, bucket or topic.
+/// The restore of one keyspace, bucket, topic or cache.
 struct Task<'a> {
     session: &'a Session,
     options: &'a Restore,
     pool: &'a Pool,
     entry: &'a pb::BackupEntry,
     group: Group<'a>,
-    /// The name under which the keyspace, bucket or topic is restored.
+    /// The name under which the keyspace, bucket, topic or cache is restored.
     name: &'a str,
     file: PathBuf,
 }
@@ -117,7 +121,7 @@ impl Restore {
         }
     }
 
-    /// Returns the backup manifest's entries for the keyspaces, buckets and topics to be restored, in order.
+    /// Returns the backup manifest's entries for the groups to be restored, in order.
     fn select<'a>(
         &self,
         run: &str,
@@ -135,7 +139,7 @@ impl Restore {
                 count => {
                     let named = entries.iter().filter(|(group, _)| is_named(*group, name));
                     let choices = Vec::from_iter(named.map(|(group, _)| format!("{}/{name}", group.noun())));
-                    let count = if count == 2 { "two" } else { "three" };
+                    let count = if count == 2 { "two" } else { "several" };
                     format!("run {run} has {count} of this name: write {}", choices.join(" or "))
                 }
             };
@@ -145,8 +149,14 @@ impl Restore {
             .retain(|(group, _)| self.only.is_empty() || self.only.iter().any(|name| is_named(*group, name)));
         if self.new_name.is_some() && entries.len() > 1 {
             return Err(ClientError::Input(
-                "--as renames one keyspace, bucket or topic: give --only once".into(),
+                "--as renames one keyspace, bucket, topic or cache: give --only once".into(),
             ));
+        }
+        for (name, _) in &self.cache_port {
+            let mut caches = entries.iter().filter(|(group, _)| matches!(group.kind, Kind::Cache(_)));
+            if !caches.any(|(group, _)| self.new_name.as_deref().unwrap_or(group.name) == name) {
+                return Err(ClientError::Input(format!("--cache-port: no cache is restored as {name}")));
+            }
         }
         Ok(entries)
     }
@@ -183,7 +193,7 @@ fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<
 }
 
 impl Task<'_> {
-    /// Restores the keyspace, bucket or topic. `existing` lists the groups that the cluster had when the
+    /// Restores the group. `existing` lists the groups that the cluster had when the
     /// command began.
     fn run(&self, existing: &[pb::SavedGroup]) -> Result<()> {
         if self.entry.sha256.is_empty() {
@@ -197,6 +207,7 @@ impl Task<'_> {
             Kind::Keyspace(settings) => self.keyspace(*settings, existing),
             Kind::Bucket(_) => self.bucket(),
             Kind::Topic(topic) => self.topic(topic),
+            Kind::Cache(settings) => self.cache(*settings),
         }
     }
 

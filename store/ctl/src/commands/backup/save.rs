@@ -66,7 +66,6 @@ struct Job {
 pub fn run(session: &Session, path: &Path) -> Result<()> {
     let begun_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     let pb::BackupPlanResponse { settings, mut groups } = session.plan()?;
-    warn_of_caches(session)?;
     let (pb::TopicsPlanResponse { topics, shards }, unlisted) = plan_topics(session)?;
     groups.extend(topics.iter().cloned());
     let topic_of =
@@ -115,13 +114,6 @@ pub fn run(session: &Session, path: &Path) -> Result<()> {
         return shown;
     }
     Err(ClientError::Input(format!("run {name} is incomplete; all is saved but {}", incomplete.join(", "))))
-}
-
-fn warn_of_caches(session: &Session) -> Result<()> {
-    for cache in session.call(&pb::CacheListRequest::default())?.caches {
-        session.warn(format_args!("cache {} is not saved: backups do not include caches", cache.name));
-    }
-    Ok(())
 }
 
 /// Lists the topics. If the catalog cannot be read, returns an empty list and one manifest entry that records
@@ -224,7 +216,7 @@ impl Run<'_> {
     }
 
     /// Saves a group, and returns its entry for the backup's manifest. If saving fails, the entry records the
-    /// failure. Returns `None` if the group has been deleted.
+    /// failure. Returns `None` if the group has been deleted, or is an incomplete cache.
     fn save(&self, group: Group<'_>) -> Result<Option<pb::BackupEntry>> {
         let file = group.file(&self.dir);
         let saved = match group.kind {
@@ -233,6 +225,12 @@ impl Run<'_> {
             }
             Kind::Bucket(_) => self.bucket(group.name, &file),
             Kind::Topic(topic) => self.topic(group.name, topic, &file),
+            Kind::Cache(settings) if settings.complete => self.cache(group.name, &file),
+            Kind::Cache(_) => {
+                self.session
+                    .warn(format_args!("{group} is still being created or restored, and is left out"));
+                return Ok(None);
+            }
         };
         let error = match saved {
             Ok(entry) => return Ok(Some(entry)),
@@ -271,6 +269,21 @@ impl Run<'_> {
         }
         file.sync_all().map_err(failed(path))?;
         Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
+    }
+
+    fn cache(&self, name: &str, path: &Path) -> Result<pb::BackupEntry> {
+        let cache = self.session.find_cache(name)?.filter(|it| it.settings.unwrap_or_default().complete);
+        let id = cache.ok_or_else(|| ClientError::Input("it was deleted during the run".into()))?.id;
+        self.session.retry(|connection| {
+            let mut file = sealed::Writer::create(path)?;
+            let mut size = 0;
+            self.session.fetch_journal(connection, id, &mut |part| {
+                size += part.len() as u64;
+                file.write(part)
+            })?;
+            self.copied.fetch_add(size, Ordering::Relaxed);
+            Ok(pb::BackupEntry { sha256: file.finish()?, bytes: size, ..Default::default() })
+        })
     }
 
     /// Saves a bucket at one revision. Takes a *hold*, which keeps that revision and its blobs from being

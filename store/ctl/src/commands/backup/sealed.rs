@@ -91,6 +91,16 @@ pub fn read<M: Message + Default>(path: &Path) -> Result<M> {
     M::decode(&bytes[..]).map_err(|_| damaged(path))
 }
 
+/// Calls `visit` with a file's content, in parts. The file's checksum must have been verified.
+pub fn for_each_part(path: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let mut content = content(path)?;
+    let mut buffer = vec![0; BUFFER_BYTES];
+    while let read @ 1.. = content.read(&mut buffer).map_err(failed(path))? {
+        visit(&buffer[..read])?;
+    }
+    Ok(())
+}
+
 /// Calls `visit` with the number and content of each page in a file. The file's checksum must have been
 /// verified. Returns the number of pages.
 pub fn for_each_page(path: &Path, mut visit: impl FnMut(u64, pb::SavedPage) -> Result<()>) -> Result<u64> {

@@ -109,7 +109,7 @@ impl Check<'_> {
             let file = group.file(&self.folder.run_dir(run));
             let checked = sealed::check_against(&file, &entry.sha256, |size| self.count(size));
             let checked = checked.and_then(|()| match group.kind {
-                Kind::Keyspace(_) => Ok(()),
+                Kind::Keyspace(_) | Kind::Cache(_) => Ok(()),
                 Kind::Bucket(_) | Kind::Topic(_) => self.contents(&subject, &file),
             });
             if let Err(error) = checked {

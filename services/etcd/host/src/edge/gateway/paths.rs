@@ -111,6 +111,7 @@ const PATHS: &[(&str, &str, &str)] = &[
     ("cache/set", "quorate.v1.Caches", "CacheSet"),
     ("cache/delete", "quorate.v1.Caches", "CacheDelete"),
     ("cache/execute", "quorate.v1.Caches", "CacheExecute"),
+    ("cache/save", "quorate.v1.Caches", "CacheSave"),
 ];
 
 /// Returns the methods of this schema by path. The paths do not include a prefix such as `/v3/`.

@@ -1,0 +1,179 @@
+//! `TRANSFER`: what an operator needs to save and restore a cache.
+//!
+//! | subcommand | effect |
+//! |---|---|
+//! | `BARRIER` | answers once all earlier writes are committed |
+//! | `BEGIN origin attempt` | empties a cache that was never in use; answers 0 if it has this content already |
+//! | `PIECE attempt number bytes` | stores a piece of a batch of edits |
+//! | `APPLY attempt number bytes` | completes the batch, and applies it, whatever the limit of memory is |
+//! | `FINISH attempt number bytes` | the same for the last batch, which is the hidden database |
+//!
+//! Users and the policy of eviction come last, so until then nobody gets in and nothing is evicted. The
+//! progress is in the hidden database: a step can be repeated at any leader, and a new attempt ends the old.
+
+use alloc::vec::Vec;
+
+use quorate_resp::{Reply, parse_integer};
+use quorate_table::{BatchReader, DATABASES, Edit, Mutation, SYSTEM, Type, Value};
+
+use crate::args::is;
+use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT};
+use crate::command::{Args, Command, container, server};
+use crate::database::{Database, system_hash};
+use crate::engine::Engine;
+use crate::error::{Error, Result, SYNTAX};
+use crate::registry::help;
+use crate::session::Client;
+use crate::users::DEFAULT_USER;
+
+const FLAGS: u32 = ADMIN | NO_SCRIPT | MAY_WRITE;
+
+pub(super) static COMMANDS: &[Command] = &[container("transfer", SUBCOMMANDS)];
+
+static SUBCOMMANDS: &[Command] = &[
+    server("transfer|barrier", 2, FLAGS, barrier),
+    server("transfer|begin", 4, FLAGS, begin),
+    server("transfer|piece", 5, FLAGS, step),
+    server("transfer|apply", 5, FLAGS, step),
+    server("transfer|finish", 5, FLAGS, step),
+    help("transfer|help"),
+];
+
+/// The keys of the hidden database: a hash with the fields below, and a list.
+const PROGRESS: &[u8] = b"restore";
+const PIECES: &[u8] = b"restore-pieces";
+
+const ORIGIN: &[u8] = b"origin";
+const ATTEMPT: &[u8] = b"attempt";
+const STEP: &[u8] = b"step";
+/// The limit of memory and the memory in use when the restore finished. Absent until then.
+const FINISHED: &[u8] = b"finished";
+
+const MALFORMED: Error = Error::text("ERR the batch is malformed");
+
+fn progress<'a>(db: &'a Database, field: &[u8]) -> Option<&'a [u8]> {
+    system_hash(&db.table, PROGRESS)?.get(field)
+}
+
+fn is_restoring(db: &Database) -> bool {
+    progress(db, ORIGIN).is_some() && progress(db, FINISHED).is_none()
+}
+
+/// Keeps other commands of an operator from changing or opening a cache that is half restored.
+pub(crate) fn check_not_restoring(db: &Database) -> Result {
+    let refusal = Error::text("ERR the cache is half restored: repeat `quorate restore`, or delete it");
+    if is_restoring(db) { Err(refusal) } else { Ok(()) }
+}
+
+impl Engine {
+    /// The same data can take more memory after a restore. That alone is not a reason to evict them.
+    pub(crate) fn fits_as_restored(&self) -> bool {
+        let Some(([limit, used], [])) = progress(&self.db, FINISHED).map(<[u8]>::as_chunks) else {
+            return false;
+        };
+        u64::from_le_bytes(*limit) == self.memory_limit()
+            && self.db.table.memory() as u64 <= u64::from_le_bytes(*used)
+    }
+}
+
+fn check_operator(client: &Client) -> Result {
+    let refusal =
+        Error::text("NOPERM only `quorate backup`, `quorate restore` and `quorate cache` may do this");
+    client.profile.origin.is_operator.then_some(()).ok_or(refusal)
+}
+
+/// A write to the hidden database makes the reply wait for its commit, under every durability.
+fn await_commit(db: &mut Database) {
+    db.write_in(SYSTEM, b"barrier", Edit::Create(Type::String));
+    db.write_in(SYSTEM, b"barrier", Edit::Delete);
+}
+
+fn barrier(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    await_commit(&mut engine.db);
+    reply.ok();
+    Ok(())
+}
+
+fn begin(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    let db = &mut engine.db;
+    let has_keys = (0..DATABASES).any(|number| db.table.len(number) > 0);
+    if progress(db, FINISHED).is_some() && progress(db, ORIGIN) == Some(args[2]) {
+        await_commit(db);
+        reply.integer(0);
+        return Ok(());
+    }
+    if engine.users.contains(DEFAULT_USER) || has_keys && !is_restoring(db) {
+        return Err("ERR the cache is in use, and is left as it is: delete it first, or see --as".into());
+    }
+    (0..=SYSTEM).for_each(|number| db.flush(number));
+    for (field, value) in [(ORIGIN, args[2]), (ATTEMPT, args[3]), (STEP, b"0")] {
+        db.set_system_field(PROGRESS, field, value);
+    }
+    engine.read_system();
+    reply.integer(1);
+    Ok(())
+}
+
+fn step(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    check_operator(client)?;
+    let db = &mut engine.db;
+    let &[_, action, attempt, number, bytes] = args else { return Err(SYNTAX) };
+    let done = progress(db, STEP).filter(|_| progress(db, ATTEMPT) == Some(attempt));
+    match done.and_then(|done| parse_integer(number)?.checked_sub(parse_integer(done)?)) {
+        Some(0) => {}
+        Some(1) if db.conditions.is_disk_full => {
+            return Err("MISCONF the disks of this cache are nearly full".into());
+        }
+        Some(1) if is_restoring(db) && is(action, "piece") => store_piece(db, bytes),
+        Some(1) if is_restoring(db) => apply(db, bytes, is(action, "finish"))?,
+        _ => return Err("ERR another restore of this cache has begun".into()),
+    }
+    db.set_system_field(PROGRESS, STEP, number);
+    if is(action, "finish") && is_restoring(db) {
+        // The field counts towards the memory that it records.
+        db.set_system_field(PROGRESS, FINISHED, &[0; 16]);
+        engine.read_system();
+        let memory = [engine.memory_limit(), engine.db.table.memory() as u64].map(u64::to_le_bytes);
+        engine.db.set_system_field(PROGRESS, FINISHED, memory.as_flattened());
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn pieces(db: &Database) -> Vec<&[u8]> {
+    match db.table.get(SYSTEM, PIECES).map(|entry| entry.value) {
+        Some(Value::List(list)) => list.range(0..list.len()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn store_piece(db: &mut Database, element: &[u8]) {
+    let index = pieces(db).len();
+    if index == 0 {
+        db.write_in(SYSTEM, PIECES, Edit::Create(Type::List));
+    }
+    db.write_in(SYSTEM, PIECES, Edit::InsertElement { index, element });
+}
+
+fn apply(db: &mut Database, last_piece: &[u8], is_hidden: bool) -> Result {
+    let mut pieces = pieces(db);
+    pieces.push(last_piece);
+    // Each few bytes can be an edit.
+    db.spend(pieces.iter().map(|piece| piece.len()).sum())?;
+    let batch = pieces.concat();
+    let mut reader = BatchReader::new(&batch);
+    let mut edits = Vec::new();
+    while let Some(mutation) = reader.read().map_err(|_| MALFORMED)? {
+        match mutation {
+            // The saved cache may itself have been restored.
+            Mutation::Edit { db: SYSTEM, key: PROGRESS, .. } => {}
+            Mutation::Edit { db, key, edit } if (db == SYSTEM) == is_hidden => edits.push((db, key, edit)),
+            _ => return Err(MALFORMED),
+        }
+    }
+    db.write_in(SYSTEM, PIECES, Edit::Delete);
+    edits.into_iter().for_each(|(number, key, edit)| db.write_in(number, key, edit));
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Saves a cache, and restores it. All of this blocks, and the caller makes the calls to the cluster.
+//!
+//! The saved form is the cache's journal. It is loaded into a table in this process, which is then written as
+//! an RDB file (`rdb`), or sent to a new cache (`restore`).
+
+mod rdb;
+mod restore;
+
+use quorate_client::ClientError;
+use quorate_resp::{Frame, encode_request};
+use quorate_table::{Malformed, Table};
+
+pub use rdb::write_rdb;
+pub use restore::Restore;
+
+type Result<T> = std::result::Result<T, ClientError>;
+
+/// Runs encoded requests on an operator's session, and returns the encoded replies. It may repeat them.
+pub type Execute<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>>;
+
+pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
+
+/// Loads the journal that `read` gives to its sink.
+pub fn load_journal(read: &dyn Fn(Sink) -> Result<()>) -> Result<Table> {
+    let unreadable = |why: Malformed| {
+        ClientError::Input(format!("the cache's data are damaged, or of a later release: {why}"))
+    };
+    let mut loader = quorate_cache::Loader::default();
+    read(&mut |bytes| loader.push(bytes).map_err(unreadable))?;
+    loader.finish().map_err(unreadable)
+}
+
+/// Waits until the journal has all acknowledged writes, which it may lack under the durability `async`.
+pub fn await_commit(execute: Execute) -> Result<()> {
+    call(execute, &[&[b"TRANSFER", b"BARRIER"]]).map(drop)
+}
+
+/// Returns a reply for each request, or the first error.
+fn call(execute: Execute, requests: &[&[&[u8]]]) -> Result<Vec<Frame>> {
+    let mut encoded = Vec::new();
+    requests.iter().for_each(|words| encode_request(words, &mut encoded));
+    let mut rest = &execute(&encoded)?[..];
+    let next = |_| match Frame::parse(rest).ok().flatten().ok_or_else(unexpected)? {
+        (Frame::Error(text), _) => {
+            Err(ClientError::Input(String::from_utf8_lossy(&text).trim_start_matches("ERR ").into()))
+        }
+        (frame, len) => {
+            rest = &rest[len..];
+            Ok(frame)
+        }
+    };
+    requests.iter().map(next).collect()
+}
+
+fn unexpected() -> ClientError {
+    ClientError::Input("the cache has sent an unexpected reply".into())
+}

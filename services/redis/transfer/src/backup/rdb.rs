@@ -1,0 +1,114 @@
+//! Writes a cache as an RDB file.
+
+use quorate_client::ClientError;
+use quorate_rdb::Writer;
+use quorate_resp::Frame;
+use quorate_table::{DATABASES, Db, SYSTEM, Table, Value};
+
+use super::{Execute, Result, Sink, call, unexpected};
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+struct Output<'a> {
+    writer: Writer,
+    buffer: Vec<u8>,
+    sink: Sink<'a>,
+    keys: u64,
+}
+
+/// Writes the functions and keys of a table, and returns the number of keys. The journal of a `volatile`
+/// cache has no keys, so these are read from the cache itself.
+pub fn write_rdb(table: &Table, volatile: Option<Execute>, sink: Sink) -> Result<u64> {
+    let mut buffer = Vec::new();
+    let mut output = Output { writer: Writer::new(&mut buffer), buffer, sink, keys: 0 };
+    if let Some(Value::Hash(libraries)) = table.get(SYSTEM, b"functions").map(|entry| entry.value) {
+        libraries.iter().for_each(|(_, source)| output.writer.function(source, &mut output.buffer));
+    }
+    for db in 0..DATABASES {
+        match volatile {
+            Some(execute) => output.scan(execute, db)?,
+            None => table.iter(db).try_for_each(|entry| {
+                output.writer.entry(db, entry, &mut output.buffer);
+                output.end_key()
+            })?,
+        }
+    }
+    output.writer.finish(&mut output.buffer);
+    (output.sink)(&output.buffer)?;
+    Ok(output.keys)
+}
+
+impl Output<'_> {
+    fn end_key(&mut self) -> Result<()> {
+        self.keys += 1;
+        if self.buffer.len() >= BUFFER_BYTES {
+            (self.sink)(&self.buffer)?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    /// Redis refuses a file that has a key twice. Unlike its own `SCAN`, that of a cache repeats none.
+    fn scan(&mut self, execute: Execute, db: Db) -> Result<()> {
+        let mut cursor = b"0".to_vec();
+        loop {
+            let replies = call(
+                execute,
+                &[&[b"SELECT", db.to_string().as_bytes()], &[b"SCAN", &cursor, b"COUNT", b"128"]],
+            )?;
+            let [_, Frame::Array(page)] = &replies[..] else { return Err(unexpected()) };
+            let [Frame::Bulk(next), Frame::Array(keys)] = &page[..] else { return Err(unexpected()) };
+            let keys = keys
+                .iter()
+                .map(|key| if let Frame::Bulk(key) = key { Ok(&key[..]) } else { Err(unexpected()) });
+            self.dump(execute, db, &keys.collect::<Result<Vec<_>>>()?)?;
+            if next == b"0" {
+                return Ok(());
+            }
+            cursor.clone_from(next);
+        }
+    }
+
+    fn dump(&mut self, execute: Execute, db: Db, keys: &[&[u8]]) -> Result<()> {
+        let values = match (read_keys(execute, db, keys), keys) {
+            (Ok(values), _) => values,
+            (Err(error), []) => return Err(error),
+            (Err(error), [key]) => {
+                return Err(ClientError::Explained(
+                    Box::new(error),
+                    format!("the key is \"{}\"", key.escape_ascii()),
+                ));
+            }
+            // Together they may be too large for one call.
+            (Err(_), _) => return keys.chunks(1).try_for_each(|key| self.dump(execute, db, key)),
+        };
+        for (key, value) in keys.iter().zip(values.chunks(2)) {
+            match value {
+                [Frame::Null, _] => {}
+                [Frame::Bulk(payload), Frame::Integer(expires_ms)] => {
+                    let expires_ms = u64::try_from(*expires_ms).ok();
+                    self.writer
+                        .payload(db, key, expires_ms, payload, &mut self.buffer)
+                        .map_err(|_| unexpected())?;
+                    self.end_key()?;
+                }
+                _ => return Err(unexpected()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the payload and the time of expiry of each key, in turn.
+fn read_keys(execute: Execute, db: Db, keys: &[&[u8]]) -> Result<Vec<Frame>> {
+    let db = db.to_string();
+    let select = [b"SELECT", db.as_bytes()];
+    let reads = Vec::from_iter(keys.iter().flat_map(|key| [[b"DUMP", *key], [b"PEXPIRETIME", *key]]));
+    let mut requests: Vec<&[&[u8]]> = vec![&select, &[b"CLIENT", b"NO-TOUCH", b"ON"], &[b"MULTI"]];
+    requests.extend(reads.iter().map(|words| &words[..]));
+    requests.push(&[b"EXEC"]);
+    match call(execute, &requests)?.pop() {
+        Some(Frame::Array(values)) if values.len() == reads.len() => Ok(values),
+        _ => Err(unexpected()),
+    }
+}

@@ -1,0 +1,91 @@
+//! Fetches the journal of a cache, for a backup and for `quorate cache save`.
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_client::{ClientError, Connection};
+use quorate_transfer::backup::{Execute, Sink, await_commit, load_journal, write_rdb};
+use serde_json::json;
+use tonic::Status;
+
+use super::folder::sync_dir;
+use super::session::Session;
+use super::{Result, failed, sealed};
+use crate::commands::Context;
+use crate::commands::files::counted;
+
+const SCANNED: &str =
+    "the durability is none, so the keys are read with SCAN and DUMP, and not at one moment";
+
+impl Session {
+    pub(super) fn find_cache(&self, name: &str) -> Result<Option<pb::Cache>> {
+        Ok(self.call(&pb::CacheListRequest::default())?.caches.into_iter().find(|cache| cache.name == name))
+    }
+
+    /// Runs idempotent requests in a cache.
+    pub(super) fn execute(&self, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
+        self.retry(|connection| self.execute_once(connection, id, requests))
+    }
+
+    fn execute_once(&self, connection: &Connection, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
+        let request = pb::CacheExecuteRequest { id, requests: Bytes::copy_from_slice(requests) };
+        let replies = self.wait(connection, connection.call(&request))?.replies;
+        if replies.starts_with(b"-MASTERDOWN") || replies.starts_with(b"-LOADING") {
+            return Err(connection.refused(&Status::unavailable("the cache has no leader that serves it")));
+        }
+        self.advance((requests.len() + replies.len()) as u64);
+        Ok(replies.into())
+    }
+
+    /// Reads the journal as of one moment, with all writes that have been acknowledged.
+    pub(super) fn fetch_journal(&self, connection: &Connection, id: u32, sink: Sink) -> Result<()> {
+        await_commit(&|requests| self.execute_once(connection, id, requests))?;
+        let mut request = pb::CacheSaveRequest { id, from: Bytes::new() };
+        loop {
+            let part = self.wait(connection, connection.call(&request))?;
+            sink(&part.data)?;
+            self.advance(part.data.len() as u64);
+            if part.next.is_empty() {
+                return Ok(());
+            }
+            request.from = part.next;
+        }
+    }
+}
+
+/// `quorate cache save`. An existing file is replaced only by a complete one.
+pub async fn save_cache(context: &Context, cache: pb::Cache, path: PathBuf) -> Result<()> {
+    if !cache.settings.unwrap_or_default().complete {
+        return Err(ClientError::Input(format!("the cache {} is incomplete", cache.name)));
+    }
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(ClientError::Input(format!("{} is not a regular file", path.display())));
+    }
+    Session::run(context, move |session| {
+        let part = path.with_added_extension(format!("{}.part", std::process::id()));
+        session.begin(format!("saving cache {}", cache.name), None);
+        let saved = write_file(session, &cache, &part)
+            .and_then(|keys| fs::rename(&part, &path).map(|()| keys).map_err(failed(&path)));
+        session.clear();
+        let keys = saved.inspect_err(|_| _ = fs::remove_file(&part))?;
+        sync_dir(&path.with_file_name("."))?;
+        let text = format!("Cache {} saved at {}: {}\n", cache.name, path.display(), counted(keys, "key"));
+        session.output.show(&json!({ "path": path.to_string_lossy(), "keys": keys }), text)
+    })
+    .await
+}
+
+fn write_file(session: &Session, cache: &pb::Cache, path: &Path) -> Result<u64> {
+    let mut file = sealed::create(path)?;
+    let table = session
+        .retry(|connection| load_journal(&|sink| session.fetch_journal(connection, cache.id, sink)))?;
+    let execute: Execute = &|requests| session.execute(cache.id, requests);
+    let volatile = cache.settings.unwrap_or_default().volatile.then_some(execute);
+    volatile.inspect(|_| session.warn(SCANNED));
+    let keys = write_rdb(&table, volatile, &mut |bytes| file.write_all(bytes).map_err(failed(path)))?;
+    file.sync_all().map_err(failed(path))?;
+    Ok(keys)
+}
