@@ -9,6 +9,7 @@ mod keys;
 mod lcs;
 mod lists;
 mod multi_pop;
+mod payloads;
 mod picks;
 mod scan;
 mod sets;
@@ -32,6 +33,7 @@ pub(crate) static GROUPS: &[Group] = &[
     ("sortedset", algebra::SORTED_SET_COMMANDS),
     ("keyspace", keys::COMMANDS),
     ("keyspace", databases::COMMANDS),
+    ("keyspace", payloads::COMMANDS),
     ("keyspace", expiry::COMMANDS),
     ("", keys::MEMORY_COMMANDS),
 ];

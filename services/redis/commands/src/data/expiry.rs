@@ -33,7 +33,7 @@ pub(super) struct TimeUnit {
 pub(super) const EX: TimeUnit = TimeUnit { ms: 1000, is_relative: true };
 pub(super) const PX: TimeUnit = TimeUnit { ms: 1, is_relative: true };
 const EXAT: TimeUnit = TimeUnit { ms: 1000, is_relative: false };
-const PXAT: TimeUnit = TimeUnit { ms: 1, is_relative: false };
+pub(super) const PXAT: TimeUnit = TimeUnit { ms: 1, is_relative: false };
 
 impl TimeUnit {
     pub fn of_option(option: &[u8]) -> Option<Self> {
@@ -60,11 +60,15 @@ impl TimeUnit {
         self.deadline(db, time).filter(|_| time > 0).ok_or_else(|| invalid_time(command))
     }
 
-    /// Sets the time of expiry of a key, or deletes the key if that time has come. A clock that may be ahead
-    /// does not decide this for an absolute time.
+    /// A clock that may be ahead does not decide this for an absolute time.
+    pub fn has_come(self, db: &Database, deadline_ms: u64) -> bool {
+        deadline_ms <= if self.is_relative { db.now_ms() } else { db.conditions.time.expiry_ms }
+    }
+
+    /// Sets the time of expiry of a key, or deletes the key if that time has come.
     pub fn expire(self, db: &mut Database, key: &[u8], deadline_ms: u64) {
-        let past_ms = if self.is_relative { db.now_ms() } else { db.conditions.time.expiry_ms };
-        db.write(key, if deadline_ms <= past_ms { Edit::Delete } else { Edit::Expire(Some(deadline_ms)) });
+        let has_come = self.has_come(db, deadline_ms);
+        db.write(key, if has_come { Edit::Delete } else { Edit::Expire(Some(deadline_ms)) });
     }
 }
 

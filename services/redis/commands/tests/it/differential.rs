@@ -9,6 +9,7 @@
 //! | `DIFFERENTIAL_SEED` | the seed |
 //! | `DIFFERENTIAL_GROUPS` | the groups or commands to draw, such as `sorted-set,list,sort` |
 
+mod acl;
 mod canonical;
 mod compare;
 mod draw;
@@ -16,6 +17,7 @@ mod exceptions;
 mod frames;
 mod grammar;
 mod libraries;
+mod payloads;
 mod request;
 mod scripts;
 mod search;

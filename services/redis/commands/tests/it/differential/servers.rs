@@ -72,7 +72,7 @@ impl Server for Quorate {
 /// A server that listens only on a Unix socket in a temporary folder.
 pub struct Process {
     child: Child,
-    folder: PathBuf,
+    pub folder: PathBuf,
     clients: Vec<UnixStream>,
     buffer: Vec<u8>,
 }
@@ -91,6 +91,7 @@ impl Process {
         let child = Command::new(program)
             .args(["--port", "0", "--unixsocket", "socket", "--save", "", "--dir"])
             .arg(&folder)
+            .args(["--enable-debug-command", "local"])
             .env("LC_ALL", "C")
             .stdout(Stdio::null())
             .spawn()
@@ -98,6 +99,20 @@ impl Process {
         let mut process = Process { child, folder, clients: Vec::new(), buffer: vec![0; 1 << 18] };
         process.clients = (0..CLIENTS).map(|_| process.connect()).collect();
         Some(process)
+    }
+
+    pub fn exchange(&mut self, client: usize, request: &[impl AsRef<[u8]>]) -> Option<Frame> {
+        let mut bytes = Vec::new();
+        encode_request(request, &mut bytes);
+        self.clients[client].write_all(&bytes).expect("the server runs");
+        bytes.clear();
+        loop {
+            let Ok(len @ 1..) = self.clients[client].read(&mut self.buffer) else { return None };
+            bytes.extend_from_slice(&self.buffer[..len]);
+            if let Some((reply, _)) = Frame::parse(&bytes).unwrap() {
+                return Some(reply);
+            }
+        }
     }
 
     fn connect(&mut self) -> UnixStream {
@@ -129,19 +144,7 @@ impl Server for Process {
     }
 
     fn call(&mut self, client: usize, request: &Request) -> Frame {
-        let mut bytes = Vec::new();
-        encode_request(&request.0, &mut bytes);
-        self.clients[client].write_all(&bytes).expect("the server runs");
-        bytes.clear();
-        loop {
-            let Ok(len @ 1..) = self.clients[client].read(&mut self.buffer) else {
-                panic!("no reply to{request}")
-            };
-            bytes.extend_from_slice(&self.buffer[..len]);
-            if let Some((reply, _)) = Frame::parse(&bytes).unwrap() {
-                return reply;
-            }
-        }
+        self.exchange(client, &request.0).unwrap_or_else(|| panic!("no reply to{request}"))
     }
 }
 

@@ -1,0 +1,259 @@
+//! Writes files and payloads in the plain encodings. A server packs small values when it loads them.
+
+use alloc::vec::Vec;
+use alloc::{format, vec};
+
+use quorate_table::{Db, Entry, Fields, Group, Stream, StreamId, Value};
+
+use crate::error::{Error, Result};
+use crate::format::*;
+use crate::packed::ListpackWriter;
+
+/// A stream's node ends when it reaches either of these sizes, which are the defaults of Redis.
+const NODE_ENTRIES: usize = 100;
+const NODE_BYTES: usize = 4096;
+
+/// Writes one file. Each method appends to `out`, which the caller may drain between calls.
+#[derive(Debug)]
+pub struct Writer {
+    db: Option<Db>,
+    crc: u64,
+}
+
+impl Writer {
+    pub fn new(out: &mut Vec<u8>) -> Self {
+        let header = format!("REDIS{VERSION:04}");
+        out.extend_from_slice(header.as_bytes());
+        Writer { db: None, crc: crc64(0, header.as_bytes()) }
+    }
+
+    pub fn aux(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
+        self.record(AUX, out, &|out| [name, value].iter().for_each(|text| out.string(text)));
+    }
+
+    /// Adds the source of a library.
+    pub fn function(&mut self, source: &[u8], out: &mut Vec<u8>) {
+        self.record(FUNCTION, out, &|out| out.string(source));
+    }
+
+    pub fn entry(&mut self, db: Db, entry: Entry, out: &mut Vec<u8>) {
+        self.begin_key(db, entry.expires_ms, out);
+        self.record(tag(entry.value), out, &|out| {
+            out.string(entry.key);
+            out.value(entry.value);
+        });
+    }
+
+    /// Adds a key from a payload that [`dump`] has returned.
+    pub fn payload(
+        &mut self,
+        db: Db,
+        key: &[u8],
+        expires_ms: Option<u64>,
+        payload: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result {
+        let (tag, value, version) = unseal(payload)?;
+        if version > VERSION {
+            return Err(Error::Version(version));
+        }
+        self.begin_key(db, expires_ms, out);
+        self.record(tag, out, &|out| {
+            out.string(key);
+            out.raw(value);
+        });
+        Ok(())
+    }
+
+    pub fn finish(self, out: &mut Vec<u8>) {
+        out.push(END);
+        out.extend(crc64(self.crc, &[END]).to_le_bytes());
+    }
+
+    fn begin_key(&mut self, db: Db, expires_ms: Option<u64>, out: &mut Vec<u8>) {
+        if self.db.replace(db) != Some(db) {
+            self.record(SELECT, out, &|out| out.number(db.into()));
+        }
+        if let Some(expires_ms) = expires_ms {
+            self.record(EXPIRY_MS, out, &|out| out.raw(&expires_ms.to_le_bytes()));
+        }
+    }
+
+    fn record(&mut self, tag: u8, out: &mut Vec<u8>, write: &dyn Fn(&mut Output)) {
+        let start = out.len();
+        out.push(tag);
+        write(&mut Output(out));
+        self.crc = crc64(self.crc, &out[start..]);
+    }
+}
+
+/// Returns the payload of `DUMP`.
+pub fn dump(value: Value) -> Vec<u8> {
+    let mut payload = vec![tag(value)];
+    Output(&mut payload).value(value);
+    seal(payload, VERSION)
+}
+
+fn tag(value: Value) -> u8 {
+    match value {
+        Value::String(_) => STRING,
+        Value::List(_) => LIST,
+        Value::Hash(_) => HASH,
+        Value::Set(_) => SET,
+        Value::SortedSet(_) => SORTED_SET,
+        Value::Stream(_) => STREAM_3,
+    }
+}
+
+struct Output<'a>(&'a mut Vec<u8>);
+
+impl Output<'_> {
+    fn raw(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn number(&mut self, value: u64) {
+        let (first, width) = match value {
+            0..0x40 => (value as u8, 0),
+            0x40..0x4000 => (0x40 | (value >> 8) as u8, 1),
+            0x4000..=0xffff_ffff => (0x80, 4),
+            _ => (0x81, 8),
+        };
+        self.0.push(first);
+        self.raw(&value.to_be_bytes()[8 - width..]);
+    }
+
+    fn count(&mut self, count: usize) {
+        self.number(count as u64);
+    }
+
+    fn string(&mut self, bytes: &[u8]) {
+        self.count(bytes.len());
+        self.raw(bytes);
+    }
+
+    fn id(&mut self, id: StreamId) {
+        self.number(id.ms);
+        self.number(id.seq);
+    }
+
+    fn value(&mut self, value: Value) {
+        match value {
+            Value::String(text) => {
+                self.count(text.len());
+                text.chunks().for_each(|chunk| self.raw(chunk));
+            }
+            Value::List(list) => {
+                self.count(list.len());
+                list.iter().for_each(|element| self.string(element));
+            }
+            Value::Set(set) => {
+                self.count(set.len());
+                set.iter().for_each(|member| self.string(member));
+            }
+            Value::Hash(hash) => {
+                self.count(hash.len());
+                for (field, value) in hash.iter() {
+                    self.string(field);
+                    self.string(value);
+                }
+            }
+            Value::SortedSet(set) => {
+                self.count(set.len());
+                for (member, score) in set.iter() {
+                    self.string(member);
+                    self.raw(&score.to_le_bytes());
+                }
+            }
+            Value::Stream(stream) => self.stream(stream),
+        }
+    }
+
+    fn stream(&mut self, stream: &Stream) {
+        let lengths = node_lengths(stream);
+        let mut rest = stream.iter();
+        self.count(lengths.len());
+        for len in lengths {
+            self.node(&Vec::from_iter(rest.by_ref().take(len)));
+        }
+        self.count(stream.len());
+        self.id(stream.last_id());
+        self.id(stream.nth(0).map_or(StreamId::MIN, |(id, _)| id));
+        self.id(stream.max_deleted_id());
+        self.number(stream.entries_added());
+        self.count(stream.groups().len());
+        stream.groups().for_each(|group| self.group(group));
+    }
+
+    fn node(&mut self, entries: &[(StreamId, Fields)]) {
+        let (base, shared) = entries[0];
+        let mut node = ListpackWriter::default();
+        node.number(entries.len() as u64);
+        node.number(0);
+        node.number(shared.len() as u64);
+        names(shared).for_each(|name| node.string(name));
+        node.number(0);
+        for (id, fields) in entries {
+            let start = node.count;
+            let shares = names(*fields).eq(names(shared));
+            node.number(if shares { SHARED_FIELDS } else { 0 });
+            node.number(id.ms - base.ms);
+            node.number(id.seq.wrapping_sub(base.seq));
+            if !shares {
+                node.number(fields.len() as u64);
+            }
+            for (name, value) in fields.iter() {
+                if !shares {
+                    node.string(name);
+                }
+                node.string(value);
+            }
+            node.number(node.count - start);
+        }
+        self.string(&base.to_be_bytes());
+        self.string(&node.finish());
+    }
+
+    fn group(&mut self, group: Group) {
+        self.string(group.name);
+        self.id(group.last_delivered);
+        self.number(group.entries_read.unwrap_or(ABSENT));
+        self.count(group.pending_len());
+        for pending in group.pending(StreamId::MIN..=StreamId::MAX) {
+            self.raw(&pending.id.to_be_bytes());
+            self.raw(&pending.delivered_ms.to_le_bytes());
+            self.number(pending.count);
+        }
+        self.count(group.consumers().len());
+        for consumer in group.consumers() {
+            self.string(consumer.name);
+            self.raw(&consumer.seen_ms.to_le_bytes());
+            self.raw(&consumer.active_ms.unwrap_or(ABSENT).to_le_bytes());
+            self.count(consumer.pending_len());
+            for pending in consumer.pending(StreamId::MIN..=StreamId::MAX) {
+                self.raw(&pending.id.to_be_bytes());
+            }
+        }
+    }
+}
+
+fn names(fields: Fields<'_>) -> impl Iterator<Item = &[u8]> {
+    fields.iter().map(|(name, _)| name)
+}
+
+/// Returns how many entries go into each node.
+fn node_lengths(stream: &Stream) -> Vec<usize> {
+    let mut lengths = Vec::new();
+    let mut bytes = 0;
+    for (_, fields) in stream.iter() {
+        match lengths.last_mut() {
+            Some(len) if *len < NODE_ENTRIES && bytes < NODE_BYTES => *len += 1,
+            _ => {
+                lengths.push(1);
+                bytes = 0;
+            }
+        }
+        bytes += fields.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+    }
+    lengths
+}
