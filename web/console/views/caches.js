@@ -51,7 +51,7 @@ function slowCard(words, { slow }) {
     key: String(id),
     cells: [time(words, seconds * 1000), `${microseconds / 1000} ms`, h("code", {}, command.map(preview).join(" ")), spell(client)],
   }));
-  return card(text.slow, rows.length === 0 ? h("p.soft", {}, words.none) : table([text.time, text.duration, text.command, text.client], rows));
+  return card(text.slow, rows.length === 0 ? h("p.soft", {}, words.none) : h("div.of-cache", {}, table([text.time, text.duration, text.command, text.client], rows)));
 }
 
 /** @param {Words} words @param {Caches} model @param {number} id */
@@ -69,7 +69,7 @@ function keysCard(words, model, id) {
       cells: [h("code", {}, preview(name)), type, type && length, seconds < 0 ? "–" : `${seconds} s`, h("code", {}, preview(value))],
     }));
     return [
-      rows.length === 0 ? h("p.soft", {}, text.noKeys) : table([text.key, text.type, text.length, text.expires, text.value], rows),
+      rows.length === 0 ? h("p.soft", {}, text.noKeys) : h("div.of-cache", {}, table([text.key, text.type, text.length, text.expires, text.value], rows)),
       next !== null && button(text.next, () => model.scan(next)),
     ];
   };

@@ -186,9 +186,11 @@ impl Engine {
         match self.users.of(&client.profile) {
             _ if client.profile.origin.is_operator => false,
             Some(user) if user.root.has_all_channels() => false,
-            Some(user) => client.all_subscriptions().filter(|it| it.0 != Topic::Monitor).any(|(topic, name)| {
-                !user.selectors().any(|selector| selector.allows_channel(&name, topic == Topic::Pattern))
-            }),
+            Some(user) => {
+                client.all_subscriptions().filter(|it| it.0 != Topic::Monitor).any(|(topic, name)| {
+                    !user.selectors().any(|selector| selector.allows_channel(&name, topic == Topic::Pattern))
+                })
+            }
             None => client.profile.user.is_some(),
         }
     }
