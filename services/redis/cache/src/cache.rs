@@ -7,6 +7,7 @@
 mod calls;
 mod clients;
 mod lease;
+mod local_reads;
 mod pipeline;
 mod replay;
 mod rewrite;
@@ -27,8 +28,10 @@ use crate::rules::{Correct, Rules};
 use calls::Queues;
 use clients::Clients;
 use lease::{LEASE_MS, Lease};
+use local_reads::LocalReads;
 use pipeline::Pipeline;
 use replay::Replay;
+pub use replay::loader::Loader;
 use rewrite::Rewrite;
 
 /// The interval between batches for which no client waits.
@@ -83,6 +86,7 @@ pub struct Cache<R = Correct> {
     pipeline: Pipeline,
     clients: Clients,
     queues: Queues,
+    local_reads: LocalReads,
     now_ms: u64,
     unix: Option<UnixTime>,
     /// The end of the journal when the role last changed.
@@ -106,6 +110,7 @@ impl<R: Rules> Cache<R> {
             pipeline: Pipeline::default(),
             clients: Clients::default(),
             queues: Queues::default(),
+            local_reads: LocalReads::default(),
             now_ms: 0,
             unix: None,
             elected_at_offset: 0,
@@ -156,6 +161,7 @@ impl<R: Rules> Cache<R> {
             Input::Journal(Event::Role { .. }) => {}
             Input::Chunk(requested, chunk) => replayed = self.on_chunk(requested, chunk, out),
             Input::Restored => self.reload(0, out),
+            Input::Marked(mark) => self.local_reads.on_mark(mark),
             Input::Confirmed { id, is_confirmed } => {
                 if let Role::Leader(leader) = &mut self.role {
                     leader.lease.on_answer::<R>(id, is_confirmed, self.now_ms);
@@ -266,7 +272,7 @@ impl<R: Rules> Cache<R> {
             0 => None,
             bytes if bytes >= self.limits.entry_bytes => Some(0),
             _ if !self.pipeline.is_empty() => None,
-            _ if self.clients.is_holding() => Some(0),
+            _ if self.clients.is_holding() || self.engine.is_commit_awaited() => Some(0),
             _ => Some(leader.sealed_ms + BATCH_INTERVAL_MS),
         }
     }

@@ -13,7 +13,9 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
-use quorate_commands::{Answer, Reason, Response, SessionUpdate, is_repeatable, may_block};
+use quorate_commands::{
+    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, is_repeatable, may_block,
+};
 use quorate_resp::{Framer, Reply};
 
 use crate::contract::{Call, LEADER_TIMEOUT_MS, Request};
@@ -61,6 +63,8 @@ pub struct Connection {
     /// The member to which the connection is attached.
     member: Option<u64>,
     attachment: u32,
+    /// A follower has changed the session, so the attached member has an old copy.
+    is_attachment_outdated: bool,
     is_calling: bool,
     called_ms: u64,
     is_closed: bool,
@@ -188,6 +192,23 @@ impl Connection {
         }
     }
 
+    /// Returns the requests that this member's follower may be able to answer. The host asks before it polls.
+    pub fn local_call(&mut self, client: ClientId, has_leader: bool) -> Option<LocalCall<'_>> {
+        // A client attaches to a leader if there is one, so that `CLIENT KILL` finds it.
+        let is_wanted = self.last.as_ref().is_some_and(|last| last.reads_locally) && self.member.is_some();
+        if has_leader && !is_wanted || self.is_calling || self.is_cancelled || self.gets_pushes() {
+            return None;
+        }
+        self.take_requests();
+        let is_due = !self.requests.is_empty() && !self.is_closed && !self.is_paused();
+        is_due.then_some(LocalCall { client, session: &self.session, requests: &self.requests, has_leader })
+    }
+
+    pub fn on_local_answer(&mut self, answer: Answer) {
+        self.is_attachment_outdated |= answer.session != SessionUpdate::Keep;
+        self.on_answer(answer);
+    }
+
     /// Reports that the link to the attached member is broken, so messages may have been lost.
     pub fn on_lost(&mut self, now_ms: u64) {
         let Some(member) = self.member.take() else { return };
@@ -207,6 +228,11 @@ impl Connection {
         let detach = |member| Step::Send { member, attachment, request: Request::Detach };
         if self.is_closed {
             return self.member.take().map_or(Step::Close, detach);
+        }
+        if core::mem::take(&mut self.is_attachment_outdated)
+            && let Some(member) = self.member.take()
+        {
+            return detach(member);
         }
         match self.member {
             Some(member) if Some(member) == leader => {}

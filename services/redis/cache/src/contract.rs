@@ -85,6 +85,13 @@ impl Default for Limits {
     }
 }
 
+/// All entries that were committed at a monotonic time lie before the offset `end` of the journal.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    pub requested_ms: u64,
+    pub end: u64,
+}
+
 #[derive(Debug)]
 pub enum Input {
     Request(Address, Request),
@@ -95,11 +102,13 @@ pub enum Input {
     Chunk(u64, Chunk),
     /// The journal was restored from a checkpoint or a snapshot. This is the first input of every cache.
     Restored,
-    /// The outcome of [`Output::Confirm`]. It must not overtake an [`Event::Role`].
+    /// The outcome of a leader's [`Output::Confirm`]. It must not overtake an [`Event::Role`].
     Confirmed {
         id: u64,
         is_confirmed: bool,
     },
+    /// The outcome of a follower's [`Output::Confirm`].
+    Marked(Option<Mark>),
 }
 
 /// What the host must do, in this order.

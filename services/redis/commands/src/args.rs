@@ -109,3 +109,10 @@ pub(crate) fn timeout_seconds(word: &[u8]) -> Result<u64> {
         ms => Ok(ms as u64 + u64::from(ms > ms as u64 as f64)),
     }
 }
+
+pub(crate) fn timeout_millis(word: &[u8], now_ms: u64) -> Result<u64> {
+    match parse_integer(word).ok_or("ERR timeout is not an integer or out of range")? {
+        ..0 => Err("ERR timeout is negative".into()),
+        ms => ms.checked_add_unsigned(now_ms).map(|_| ms as u64).ok_or("ERR timeout is out of range".into()),
+    }
+}

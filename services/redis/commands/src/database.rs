@@ -67,6 +67,8 @@ pub(crate) struct Database {
     pub evicts: bool,
     /// The command may fail with [`Error::Block`]. This is false within a transaction or a script.
     pub can_block: bool,
+    /// The table is a follower's. A read leaves out what it would tidy up, so expired keys only look absent.
+    pub is_read_only: bool,
     pub watches: Watches,
     pub waits: Waits,
     pub channels: Channels,
@@ -94,6 +96,7 @@ impl Database {
             conditions: Conditions::default(),
             evicts: false,
             can_block: false,
+            is_read_only: false,
             watches: Watches::default(),
             waits: Waits::default(),
             channels: Channels::default(),
@@ -184,7 +187,7 @@ impl Database {
     }
 
     pub fn expire(&mut self, db: Db, key: &[u8]) {
-        self.counters.expired += 1;
+        self.counters.expired += u64::from(!self.is_read_only);
         self.write_in(db, key, Edit::Delete);
     }
 
@@ -207,10 +210,15 @@ impl Database {
 
     /// Changes a stream's groups or counters. As in Redis, neither `WATCH` nor a blocked client notices that.
     pub fn write_unwatched(&mut self, key: &[u8], edit: Edit) {
-        self.table.write(self.selected, key, edit);
+        if !self.is_read_only {
+            self.table.write(self.selected, key, edit);
+        }
     }
 
     pub fn write_in(&mut self, db: Db, key: &[u8], edit: Edit) {
+        if self.is_read_only {
+            return;
+        }
         if !matches!(edit, Edit::Duplicate { .. }) {
             self.on_changed(db, key);
         }

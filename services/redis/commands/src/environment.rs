@@ -16,9 +16,19 @@ pub trait Environment: Send {
         Facts::default()
     }
 
+    /// Returns a lower bound of the number of replicas that vote.
+    fn replica_count(&self) -> usize {
+        1
+    }
+
     /// Makes an interpreter, when the first script arrives. Without one, scripts are refused.
     fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
         None
+    }
+
+    /// Fills a buffer with cryptographically secure random bytes. Returns false if there are none.
+    fn fill_secret(&self, _secret: &mut [u8]) -> bool {
+        false
     }
 
     /// Takes a message of `redis.log`.

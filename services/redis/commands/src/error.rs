@@ -18,7 +18,7 @@ pub(crate) enum Error {
     Block(Box<Block>),
 }
 
-/// What a command waits for. After the timeout its reply is a null array.
+/// What a command waits for. One without keys waits for a commit.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     /// A key is ready when it has changed and has this type.

@@ -1,7 +1,7 @@
 //! Runs a [`Connection`]: sends its calls to the leader, and gives it the responses. It knows no socket.
 
 use std::sync::Arc;
-use std::task::Context;
+use std::task::{Context, Poll};
 
 use quorate_cache::{Address, Connection, Request, Step};
 use quorate_commands::{ClientId, Origin, new_session};
@@ -13,6 +13,9 @@ use crate::time::{Alarm, monotonic_ms};
 
 /// Buffers are charged in these units, so that small requests cost no lock.
 const CHARGE_UNIT_BYTES: usize = 64 << 10;
+
+/// Without a leader, a call is offered again to a busy follower after this time.
+const BUSY_RETRY_MS: u64 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
@@ -38,6 +41,7 @@ pub struct Session {
     leader: Option<Claim>,
     /// The replica to which the session was last presented.
     attached: Option<Target>,
+    has_called: bool,
     alarm: Alarm,
     charged_bytes: usize,
     is_aborted: bool,
@@ -54,6 +58,7 @@ impl Session {
             mail: Vec::new(),
             leader: None,
             attached: None,
+            has_called: false,
             alarm: Alarm::default(),
             charged_bytes: 0,
             is_aborted: false,
@@ -67,6 +72,10 @@ impl Session {
         if self.is_aborted {
             return Progress::Aborted;
         }
+        let local = self.read_locally();
+        if local == Poll::Ready(true) {
+            return Progress::Sent;
+        }
         let leader = self.leader.as_ref().map(|claim| claim.member);
         let cancellation = self.has_input_ended.then(|| self.connection.cancel_blocking()).flatten();
         match cancellation.unwrap_or_else(|| self.connection.poll(leader, now_ms)) {
@@ -79,9 +88,24 @@ impl Session {
                 self.connection.close();
                 self.advance()
             }
+            Step::Wait(_) if local.is_pending() => Progress::Waiting(Some(now_ms + BUSY_RETRY_MS)),
             Step::Wait(until_ms) => Progress::Waiting(until_ms),
             Step::Close => Progress::Closed,
         }
+    }
+
+    /// Returns true if the follower on this member has answered some requests.
+    fn read_locally(&mut self) -> Poll<bool> {
+        if !matches!(self.leader, Some(Claim { target: Target::Local(_), .. }))
+            && let Some(call) = self.connection.local_call(self.id, self.leader.is_some())
+            && let Some(runner) = self.route.runner()
+            && let Some(answer) = std::task::ready!(runner.read_locally(call))
+        {
+            self.connection.on_local_answer(answer);
+            self.has_called = true;
+            return Poll::Ready(true);
+        }
+        Poll::Ready(false)
     }
 
     /// Decides whether a session outlives its input. A client may close its own direction, and then read.
@@ -118,7 +142,7 @@ impl Session {
                 // A client that has sent nothing may be in a pool, and may need no password.
                 Mail::LoginDue => {
                     self.is_aborted |=
-                        self.attached.is_some() && connection.is_idle() && !connection.is_authenticated();
+                        self.has_called && connection.is_idle() && !connection.is_authenticated();
                 }
                 Mail::Abort => self.is_aborted = true,
             }
@@ -127,6 +151,7 @@ impl Session {
 
     fn send(&mut self, attachment: u32, request: Request) {
         if matches!(&request, Request::Call(call) if call.session.is_some()) {
+            self.has_called = true;
             self.attached = self.leader.as_ref().map(|claim| claim.target.clone());
         }
         let client = self.id;

@@ -5,6 +5,7 @@
 
 mod list;
 pub mod memory;
+mod moving;
 
 use std::io::Read;
 
@@ -14,6 +15,7 @@ use quorate_client::{Client, ClientError};
 use quorate_resp::{Frame, encode_request};
 use serde_json::json;
 
+use super::backup::save_cache;
 use super::{Context, Force, incomplete};
 
 const EVICTIONS: [&str; 8] = [
@@ -46,7 +48,12 @@ enum Action {
         name: String,
         #[command(flatten)]
         settings: Settings,
+        /// Fill the cache from an RDB file of Redis, Valkey or `quorate cache save`
+        #[arg(long, value_name = "FILE")]
+        rdb: Option<std::path::PathBuf>,
     },
+    /// Copy a running Redis or Valkey into an empty cache, and follow its writes until they stop
+    Follow(moving::Follow),
     /// List all caches
     List,
     /// Change settings of a cache
@@ -60,6 +67,10 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
+    /// Write the keys and functions of a cache to an RDB file, from which Redis and Valkey can start
+    ///
+    /// The command needs about as much memory as the cache uses.
+    Save { name: String, file: std::path::PathBuf },
     /// Permanently delete a cache and all its data
     Delete { name: String },
 }
@@ -76,6 +87,10 @@ struct Settings {
     /// (none). Only `create` can choose none
     #[arg(long, value_parser = ["sync", "async", "none"])]
     durability: Option<String>,
+    /// How current reads are: linearizable (the default), bounded=MS (at most so many milliseconds old), or
+    /// any (also answered without a majority). With the last two, every replica answers reads
+    #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
+    reads: Option<String>,
     /// Which keys a full cache removes. By default it removes none, and refuses writes
     #[arg(long, value_name = "POLICY", value_parser = EVICTIONS)]
     eviction: Option<String>,
@@ -88,6 +103,14 @@ struct Settings {
     /// Take the first line of standard input as the password
     #[arg(long)]
     password_stdin: bool,
+}
+
+fn parse_reads(text: &str) -> Result<String, &'static str> {
+    match text.strip_prefix("bounded=").map(str::parse::<u32>) {
+        Some(Ok(ms)) => Ok(format!("bounded={ms}")),
+        None if matches!(text, "linearizable" | "any") => Ok(text.into()),
+        _ => Err("write linearizable, bounded=MS or any"),
+    }
 }
 
 /// A new password. An empty text means that none is required.
@@ -106,6 +129,15 @@ impl Settings {
             volatile: self.durability.as_ref().map_or(before.volatile, |durability| durability == "none"),
             ..before
         }
+    }
+
+    fn check_reads(&self, cache: pb::CacheSettings) -> Result<(), ClientError> {
+        if cache.volatile && self.reads.as_ref().is_some_and(|reads| reads != "linearizable") {
+            return Err(ClientError::Input(
+                "under the durability none only the leader has data, so reads are always linearizable".into(),
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the password that the flags ask for; without a flag, a random one if `is_needed`.
@@ -142,6 +174,7 @@ impl Settings {
         let values = [
             (password_parameter, password.map(|password| password.text.as_str())),
             ("durability", self.durability.as_deref()),
+            ("reads", self.reads.as_deref()),
             ("maxmemory-policy", self.eviction.as_deref()),
             // A lower limit that a client has set would hide the new memory.
             ("maxmemory", self.memory.map(|_| "0")),
@@ -159,11 +192,15 @@ impl Caches {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let context = &context.without_end();
         match self.action {
-            Action::Create { name, settings } => create(context, name, settings).await,
+            Action::Create { name, settings, rdb } => {
+                create(context, name, settings, rdb.as_deref().map(moving::open).transpose()?).await
+            }
+            Action::Follow(follow) => follow.run(context).await,
             Action::List => list::show(context, &all(context, true).await?).await,
             Action::Set { name, settings, new_password, force } => {
                 set(context, &name, &settings, new_password, force).await
             }
+            Action::Save { name, file } => save_cache(context, find(context, &name).await?, file).await,
             Action::Delete { name } => {
                 context.client.write(&pb::CacheDeleteRequest { id: find(context, &name).await?.id }).await?;
                 context.output.show(&json!({}), format!("Cache {name} deleted\n"))
@@ -172,13 +209,20 @@ impl Caches {
     }
 }
 
-async fn create(context: &Context, name: String, mut settings: Settings) -> Result<(), ClientError> {
+async fn create(
+    context: &Context,
+    name: String,
+    mut settings: Settings,
+    rdb: Option<std::fs::File>,
+) -> Result<(), ClientError> {
     let client = &context.client;
     let password = settings.password(true)?;
     // An interrupted creation may have set other values, so the defaults are set, too.
     settings.durability.get_or_insert_with(|| "sync".into());
+    settings.reads.get_or_insert_with(|| "linearizable".into());
     settings.eviction.get_or_insert_with(|| EVICTIONS[0].into());
     let wanted = settings.over(pb::CacheSettings::default());
+    settings.check_reads(wanted)?;
     let is_begun = |cache: &pb::Cache| cache.name == name && !cache.settings.unwrap_or_default().complete;
     let begun = match all(context, false).await?.into_iter().find(is_begun) {
         None => {
@@ -188,7 +232,13 @@ async fn create(context: &Context, name: String, mut settings: Settings) -> Resu
     };
     let id = begun.ok_or_else(|| incomplete("cache"))?.id;
     let completed = async {
-        settings.configure(client, id, FIRST_PASSWORD, password.as_ref()).await?;
+        let parameter = if rdb.is_some() { "requirepass" } else { FIRST_PASSWORD };
+        if let Some(rdb) = rdb {
+            // Nobody gets in until a password is set, so no client sees a part of the data.
+            settings.configure(client, id, parameter, None).await?;
+            moving::load(client, id, wanted, rdb).await?;
+        }
+        settings.configure(client, id, parameter, password.as_ref()).await?;
         client
             .write(&pb::CacheSetRequest {
                 id,
@@ -214,6 +264,9 @@ async fn create(context: &Context, name: String, mut settings: Settings) -> Resu
 /// Takes the last step of another creation, which has set its password and may have been interrupted then.
 async fn complete_for_other(context: &Context, name: &str) -> Result<(), ClientError> {
     let id = find(context, name).await?.id;
+    if quorate_transfer::is_unfinished(&context.client, id).await? {
+        return Err(ClientError::Input(unfinished(name)));
+    }
     let volatile = list::Info::ask(&context.client, id).await?.field("durability") == Some("none");
     if let Some(begun) = find(context, name).await?.settings.filter(|settings| !settings.complete) {
         let settings = Some(pb::CacheSettings { complete: true, volatile, ..begun });
@@ -245,6 +298,7 @@ async fn set(
             "the durability cannot change to or from none: create another cache".into(),
         ));
     }
+    settings.check_reads(wanted)?;
     // The password comes last, so that no later failure keeps a new one from being printed.
     let cache = match wanted == before {
         true => Some(cache),

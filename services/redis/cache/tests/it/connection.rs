@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_cache::{Call, Connection, Request, Step};
-use quorate_commands::{Answer, Origin, Reason, Response, new_session};
+use quorate_commands::{Answer, Origin, Reason, Response, SessionUpdate, new_session};
 
 fn with_input(input: &[u8]) -> Connection {
     let mut connection = Connection::new(new_session(Origin::default()));
@@ -149,4 +149,17 @@ fn input_is_read_on_only_behind_a_call_that_may_block() {
         connection.input().extend_from_slice(&vec![b'\n'; 2 << 20]);
         assert_eq!(connection.wants_input(), reads_on);
     }
+}
+
+#[test]
+fn a_session_that_a_follower_has_changed_is_presented_again() {
+    let mut connection = with_input(b"PING\r\n");
+    let answer = Answer { is_authenticated: true, ..Answer::default() };
+    answer_first_call(&mut connection, answer.clone());
+    connection.input().extend_from_slice(b"READONLY\r\n");
+    assert!(connection.local_call(1, true).is_none());
+    let consumed = connection.local_call(1, false).expect("a call").requests.len() as u32;
+    connection.on_local_answer(Answer { consumed, session: SessionUpdate::Replace("new".into()), ..answer });
+    assert!(matches!(connection.poll(Some(1), 0), Step::Send { request: Request::Detach, .. }));
+    assert_eq!(call(&mut connection, 1, 0).session, Some("new".into()));
 }

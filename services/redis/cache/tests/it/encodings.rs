@@ -40,6 +40,7 @@ fn responses_keep_their_encoding() {
         }),
         Response::Answer(Answer {
             is_tracking: true,
+            reads_locally: true,
             session: SessionUpdate::Replace("r".into()),
             ..plain()
         }),

@@ -1,8 +1,8 @@
 //! What a leader does while its commits are slow.
 
 use bytes::Bytes;
-use quorate_cache::{Address, Cache, Call, Chunk, Clock, Event, Input, Limits, Output, Request};
-use quorate_commands::{ClientId, Origin, Response, UnixTime, new_session};
+use quorate_cache::{Address, Cache, Call, Chunk, Clock, Event, Input, Limits, Mark, Output, Request};
+use quorate_commands::{ClientId, LocalCall, Origin, Response, UnixTime, new_session};
 use quorate_protocol::codec::Reader;
 use quorate_resp::encode_request;
 
@@ -130,4 +130,49 @@ fn a_new_leader_begins_with_the_calls_that_have_waited_longest() {
         let Some((_, Response::Answer(answer))) = response else { panic!("{client}: {response:?}") };
         assert!(answer.replies.ends_with(end.as_bytes()), "{client}: {answer:?}");
     }
+}
+
+#[test]
+fn a_wait_ends_with_the_commit_or_with_its_timeout() {
+    let mut leader = Leader::new(Limits::default());
+    leader.call(1, "CONFIG SET durability async");
+    leader.commit();
+    for (client, timeout) in [(2, "0"), (3, "50")] {
+        leader.call(client, "SET a 1");
+        let mut requests = Vec::new();
+        encode_request(&["WAITAOF", "1", "0", timeout], &mut requests);
+        let call = Call { session: None, requests: requests.into(), waited_ms: 0 };
+        leader.request(client, Request::Call(call));
+    }
+    assert_eq!(leader.responses.drain(..).count(), 3);
+    leader.now_ms += 50;
+    leader.commit();
+    let [(2, Response::Answer(done)), (3, Response::Answer(late))] = &leader.responses[..] else {
+        panic!("{:?}", leader.responses);
+    };
+    assert_eq!([&done.replies, &late.replies], ["*2\r\n:1\r\n:0\r\n", "*2\r\n:0\r\n:0\r\n"]);
+}
+
+#[test]
+fn a_deposed_leader_answers_bounded_reads_once_its_table_has_reached_a_recent_mark() {
+    let mut replica = Leader::new(Limits::default());
+    replica.call(1, "CONFIG SET reads bounded=100 requirepass ");
+    replica.commit();
+    replica.call(2, "SET a 1");
+    replica.step(Input::Journal(Event::Role { round: None, end: replica.end }));
+    let session = new_session(Origin::default());
+    let requests = b"*1\r\n$6\r\nDBSIZE\r\n";
+    let call = LocalCall { client: 3, session: &session, requests, has_leader: true };
+    // Returns the replies, and the number of confirmations that were requested.
+    let read = |replica: &mut Leader, monotonic_ms| {
+        let mut out = Vec::new();
+        let clock = Clock { monotonic_ms, unix: Some(UnixTime::default()) };
+        (replica.cache.read_locally(call, clock, &mut out).map(|answer| answer.replies), out.len())
+    };
+    assert_eq!(read(&mut replica, 10), (None, 1));
+    replica.step(Input::Marked(Some(Mark { requested_ms: 10, end: replica.end + 1 })));
+    assert_eq!(read(&mut replica, 20), (None, 0));
+    replica.commit();
+    assert_eq!(read(&mut replica, 109), (Some(":1\r\n".into()), 1));
+    assert_eq!(read(&mut replica, 110), (None, 0));
 }

@@ -88,7 +88,7 @@ impl Engine {
     }
 
     /// Returns true if the client has got its reply.
-    fn serve(&mut self, id: ClientId) -> bool {
+    pub(super) fn serve(&mut self, id: ClientId) -> bool {
         let Some(mut client) = self.take_client(id) else { return false };
         if client.is_blocked() && self.repeat(&mut client).is_err() {
             self.set_recall(&mut client, Some(self.db.conditions.monotonic_ms + RECALL_MS));
@@ -139,7 +139,15 @@ impl Engine {
         self.db.needs = self.db.table.position();
         self.db.counters.commands += 1;
         if !core::mem::take(&mut client.profile.skips_next_reply) && !client.profile.is_muted {
-            reply.null_array();
+            match client.last_command {
+                "wait" => reply.count(0),
+                "waitaof" => {
+                    reply.array(2);
+                    reply.count(0);
+                    reply.count(0);
+                }
+                _ => reply.null_array(),
+            }
             _ = self.finish_reply(outcome, 0, reply);
         }
     }

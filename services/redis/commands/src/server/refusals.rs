@@ -14,8 +14,6 @@ const INTERNALS: &str = "it depends on the internals of Redis";
 pub(super) static COMMANDS: &[Command] = &[
     data("cluster", -2, REPEATABLE, Keys::None, no_cluster),
     data("asking", 1, FAST | REPEATABLE, Keys::None, no_cluster),
-    data("readonly", 1, FAST | REPEATABLE, Keys::None, no_cluster),
-    data("readwrite", 1, FAST | REPEATABLE, Keys::None, no_cluster),
     refused("shutdown", "the process serves more than this cache; stop it with a signal"),
     refused("replicaof", REPLICATION),
     refused("slaveof", REPLICATION),

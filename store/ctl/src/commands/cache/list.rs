@@ -30,6 +30,9 @@ impl Info {
             0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
             _ => Info::ask(&client, cache.id).await,
         };
+        if answer.is_ok() && quorate_transfer::is_unfinished(&client, cache.id).await.unwrap_or(false) {
+            eprintln!("quorate: a transfer into the cache {} is unfinished: do not use its data", cache.name);
+        }
         let warn = |error: &_| eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
         answer.inspect_err(warn).unwrap_or_default()
     }
@@ -98,12 +101,14 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             json["used_bytes"] = info.used_bytes().into();
             json["keys"] = info.keys().into();
             json["durability"] = info.field("durability").into();
+            json["reads"] = info.field("quorate_reads").into();
             json["eviction"] = info.field("maxmemory_policy").into();
             json["not_listening"] = info.not_listening().into();
             objects.push(json);
         }
     }
-    let columns = ["NAME", "PORT", "USED", "MEMORY", "KEYS", "DURABILITY", "EVICTION", "LEADER", "REPLICAS"];
+    let columns =
+        ["NAME", "PORT", "USED", "MEMORY", "KEYS", "DURABILITY", "READS", "EVICTION", "LEADER", "REPLICAS"];
     context.output.show_rows(&json!({ "caches": objects }), &columns, &rows, with_commas)
 }
 
@@ -118,6 +123,7 @@ fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
         format_memory(settings.memory_bytes),
         or_dash(info.keys().map(|keys| keys.to_string())),
         or_dash(durability.map(String::from)),
+        or_dash(info.field("quorate_reads").map(String::from)),
         or_dash(info.field("maxmemory_policy").map(String::from)),
         or_dash((cache.leader != 0).then(|| names.of(cache.leader))),
         keyspace::replicas(names, &cache.replicas, &cache.joining, &cache.leaving),

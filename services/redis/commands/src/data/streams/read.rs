@@ -6,13 +6,13 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use quorate_resp::{Reply, encode_request, parse_integer};
+use quorate_resp::{Reply, encode_request};
 use quorate_table::{Edit, Stream, StreamId, Type};
 
 use super::groups::{Attempt, admit_consumer, record_attempt};
 use super::lag::count_delivery;
 use super::{find_group, ids, limit, reply_entries, reply_entry, spend_on};
-use crate::args::Options;
+use crate::args::{Options, timeout_millis};
 use crate::command::Args;
 use crate::database::Database;
 use crate::error::{Block, Error, Result, SYNTAX};
@@ -49,13 +49,6 @@ pub(super) fn xreadgroup(db: &mut Database, args: Args, reply: &mut Reply) -> Re
     Read::parse(db, args, true)?.run(db, args, reply)
 }
 
-fn timeout_ms(word: &[u8], now_ms: u64) -> Result<u64> {
-    match parse_integer(word).ok_or("ERR timeout is not an integer or out of range")? {
-        ..0 => Err("ERR timeout is negative".into()),
-        ms => ms.checked_add_unsigned(now_ms).map(|_| ms as u64).ok_or("ERR timeout is out of range".into()),
-    }
-}
-
 fn begin_streams(len: usize, reply: &mut Reply) {
     if reply.is_resp3 { reply.map(len) } else { reply.array(len) }
 }
@@ -73,7 +66,7 @@ impl<'a> Read<'a> {
         let mut options = Options(&args[1..]);
         loop {
             match (&*options.keyword().ok_or(SYNTAX)?, options.0.len()) {
-                (b"block", _) => read.timeout_ms = Some(timeout_ms(options.value()?, db.now_ms())?),
+                (b"block", _) => read.timeout_ms = Some(timeout_millis(options.value()?, db.now_ms())?),
                 (b"count", _) => read.count = limit(options.integer()?),
                 (b"group", _) if in_group => read.reader = Some([options.value()?, options.value()?]),
                 (b"noack", _) if in_group => read.skips_pending = true,
