@@ -6,6 +6,7 @@
 Prints a Markdown table, each row as soon as it is known. The goals apply to the full scale, and those for times need a
 quiet machine. The exit code is 1 if a case could not be measured. The case `restart` needs about 5 GB of memory, and
 twice as much under TMPDIR. Listens on loopback only, and ends what it has started.
+Start one run at a time, because two may choose the same ports.
 """
 
 import argparse
