@@ -1,0 +1,202 @@
+//! Moving in from the servers that `REDIS_SERVER` and `VALKEY_SERVER` name.
+
+use std::process::Command;
+
+use quorate_harness::{Cluster, TIMEOUT, skip, wait_until};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use super::client::{Redis, retry};
+use super::{assert_refused, create, json, leader, setup, start};
+use crate::common::{Process, free_ports, quorate};
+
+struct Source {
+    _process: Process,
+    folder: TempDir,
+    port: u16,
+    redis: Redis,
+}
+
+impl Source {
+    fn start(variable: &str, flags: &str) -> Option<Source> {
+        let Some(program) = std::env::var_os(variable) else {
+            skip(&format!("{variable} is not set"));
+            return None;
+        };
+        let folder = TempDir::new().expect("a folder");
+        let port = free_ports(2);
+        let flags = format!(
+            "--bind 127.0.0.1 --port {port} --cluster-port {} --requirepass p@ss --rdbcompression no \
+             --repl-diskless-sync-delay 0 {flags}",
+            port + 1
+        );
+        let mut process =
+            Process::start(Command::new(program).args(flags.split_whitespace()).current_dir(&folder));
+        process.prints("Ready to accept");
+        let mut source =
+            Source { _process: process, folder, port, redis: Redis::connect(port).expect("a connection") };
+        source.run("AUTH p@ss");
+        Some(source)
+    }
+
+    fn run(&mut self, lines: &str) {
+        for line in lines.split("; ") {
+            let reply = self.redis.call(line);
+            assert!(!reply.starts_with('-'), "{reply}");
+        }
+    }
+
+    /// Writes values of each type, which exceed a request.
+    fn fill(&mut self) {
+        let large = "x".repeat(1_700_000);
+        let pairs = String::from_iter((0..1700).map(|at| format!(" {at}.1 {at:01000}")));
+        self.run(&format!(
+            "SET text {large} EX 9000; RPUSH list{pairs} {large}; EXPIRE list 9000; HSET hash{pairs}; \
+             SADD set{pairs}; ZADD sorted{pairs} -inf low; XADD stream * field {large}; \
+             SELECT 15; SETEX small 9000 value; SELECT 0"
+        ));
+    }
+
+    fn line(&self) -> String {
+        format!("cache follow jobs --quiet-seconds 3 --from redis://:p%40ss@127.0.0.1:{}", self.port)
+    }
+
+    /// Starts to follow, and writes until `work` has ended. Returns the process.
+    fn follow(&mut self, endpoints: &str, work: impl FnOnce(&mut Source, &Process) + Send) -> Process {
+        let mut writer = Redis::connect(self.port).expect("a connection");
+        writer.call("AUTH p@ss");
+        let mut process =
+            Process::start(quorate().args(self.line().split(' ')).args(["--endpoints", endpoints]));
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(|| {
+                process.says("Following");
+                work(self, &process);
+            });
+            while !worker.is_finished() {
+                ["MULTI", "INCR left", "INCR right", "EXEC"].iter().for_each(|line| _ = writer.call(line));
+                std::thread::sleep(std::time::Duration::from_millis(2));
+            }
+        });
+        process
+    }
+
+    fn assert_copied(&mut self, cluster: &Cluster, at: usize) {
+        assert_eq!(digest(&mut Redis::at(cluster, at)), digest(&mut self.redis));
+    }
+}
+
+/// Returns each key with its database, its time of expiry and a hash of its value.
+fn digest(redis: &mut Redis) -> String {
+    let script = "local all = {}
+        for db = 0, 15 do redis.call('SELECT', db) for _, key in ipairs(redis.call('KEYS', '*')) do
+            local kind = redis.call('TYPE', key).ok
+            local value = redis.call(unpack(({string = {'GET', key}, list = {'LRANGE', key, 0, -1},
+                hash = {'HGETALL', key}, set = {'SMEMBERS', key}, stream = {'XRANGE', key, '-', '+'},
+                zset = {'ZRANGE', key, 0, -1}})[kind]))
+            if kind == 'hash' or kind == 'set' then
+                for at, word in ipairs(value) do value[at] = tonumber(word) end
+                table.sort(value)
+            end
+            local hash = redis.sha1hex(cmsgpack.pack(value))
+            all[#all + 1] = table.concat({db, key, redis.call('PEXPIRETIME', key), hash}, ':')
+        end end
+        return table.concat(all, ',')";
+    let reply = redis.call(&format!("EVAL {} 0", script.replace(' ', "\t")));
+    assert!(!reply.starts_with('-'), "{reply}");
+    let mut keys = Vec::from_iter(reply.split(','));
+    keys.sort_unstable();
+    keys.join(" ")
+}
+
+#[test]
+fn each_write_is_applied_once_across_a_failover() {
+    let Some(mut source) = Source::start("REDIS_SERVER", "--repl-diskless-sync no") else { return };
+    let mut cluster = start(setup(3), "");
+    source.fill();
+    let first = leader(&cluster);
+    let other = (first + 1) % 3;
+    let mut process = source.follow(&cluster.endpoints_of(&[first, other]), |source, _| {
+        cluster.kill(first);
+        source.fill();
+        source.run("SET done 1");
+        let has_arrived = || {
+            let both = "EVAL return(redis.call('GET','left')==redis.call('GET','right')) 0";
+            assert_eq!(retry(&cluster, other, both), "1");
+            retry(&cluster, other, "GET done") == "1"
+        };
+        wait_until!(has_arrived(), TIMEOUT, "the writes do not arrive");
+    });
+    process.ends_with(0, &["Lag: "]);
+    source.assert_copied(&cluster, other);
+}
+
+#[test]
+fn newer_commands_are_translated_and_only_the_source_expires_keys() {
+    let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
+    let cluster = start(setup(1), "");
+    source.run("SET flushed 1");
+    let mut process = source.follow(&cluster.endpoints_of(&[0]), |source, process| {
+        source.run(
+            "FLUSHALL; SET a 1; SET a 2 IFEQ 1 EX 9000; SET b 1; DELIFEQ b 1; MSETEX 2 c 1 d 2 NX EX 9000",
+        );
+        source.run("HSETEX h FIELDS 2 1 2 3 4; HGETDEL h FIELDS 1 1; SWAPDB 0 15; INCRBYFLOAT f 0.5");
+        source.run("XADD s MAXLEN ~ 5 * a b; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >");
+        process.signal(Signal::STOP);
+        source.run("MULTI; SET kept 1 PX 300; SET gone 1 PX 1500; PERSIST kept; EXEC");
+        wait_until!(source.redis.call("EXISTS gone") == "0", TIMEOUT, "the key does not expire");
+        process.signal(Signal::CONT);
+    });
+    process.ends_with(0, &[]);
+    source.assert_copied(&cluster, 0);
+    assert_eq!(retry(&cluster, 0, "XPENDING s g"), source.redis.call("XPENDING s g"));
+    assert_refused(&cluster, &source.line(), "not empty");
+
+    retry(&cluster, 0, "FLUSHALL");
+    let mut process = source.follow(&cluster.endpoints_of(&[0]), |source, _| {
+        source.run("HSET odd a 1; HEXPIRE odd 9000 FIELDS 1 a")
+    });
+    process.ends_with(1, &["HPEXPIREAT \"odd\"", "incomplete"]);
+    assert_refused(&cluster, &format!("{} --replace", source.line()), "\"odd\" in database 0");
+    assert!(super::said(&cluster.run(&[0], &["cache", "list"])).contains("unfinished"));
+}
+
+#[test]
+fn a_source_that_forbids_replicas_is_scanned_and_a_cluster_is_refused() {
+    let Some(mut source) = Source::start("REDIS_SERVER", "") else { return };
+    let cluster = start(setup(1), "");
+    source.fill();
+    source.run("ACL SETUSER default -psync");
+    retry(&cluster, 0, "SET old 1");
+    let line = format!("{} --replace", source.line());
+    for wrong in [line.replace("p%40ss", "secret"), line.replace("redis://:p%40ss", "http://:secret")] {
+        let output = cluster.run(&[0], &Vec::from_iter(wrong.split(' ')));
+        assert!(!output.status.success() && !format!("{output:?}").contains("secret"), "{output:?}");
+    }
+    let shard = Source::start("REDIS_SERVER", "--cluster-enabled yes").expect("a server");
+    assert_refused(&cluster, &format!("{} --replace", shard.line()), "cluster mode");
+    assert_eq!(retry(&cluster, 0, "GET old"), "1");
+    assert_eq!(json(&cluster, 0, &line)["keys"], 7);
+    source.assert_copied(&cluster, 0);
+}
+
+#[test]
+fn a_cache_is_complete_only_with_all_of_its_file() {
+    let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
+    let cluster = Cluster::start(setup(1));
+    source.fill();
+    source.run("SAVE");
+    let [whole, cut] =
+        ["dump.rdb", "cut.rdb"].map(|name| source.folder.path().join(name).display().to_string());
+    std::fs::write(&cut, &std::fs::read(&whole).expect("a file")[..3_000_000]).expect("written");
+    let line = format!(
+        "cache create jobs --port {} --no-password --memory 8MB --eviction allkeys-lru",
+        cluster.cache_port(0)
+    );
+    assert_refused(&cluster, &format!("{line} --rdb {whole}"), "does not fit");
+    assert_refused(&cluster, &format!("{line} --rdb {cut}"), "cannot be read");
+    assert_refused(&cluster, &line, "incomplete");
+    assert_eq!(json(&cluster, 0, "cache list")["caches"][0]["complete"], false);
+    create(&cluster, &format!("--no-password --rdb {whole}"));
+    source.assert_copied(&cluster, 0);
+    assert_refused(&cluster, &format!("{line} --rdb {whole}"), "exists");
+}

@@ -1,0 +1,60 @@
+//! `quorate cache follow` and `quorate cache create --rdb`, which move data in from another server.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_api::proto::quorate as pb;
+use quorate_client::{Client, ClientError};
+use quorate_transfer::Source;
+use serde_json::json;
+
+use super::{Context, find, unfinished};
+
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Follow {
+    name: String,
+    /// The source, as `redis[s]://[user:password@]host:port`
+    #[arg(long, value_name = "URL", env = "QUORATE_CACHE_FROM", hide_env_values = true)]
+    from: String,
+    /// Verify the source's certificate with these authorities instead of the system's
+    #[arg(long, value_name = "FILE")]
+    from_cacert: Option<PathBuf>,
+    /// Delete all keys of the cache first
+    #[arg(long)]
+    replace: bool,
+    /// End once nobody has written to the source for this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    quiet_seconds: u64,
+}
+
+impl Follow {
+    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let source = Source::new(&self.from, self.from_cacert)?;
+        let cache = find(context, &self.name).await?;
+        if !cache.settings.unwrap_or_default().complete {
+            return Err(ClientError::Input(unfinished(&self.name)));
+        }
+        let quiet = Duration::from_secs(self.quiet_seconds);
+        let keys = quorate_transfer::follow(&context.client, cache.id, &source, self.replace, quiet).await?;
+        let text =
+            format!("Cache {} has {keys} keys; later writes to the source are not copied\n", self.name);
+        context.output.show(&json!({ "name": self.name, "keys": keys }), text)
+    }
+}
+
+pub(super) fn open(path: &Path) -> Result<File, ClientError> {
+    File::open(path).map_err(|error| ClientError::Io { what: path.display().to_string(), error })
+}
+
+pub(super) async fn load(
+    client: &Client,
+    id: u32,
+    settings: pb::CacheSettings,
+    mut rdb: File,
+) -> Result<(), ClientError> {
+    // An earlier attempt may have had less memory.
+    client.write(&pb::CacheSetRequest { id, settings: Some(settings) }).await?;
+    eprintln!("Loaded {} keys", quorate_transfer::load(client, id, &mut rdb).await?);
+    Ok(())
+}

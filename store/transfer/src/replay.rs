@@ -1,0 +1,106 @@
+//! Applies the commands that a source propagates, in forms that a cache serves and with postponed expiry.
+//!
+//! A source propagates only commands that have had an effect, so their conditions are left out.
+
+use quorate_resp::parse_integer;
+
+use crate::expiry::{now_ms, postponed};
+use crate::pieces::{push, restore};
+use crate::replies::{Result, failure};
+use crate::target::{Target, name};
+
+/// Applies a command whose name is in upper case.
+pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
+    let refusal = || failure(format!("the cache cannot take {}", name(args)));
+    let number = |word| parse_integer(word).and_then(|it| usize::try_from(it).ok()).ok_or_else(refusal);
+    let time = |unit: &[u8], word: &[u8]| deadline(unit, word).ok_or_else(refusal);
+    match *args {
+        [b"SELECT", db] => number(db).map(|db| target.db = db as u64),
+        [command @ (b"MULTI" | b"EXEC")] => {
+            target.is_in_transaction = command == b"MULTI";
+            target.flush_if_large().await
+        }
+        [b"FLUSHALL" | b"FLUSHDB" | b"SWAPDB", ..] => target.push_for_databases(args).await,
+        [b"SET" | b"SETNX" | b"GETSET", key, value, ref options @ ..] => {
+            set(target, &[key, value], expiry(options).ok_or_else(refusal)?).await
+        }
+        [unit @ (b"SETEX" | b"PSETEX"), key, word, value] => {
+            set(target, &[key, value], Expiry::At(time(unit, word)?)).await
+        }
+        [b"MSETNX", ref pairs @ ..] => set(target, pairs, Expiry::Never).await,
+        [b"MSETEX", count, ref rest @ ..] => {
+            let (pairs, options) =
+                rest.split_at_checked(number(count)?.saturating_mul(2)).ok_or_else(refusal)?;
+            set(target, pairs, expiry(options).ok_or_else(refusal)?).await
+        }
+        [unit @ (b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT"), key, word, ..] => {
+            target.push(&[b"PEXPIREAT", key, time(unit, word)?.to_string().as_bytes()]).await
+        }
+        [b"RESTORE", key, word, payload, ref options @ ..] => {
+            let is_absolute = options.iter().any(|option| option.eq_ignore_ascii_case(b"ABSTTL"));
+            let expires_ms = time(if is_absolute { b"PXAT" } else { b"PX" }, word)?;
+            restore(target, key, (word != b"0").then_some(expires_ms), payload).await
+        }
+        [b"DELIFEQ" | b"DELEX", key, ..] => target.push(&[b"DEL", key]).await,
+        [b"HGETDEL", key, _, _, ref fields @ ..] => push(target, &[&[b"HDEL", key], fields].concat()).await,
+        [b"HSETEX", key, ref rest @ ..] => {
+            let at = rest.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS")).ok_or_else(refusal)?;
+            match (expiry(&rest[..at]), rest.get(at + 2..)) {
+                (Some(Expiry::Never | Expiry::Kept), Some(pairs)) => {
+                    push(target, &[&[b"HSET", key], pairs].concat()).await
+                }
+                _ => Err(failure(format!("{}: fields of a hash cannot expire", refusal()))),
+            }
+        }
+        // Before Redis 5, scripts were propagated instead of their effects. They would see the wrong times.
+        [b"EVAL" | b"EVALSHA", ..] => Err(refusal()),
+        _ => push(target, args).await,
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Expiry {
+    Never,
+    Kept,
+    At(u64),
+}
+
+/// Reads the options of `SET` and its relatives. Returns `None` if one is unknown.
+fn expiry(options: &[&[u8]]) -> Option<Expiry> {
+    let mut expiry = Expiry::Never;
+    let mut words = options.iter();
+    while let Some(option) = words.next() {
+        match &option.to_ascii_uppercase()[..] {
+            b"NX" | b"XX" | b"FNX" | b"FXX" | b"GET" => {}
+            b"IFEQ" | b"IFNE" | b"IFDEQ" | b"IFDNE" => _ = words.next(),
+            b"KEEPTTL" => expiry = Expiry::Kept,
+            unit => expiry = Expiry::At(deadline(unit, words.next()?)?),
+        }
+    }
+    Some(expiry)
+}
+
+/// Returns the postponed time that the argument of an option or a command stands for.
+fn deadline(unit: &[u8], word: &[u8]) -> Option<u64> {
+    let (origin_ms, unit_ms) = match unit {
+        b"EX" | b"SETEX" | b"EXPIRE" => (now_ms(), 1000),
+        b"PX" | b"PSETEX" | b"PEXPIRE" => (now_ms(), 1),
+        b"EXAT" | b"EXPIREAT" => (0, 1000),
+        b"PXAT" | b"PEXPIREAT" => (0, 1),
+        _ => return None,
+    };
+    Some(postponed(origin_ms.saturating_add_signed(parse_integer(word)?.checked_mul(unit_ms)?)))
+}
+
+async fn set(target: &mut Target, pairs: &[&[u8]], expiry: Expiry) -> Result {
+    let was_in_transaction = std::mem::replace(&mut target.is_in_transaction, true);
+    for [key, value] in pairs.as_chunks().0 {
+        match expiry {
+            Expiry::Never => push(target, &[b"SET", key, value]).await?,
+            Expiry::Kept => push(target, &[b"SET", key, value, b"KEEPTTL"]).await?,
+            Expiry::At(ms) => push(target, &[b"SET", key, value, b"PXAT", ms.to_string().as_bytes()]).await?,
+        }
+    }
+    target.is_in_transaction = was_in_transaction;
+    target.flush_if_large().await
+}

@@ -1,0 +1,87 @@
+//! Copies a source that forbids replicas, key by key. The copy is only right if nobody writes meanwhile.
+
+use quorate_resp::{Frame, encode_request};
+
+use crate::expiry::now_ms;
+use crate::pieces::restore;
+use crate::progress::Progress;
+use crate::replies::{Result, elements, failure, quoted, text};
+use crate::source::{Link, broken};
+use crate::target::Target;
+
+/// The field of `INFO` that counts the writes of clients, but no expiry. A save resets it.
+pub(crate) const CHANGES: &str = "rdb_changes_since_last_save";
+
+pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
+    let before = link.info()?;
+    if !before.0.contains("# Keyspace") {
+        return Err(failure("the source's INFO does not list its databases"));
+    }
+    copy_libraries(link, target).await?;
+    let has_absolute_times = matches!(link.attempt(&["PEXPIRETIME", ""])?, Frame::Integer(_));
+    let mut progress = Progress::start();
+    let mut copied = 0;
+    for (db, _) in before.databases("keys") {
+        link.call(&["SELECT", &db.to_string()])?;
+        target.db = db;
+        let mut next = Some("0".to_owned());
+        while let Some(cursor) = next {
+            let page = link.call(&["SCAN", &cursor, "COUNT", "200"])?;
+            let [cursor, Frame::Array(keys)] = elements(&page) else {
+                return Err(broken("SCAN has returned no keys"));
+            };
+            copy_page(link, target, keys, has_absolute_times).await?;
+            copied += keys.len();
+            progress.show(format_args!("Copied {copied} of {} keys", before.keys()));
+            next = Some(text(cursor)).filter(|cursor| cursor != "0");
+        }
+    }
+    target.flush().await?;
+    match link.info()?.number(CHANGES) {
+        now if now == before.number(CHANGES) || now == Some(0) => Ok(()),
+        _ => Err(failure("the source was written to during the copy: stop its writers first")),
+    }
+}
+
+async fn copy_page(link: &mut Link, target: &mut Target, keys: &[Frame], has_absolute_times: bool) -> Result {
+    let keys = Vec::from_iter(
+        keys.iter().filter_map(|key| if let Frame::Bulk(key) = key { Some(key) } else { None }),
+    );
+    let (time_command, origin_ms) = if has_absolute_times { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
+    let mut requests = Vec::new();
+    for key in &keys {
+        for command in ["DUMP", time_command] {
+            encode_request(&[command.as_bytes(), key], &mut requests);
+        }
+    }
+    link.write(&requests).map_err(broken)?;
+    for key in keys {
+        match (link.receive()?, link.receive()?) {
+            (Frame::Null, _) | (_, Frame::Integer(-2)) => {}
+            (Frame::Bulk(payload), Frame::Integer(ms)) => {
+                restore(target, key, u64::try_from(ms).ok().map(|ms| origin_ms + ms), &payload).await?;
+            }
+            (Frame::Bulk(_), error) | (error, _) => {
+                return Err(failure(format!("the source does not return {}: {}", quoted(key), text(&error))));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn copy_libraries(link: &mut Link, target: &mut Target) -> Result {
+    let libraries = link.attempt(&["FUNCTION", "LIST", "WITHCODE"])?;
+    if matches!(libraries, Frame::Error(_)) && link.info()?.number("number_of_libraries") > Some(0) {
+        return Err(failure(format!("the source does not return its functions: {}", text(&libraries))));
+    }
+    for library in elements(&libraries) {
+        for field in elements(library).chunks(2) {
+            if let [name, Frame::Bulk(code)] = field
+                && text(name) == "library_code"
+            {
+                target.push(&[b"FUNCTION", b"LOAD", b"REPLACE", code]).await?;
+            }
+        }
+    }
+    Ok(())
+}
