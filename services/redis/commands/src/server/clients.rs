@@ -46,7 +46,7 @@ static SUBCOMMANDS: &[Command] = &[
 
 impl Engine {
     /// Returns all clients, including the one whose call is being executed.
-    fn all_clients<'a>(&'a self, current: &'a Client) -> impl Iterator<Item = &'a Client> {
+    pub(super) fn all_clients<'a>(&'a self, current: &'a Client) -> impl Iterator<Item = &'a Client> {
         self.clients.values().map(move |client| client.as_deref().unwrap_or(current))
     }
 
@@ -103,13 +103,13 @@ fn set_info(_: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
     Ok(())
 }
 
-fn user_of(client: &Client) -> &[u8] {
-    client.profile.user.as_deref().unwrap_or(DEFAULT_USER)
+pub(crate) fn user_of(client: &Client) -> &[u8] {
+    client.profile.user.as_ref().map_or(DEFAULT_USER, |login| &login.name)
 }
 
 /// Returns a line of `CLIENT LIST`. The leader has neither the socket nor its buffers, but libraries expect
 /// their fields.
-fn describe(engine: &Engine, client: &Client) -> Result<String> {
+pub(crate) fn describe(engine: &Engine, client: &Client) -> Result<String> {
     engine.db.spend(WORK_PER_LINE + client.queued().len() / 16)?;
     let profile = &client.profile;
     let seconds_since = |then_ms| engine.db.conditions.monotonic_ms.saturating_sub(then_ms) / 1000;

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use quorate_resp::{Reply, split_request};
 
+use crate::access::Source;
 use crate::command::flags::*;
 use crate::command::{Args, Command, Handler, Keys, server};
 use crate::engine::Engine;
@@ -87,7 +88,7 @@ impl Engine {
         while let Some(rest) = split_request(requests, &mut args) {
             let mark = reply.mark();
             let outcome = resolve(&args).and_then(|command| {
-                self.users.check(&client.profile, command, &args)?;
+                self.authorize(client, command, &args, Source::Exec)?;
                 self.invoke(client, command, &args, reply)
             });
             self.finish_reply(outcome, mark, reply)?;

@@ -50,6 +50,11 @@ impl Environment for Host {
         self.now_us.replace(self.now_us.get() + self.step_us)
     }
 
+    fn fill_secret(&self, secret: &mut [u8]) -> bool {
+        secret.fill(0xa5);
+        true
+    }
+
     fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
         Some(Box::new(Lua::default()))
     }
