@@ -19,7 +19,7 @@ case "$*" in
     dev*' -- '*) exec "$QUORATE" "$@" ;;
     dev* | serve*) ready='Ctrl-C ends it|ready to serve client requests' ;;
     watch*) "$QUORATE" "$@" & exit ;;
-    txn*) exec "$QUORATE" "$@" ;;
+    txn* | *--password-stdin) exec "$QUORATE" "$@" ;;
     *--user*) export ETCDCTL_PASSWORD=secret ;;&
     *) exec "$QUORATE" "$@" <<<secret ;;
 esac
@@ -326,11 +326,31 @@ fn keyspaces() {
     run_page("docs/etcd/keyspaces.md", &[]);
 }
 
+/// Returns true if a command succeeds, which shows that a program or library is installed.
+fn has(words: &[&str]) -> bool {
+    Command::new(words[0]).args(&words[1..]).output().is_ok_and(|it| it.status.success())
+}
+
+#[test]
+fn caches() {
+    let has_queues =
+        has(&["rq", "--help"]) && has(&["node", "-e", "require('bullmq')"]) && has(&["sidekiq", "--version"]);
+    if !has_queues || !has(&["redis-cli", "--version"]) {
+        return quorate_harness::skip("redis-cli, RQ, BullMQ or Sidekiq is not installed");
+    }
+    let pages = ["docs/redis/README.md", "docs/redis/operating.md"];
+    let blocks = blocks(pages[0]);
+    let mut script = String::from("unset REDIS_URL\ntest \"$(redis-cli get greeting)\" = hello\n");
+    for (language, file) in [("python", "welcome.py"), ("js", "welcome.cjs"), ("ruby", "welcome.rb")] {
+        let at = blocks.iter().position(|block| block.language == language).expect(language);
+        script += &format!("cat >{file} <<'END'\n{}END\n", blocks[at].text);
+        script += &format!("({}) | grep -x 'Welcome, ada'\n", blocks[at + 1].text);
+    }
+    run_pages(&pages, &[("cache create jobs", &script)]);
+}
+
 #[test]
 fn topics() {
-    let has = |words: &[&str]| {
-        Command::new(words[0]).args(&words[1..]).output().is_ok_and(|it| it.status.success())
-    };
     if !has(&["kcat", "-V"]) || !has(&["python3", "-c", "import confluent_kafka"]) {
         return quorate_harness::skip("kcat or Python's confluent-kafka is not installed");
     }
@@ -362,7 +382,7 @@ fn programs_with_downloads(page: &str) {
 
 #[test]
 fn files() {
-    if Command::new("rclone").arg("version").output().is_err() {
+    if !has(&["rclone", "version"]) {
         return quorate_harness::skip("rclone is not installed");
     }
     let own_settings = "unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME; export AWS_EC2_METADATA_DISABLED=true";
