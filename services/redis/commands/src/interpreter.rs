@@ -32,6 +32,42 @@ pub trait Interpreter: Send {
         caller: Box<Caller>,
         reply: &mut Reply,
     ) -> Box<Caller>;
+
+    /// A library stays loaded at least until the next call or load, and never after an abort.
+    fn is_loaded(&self, id: &ScriptId) -> bool;
+
+    fn load(&mut self, id: &ScriptId, source: &[u8], caller: Box<Caller>, out: &mut Loaded) -> Box<Caller>;
+
+    fn unload(&mut self, id: &ScriptId);
+
+    /// Runs a function of a loaded library like a script. The words are its keys and its other arguments.
+    fn call(
+        &mut self,
+        id: &ScriptId,
+        name: &[u8],
+        words: [&[&[u8]]; 2],
+        caller: Box<Caller>,
+        reply: &mut Reply,
+    ) -> Box<Caller>;
+}
+
+/// The functions that a library has registered, or the text of an error reply.
+pub type Loaded = Result<Vec<Function>, Vec<u8>>;
+
+/// The names of the bits of [`Function::flags`], from the lowest. The bits are stored.
+pub const FUNCTION_FLAGS: [&str; 5] =
+    ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+
+#[derive(Clone, Debug, Default)]
+pub struct Function {
+    pub name: Vec<u8>,
+    pub flags: u8,
+    pub description: Option<Vec<u8>>,
+}
+
+/// The names of libraries follow the same rule.
+pub fn is_function_name(name: &[u8]) -> bool {
+    !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
 
 /// Why a script is ended and rolled back. It cannot catch this.

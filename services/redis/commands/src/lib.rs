@@ -15,8 +15,8 @@
 //! | description of a command | `command` |
 //! | engine | `engine`, `environment`, `interpreter` |
 //! | state of the server | `session`, `settings`, `slow_log`, `users` |
-//! | state that all commands see | `database`, `channels`, `waits`, `watches` |
-//! | vocabulary | `contract`, `error`, `args`, `float`, `glob` |
+//! | state that all commands see | `database`, `channels`, `tracking`, `waits`, `watches` |
+//! | vocabulary | `contract`, `error`, `args` |
 //!
 //! So a feature has two parts. Its state names neither `Command` nor the registry: users' rules belong in
 //! `users`, loaded code in `interpreter`, and whatever observes keys beside `watches`. Its behaviour may use
@@ -36,8 +36,6 @@ mod database;
 mod engine;
 mod environment;
 mod error;
-mod float;
-mod glob;
 mod interpreter;
 mod registry;
 mod scripting;
@@ -45,6 +43,7 @@ mod server;
 mod session;
 mod settings;
 mod slow_log;
+mod tracking;
 mod users;
 mod waits;
 mod watches;
@@ -57,7 +56,9 @@ pub use contract::{
 pub use database::Counters;
 pub use engine::Engine;
 pub use environment::Environment;
-pub use interpreter::{Abort, Caller, Interpreter, ScriptId};
+pub use interpreter::{
+    Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
+};
 pub use registry::{commands, is_repeatable, may_block};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session};

@@ -1,6 +1,8 @@
 //! `EVAL` and `SCRIPT`. The host's [`Interpreter`] runs the scripts; only their mutations are replicated.
 
 mod caller;
+mod catalog;
+mod functions;
 mod shebang;
 mod texts;
 
@@ -29,22 +31,28 @@ const fn evaluation(name: &'static str, flags: u32) -> Command {
     Command { keys, ..server(name, -3, flags | STORES | NO_TOUCH, eval) }
 }
 
+/// No rollback restores the variables of a library, so a transaction with such a call is never repeated.
+const fn function_call(name: &'static str, flags: u32) -> Command {
+    let Command { keys, flags, .. } = evaluation(name, flags);
+    Command { keys, ..server(name, -3, flags & !REVERSIBLE, functions::call) }
+}
+
 pub(crate) static COMMANDS: &[Command] = &[
     evaluation("eval", 0),
     evaluation("evalsha", 0),
     evaluation("eval_ro", READ),
     evaluation("evalsha_ro", READ),
     container("script", SUBCOMMANDS),
+    function_call("fcall", 0),
+    function_call("fcall_ro", READ),
+    container("function", functions::SUBCOMMANDS),
 ];
 
 static SUBCOMMANDS: &[Command] = &[
     server("script|load", 3, STORES | REPEATABLE, load),
     data("script|exists", -3, NO_SCRIPT | REPEATABLE, Keys::None, exists),
     data("script|flush", -2, STORES, Keys::None, flush),
-    // A cache executes nothing else while a script runs.
-    data("script|kill", 2, NO_SCRIPT | REPEATABLE, Keys::None, |_, _, _| {
-        Err("NOTBUSY No scripts in execution right now.".into())
-    }),
+    data("script|kill", 2, NO_SCRIPT | REPEATABLE, Keys::None, kill),
     refused("script|debug", "a cache has no debugger for Lua"),
     help("script|help"),
 ];
@@ -93,18 +101,27 @@ fn eval(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
         let text = if has_text { args[1] } else { texts::get(&engine.db, &id).ok_or(UNKNOWN_SCRIPT)? };
         let flags = compile(engine, lua, &id, text)?.restricted(is_read_only)?;
         let outcome = engine.lend(client, flags, &mut |caller| lua.run(&id, keys, rest, caller, reply));
-        if engine.db.conditions.may_take_long {
-            let slow = &mut engine.scripting.slow;
-            if slow.len() == MAX_SLOW_SCRIPTS {
-                slow.clear();
-            }
-            _ = if engine.db.has_worked_long() { slow.insert(id) } else { slow.remove(&id) };
-        }
+        note_speed(engine, id);
         if has_text && outcome.is_ok() {
             texts::remember(&mut engine.db, &id, args[1]);
         }
         outcome
     })
+}
+
+fn note_speed(engine: &mut Engine, id: ScriptId) {
+    if engine.db.conditions.may_take_long {
+        let slow = &mut engine.scripting.slow;
+        if slow.len() == MAX_SLOW_SCRIPTS {
+            slow.clear();
+        }
+        _ = if engine.db.has_worked_long() { slow.insert(id) } else { slow.remove(&id) };
+    }
+}
+
+/// A cache executes nothing else while a script runs.
+fn kill(_: &mut Database, _: Args, _: &mut Reply) -> Result {
+    Err("NOTBUSY No scripts in execution right now.".into())
 }
 
 fn load(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {

@@ -12,11 +12,13 @@ mod decoder;
 mod error;
 mod format;
 mod input;
+mod libraries;
 mod packed;
 mod reader;
 mod writer;
 
 pub use decoder::{Decoded, decode};
 pub use error::Error;
+pub use libraries::{decode_libraries, dump_libraries};
 pub use reader::{Item, Reader, Source};
 pub use writer::{Writer, dump};

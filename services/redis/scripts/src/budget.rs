@@ -119,13 +119,17 @@ fn object_bytes(gc: &Gc) -> usize {
     gc.estimate_memory() + strings.chain(tables).sum::<usize>()
 }
 
+/// Returns the memory that has been counted, but is found in no object.
+pub(crate) fn missing_bytes(state: &LuaState) -> usize {
+    state.gc.gc_state.total_bytes.saturating_sub(object_bytes(&state.gc))
+}
+
 /// Frees all garbage, and measures the rest. After a failure the state must not run another script.
 pub(crate) fn collect(state: &mut LuaState) -> LuaResult<()> {
     // An array keeps its capacity when it shrinks. That shows only as memory that was counted and is missing.
     running::with(|running| {
         if let Some(surplus) = running.surplus_bytes {
-            running.hidden_bytes +=
-                state.gc.gc_state.total_bytes.saturating_sub(surplus + object_bytes(&state.gc));
+            running.hidden_bytes += missing_bytes(state).saturating_sub(surplus);
         }
     });
     state.gc_singlestep()?;

@@ -2,10 +2,13 @@
 //!
 //! A script reaches nothing but its cache, and changes nothing that a later script sees. One that exceeds its
 //! time or its memory is aborted, and the engine rolls it back. This is the only crate that names `rilua`.
+//!
+//! Each library of functions has a machine of its own, so what it keeps counts against nobody else.
 #![forbid(unsafe_code)]
 
 mod budget;
 mod compiler;
+mod functions;
 mod libraries;
 mod machine;
 mod protected;
@@ -15,20 +18,52 @@ mod running;
 mod sandbox;
 mod values;
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use quorate_commands::{Abort, Caller, Interpreter, ScriptId};
+use quorate_commands::{Abort, Caller, Interpreter, Loaded, ScriptId};
 use quorate_resp::Reply;
 
 use crate::machine::Machine;
+use crate::running::Running;
 
 /// The name of the threads that compile long scripts. A panic on them is caught.
 pub const COMPILER_THREAD: &str = "lua-compiler";
+
+/// The memory of all loaded libraries. Beyond it the largest are unloaded.
+const MAX_LOADED_BYTES: usize = 64 << 20;
 
 /// An interpreter. It begins anew after a panic, and when it has grown large.
 #[derive(Default)]
 pub struct Lua {
     machine: Option<Box<Machine>>,
+    loaded: BTreeMap<ScriptId, Box<Machine>>,
+}
+
+impl Lua {
+    fn keep(&mut self, id: &ScriptId, machine: Box<Machine>) {
+        let room = MAX_LOADED_BYTES.saturating_sub(machine.footprint());
+        while self.loaded.values().map(|other| other.footprint()).sum::<usize>() > room
+            && let Some((&largest, _)) = self.loaded.iter().max_by_key(|(_, other)| other.footprint())
+        {
+            self.unload(&largest);
+        }
+        self.loaded.insert(*id, machine);
+    }
+}
+
+/// Runs Lua for a caller, and turns a panic of the interpreter into an abort.
+fn supervise(caller: Box<Caller>, task: &mut dyn FnMut()) -> Running {
+    running::begin(caller);
+    let outcome = catch_unwind(AssertUnwindSafe(task));
+    let mut running = running::end();
+    match outcome {
+        Ok(()) => {}
+        // The table may be half changed, so a rollback cannot be trusted.
+        Err(panic) if running.is_in_command => resume_unwind(panic),
+        Err(_) => running.caller.abort = Some(Abort::Panic),
+    }
+    running
 }
 
 impl Interpreter for Lua {
@@ -60,14 +95,51 @@ impl Interpreter for Lua {
         reply: &mut Reply,
     ) -> Box<Caller> {
         let mut machine = self.machine.take().expect("the script is compiled");
-        running::begin(caller);
-        let outcome = catch_unwind(AssertUnwindSafe(|| machine.run(id, keys, args, reply)));
-        let mut running = running::end();
-        match outcome {
-            Ok(()) => self.machine = machine.reset().then_some(machine),
-            // The table may be half changed, so a rollback cannot be trusted.
-            Err(panic) if running.is_in_command => resume_unwind(panic),
-            Err(_) => running.caller.abort = Some(Abort::Panic),
+        let caller = supervise(caller, &mut || machine.run(id, keys, args, reply)).caller;
+        self.machine = (caller.abort != Some(Abort::Panic) && machine.reset()).then_some(machine);
+        caller
+    }
+
+    fn is_loaded(&self, id: &ScriptId) -> bool {
+        self.loaded.contains_key(id)
+    }
+
+    fn load(
+        &mut self,
+        id: &ScriptId,
+        source: &[u8],
+        mut caller: Box<Caller>,
+        out: &mut Loaded,
+    ) -> Box<Caller> {
+        let Ok(mut machine) = Machine::new().map(Box::new) else {
+            caller.abort = Some(Abort::Panic);
+            return caller;
+        };
+        let running = supervise(caller, &mut || *out = machine.load(source));
+        if machine.carry_over(&running) && machine.reset() {
+            self.keep(id, machine);
+        } else if out.is_ok() {
+            *out = Err("ERR a library may keep only 8 MiB and 100,000 objects".into());
+        }
+        running.caller
+    }
+
+    fn unload(&mut self, id: &ScriptId) {
+        self.loaded.remove(id);
+    }
+
+    fn call(
+        &mut self,
+        id: &ScriptId,
+        name: &[u8],
+        words: [&[&[u8]]; 2],
+        caller: Box<Caller>,
+        reply: &mut Reply,
+    ) -> Box<Caller> {
+        let mut machine = self.loaded.remove(id).expect("the library is loaded");
+        let running = supervise(caller, &mut || machine.call(name, words, reply));
+        if machine.carry_over(&running) && machine.reset() {
+            self.keep(id, machine);
         }
         running.caller
     }

@@ -57,7 +57,7 @@ pub(crate) fn hexadecimal_sha1(bytes: &[u8]) -> ScriptId {
     std::array::from_fn(|at| b"0123456789abcdef"[usize::from(digest[at / 2] >> (4 - at % 2 * 4) & 15)])
 }
 
-fn fail(state: &mut LuaState, text: &str) -> LuaResult<u32> {
+pub(crate) fn fail(state: &mut LuaState, text: &str) -> LuaResult<u32> {
     let error = tagged_string(state, "err", text.as_bytes())?;
     Err(throw(state, error))
 }

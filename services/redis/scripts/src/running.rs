@@ -4,6 +4,8 @@ use std::cell::RefCell;
 
 use quorate_commands::Caller;
 
+use crate::functions::Registered;
+
 pub(crate) struct Running {
     pub caller: Box<Caller>,
     /// The protocol in which the script gets the replies to its commands.
@@ -11,10 +13,12 @@ pub(crate) struct Running {
     /// A panic now would be the engine's, and not the interpreter's.
     pub is_in_command: bool,
     /// Memory that the collector cannot measure: what `loadstring` has compiled, and what tables keep when
-    /// they shrink. It counts until the script ends.
+    /// they shrink. It counts until the script ends, or its library is unloaded.
     pub hidden_bytes: usize,
     /// The part of the counted memory that belongs to no object. It is known from the first collection on.
     pub surplus_bytes: Option<usize>,
+    /// This is present while the body of a library runs.
+    pub registered: Option<Registered>,
 }
 
 thread_local! {
@@ -28,6 +32,7 @@ pub(crate) fn begin(caller: Box<Caller>) {
         is_in_command: false,
         hidden_bytes: 0,
         surplus_bytes: None,
+        registered: None,
     }));
 }
 

@@ -47,10 +47,8 @@ pub(crate) fn seal(state: &mut LuaState) -> LuaResult<Vec<Val>> {
         };
         set_field(state, globals, name, value)?;
     }
-    let view = add_view(state, globals, &mut views)?;
+    let view = add_strict_view(state, globals, &mut views)?;
     set_field(state, globals, "_G", view)?;
-    let undefined = values::function(state, undefined_global, &[]);
-    add_metatable(state, globals, undefined)?;
 
     let strings = field(state, globals, "string");
     let shown = values::tagged(state, "__index", strings)?;
@@ -83,6 +81,20 @@ fn add_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult
     set_functions(state, metatable, &[("__newindex", refuse_write)])?;
     set_field(state, metatable, "__metatable", views[0])?;
     set(state, Val::Table(state.registry), view, table).map(|()| view)
+}
+
+/// Adds a view in which reading an absent field is an error.
+pub(crate) fn add_strict_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult<Val> {
+    let undefined = values::function(state, undefined_global, &[]);
+    add_metatable(state, table, undefined)?;
+    add_view(state, table, views)
+}
+
+/// Chooses the table in which all code finds its globals.
+pub(crate) fn show_globals(state: &mut LuaState, table: Val) -> LuaResult<()> {
+    let view = field(state, Val::Table(state.global), "_G");
+    let metatable = as_table(state, view).and_then(|view| view.metatable());
+    set_field(state, metatable.map_or(Val::Nil, Val::Table), "__index", table)
 }
 
 /// Returns the table behind the first argument, if that is a view.

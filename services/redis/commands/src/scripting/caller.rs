@@ -85,7 +85,9 @@ impl Caller {
             return Err("ERR This Redis command is not allowed from script".into());
         }
         self.engine.authorize(&self.client, command, args, Source::Script)?;
-        if self.flags.is_read_only && (command.has(WRITE) || matches!(command.name, "publish" | "spublish")) {
+        if self.flags.is_read_only
+            && (command.has(WRITE) || matches!(command.name, "pfcount" | "publish" | "spublish"))
+        {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         match &self.lack_of_room {

@@ -1,9 +1,13 @@
-//! The flags that a script declares in its first line, as in `#!lua flags=no-writes`.
+//! What a script or a library declares in its first line, as in `#!lua flags=no-writes`.
 
 use crate::error::{Error, Result};
-use crate::interpreter::Flags;
+use crate::interpreter::{Flags, is_function_name};
 
 impl Flags {
+    pub fn of_function(bits: u8) -> Flags {
+        Flags { are_declared: true, is_read_only: bits & 1 != 0, allows_oom: bits & 2 != 0 }
+    }
+
     /// Returns the flags under a command that may be read-only.
     pub fn restricted(self, is_read_only: bool) -> Result<Flags> {
         if is_read_only && self.are_declared && !self.is_read_only {
@@ -38,4 +42,31 @@ pub(super) fn split(text: &[u8]) -> Result<(Flags, &[u8])> {
         }
     }
     Ok((flags, &text[end..]))
+}
+
+/// Returns the name and the source of a library.
+pub(super) fn split_library(text: &[u8]) -> Result<(&[u8], &[u8])> {
+    let text = text.strip_prefix(b"#!").ok_or("ERR Missing library metadata")?;
+    let end = text.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid library metadata")?;
+    let mut words = text[..end].split(u8::is_ascii_whitespace);
+    let language = words.next().unwrap_or_default();
+    let mut name = None;
+    for word in words.filter(|word| !word.is_empty()) {
+        let option = word.split_at_checked(5).filter(|(key, _)| key.eq_ignore_ascii_case(b"name="));
+        let (_, value) =
+            option.ok_or_else(|| Error::quoting("ERR Invalid metadata value given: ", word, ""))?;
+        if name.replace(value).is_some() {
+            return Err("ERR Invalid metadata value, name argument was given multiple times".into());
+        }
+    }
+    let ([b'"', name @ .., b'"'] | [b'\'', name @ .., b'\''] | name) =
+        name.ok_or("ERR Library name was not given")?;
+    is_function_name(name).then_some(()).ok_or(
+        "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one \
+        character long",
+    )?;
+    if !language.eq_ignore_ascii_case(b"lua") {
+        return Err(Error::quoting("ERR Engine '", language, "' not found"));
+    }
+    Ok((name, &text[end..]))
 }

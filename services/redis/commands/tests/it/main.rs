@@ -1,5 +1,6 @@
 //! The tests of the commands, in one binary.
 
+mod bits_and_sort;
 mod blocking;
 mod ceilings;
 mod collections;
@@ -7,7 +8,11 @@ mod common;
 mod consistency;
 mod diagnostics;
 mod differential;
+mod functions;
+mod import;
 mod libraries;
+mod manual;
+mod observers;
 mod pressure;
 mod pubsub;
 mod scenario;

@@ -64,20 +64,26 @@ fn memory_is_limited_where_the_stack_has_no_room_for_the_hook() {
     for catch in ["pcall(g)", "xpcall(g, type)", "coroutine.resume(coroutine.create(g))"] {
         let script = format!(
             "local t, e = {{}}, {{}} local function g() while true do t[#t + 1] = {{unpack(e, 1, 7000)}} end end \
-            local function f(n) if n > 0 then pcall(f, n - 1) else while #t < 1000 do {catch} end t = nil end end \
-            f(197)"
+            local function f(n) if n > 0 then pcall(f, n - 1) else for _ = 1, 50 do {catch} end t = #t end end \
+            f(197) return t"
         );
-        // Near the limit the hook is due so often that `g` may get nowhere, and the time ends the script.
-        assert_rolled_back(Driver::with_stopwatch(1_000), "rolled back", &script);
+        // Each attempt ends when the hook is due, which must be ever sooner as the memory grows.
+        let arrays: usize = eval(&mut Driver::new(), &script).parse().expect(catch);
+        assert!((1 << 20..64 << 20).contains(&(arrays * 7000 * 16)), "{catch}: {arrays}");
     }
 }
 
 #[test]
 fn arrays_that_have_shrunk_still_count() {
-    let script = "local t = {} for i = 1, 1000 do t[i] = {unpack({}, 1, 7000)} t[i].x = 1 end";
-    assert_rolled_back(Driver::new(), TOO_LARGE, script);
-    let garbage = "for i = 1, 1000 do local t = {unpack({}, 1, 7000)} end return 1";
-    assert_eq!(eval(&mut Driver::new(), garbage), "1");
+    let script = |end| {
+        format!(
+            "local ballast, t = ('x'):rep(2^10):rep(60 * 2^10), {{}} collectgarbage() \
+            for i = 1, 50 do t[i] = {{unpack({{}}, 1, 7000)}} {end} end collectgarbage() \
+            for i = 1, 999 do end return 1"
+        )
+    };
+    assert_rolled_back(Driver::new(), TOO_LARGE, &script("t[i].x = 1"));
+    assert_eq!(eval(&mut Driver::new(), &script("t[i] = nil")), "1");
 }
 
 #[test]

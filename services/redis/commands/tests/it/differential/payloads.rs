@@ -221,3 +221,20 @@ fn both_forms_of_a_length_are_read_and_that_of_redis_is_written() {
     redis.restore("copy", 0, &driver.dump("k"));
     assert!(redis.value("copy") == redis.value("k"));
 }
+
+#[test]
+fn libraries_are_restored_in_both_directions() {
+    fn copy(from: &mut dyn Peer, to: &mut dyn Peer) -> [String; 5] {
+        let Frame::Bulk(payload) = from.line("FUNCTION DUMP") else { panic!("there is no payload") };
+        let restored = ["FLUSH", "", "APPEND", "REPLACE", "FLUSH"];
+        restored.map(|policy| show(&to.with(&format!("FUNCTION RESTORE _ {policy}"), &payload)))
+    }
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let mut driver = Driver::new();
+    for expected in ["-ERR Function not found", "7"] {
+        assert_eq!(copy(&mut oracle, &mut driver), copy(&mut driver, &mut oracle));
+        assert_eq!(show(&driver.line("FCALL seven 0")), expected);
+        assert_eq!(show(&oracle.line("FCALL seven 0")), expected);
+        oracle.with("FUNCTION LOAD _", &[LIBRARY, &[b' '; 20_000]].concat());
+    }
+}

@@ -1,4 +1,5 @@
 //! Compares the results of the scripts in `scripts.txt`, where `¶` stands for a line break.
+//! In `functions.txt`, `§` begins to load a library, and `®` registers a function.
 
 use super::request::Request;
 use super::servers::{Process, Quorate, Server};
@@ -29,5 +30,11 @@ fn scripts_have_the_results_of_redis() {
     }
     let requests = REQUESTS.replace('$', "E0E1F9FABFC9D4800C877A703B823AC0578FF8DB");
     requests.split(';').for_each(|line| compare(&words(line)));
+    for protocol in ["2", "3"] {
+        compare(&["HELLO", protocol]);
+        let lines = include_str!("functions.txt").replace('§', "FUNCTION LOAD REPLACE '#!lua name=l¶");
+        let lines = lines.replace('®', "redis.register_function");
+        lines.lines().flat_map(|line| line.split(';')).for_each(|request| compare(&words(request)));
+    }
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
