@@ -116,9 +116,11 @@ class Quorate(Cache):
         super().prepare()
 
     def leader(self) -> int:
-        members = self.until(lambda: self.ask("member", "list")["members"], "the members")
-        leader = self.until(lambda: self.ask("cache", "list")["caches"][0]["leader"], "a leader")
-        return next(int(it["name"].removeprefix("m")) for it in members if it["ID"] == leader)
+        def attempt() -> int:
+            with Link(self.ports[0]) as link:
+                return int(link.call("INFO", "server").split(b"tcp_port:")[1].split()[0])
+
+        return self.ports.index(self.until(attempt, "a leader"))
 
 
 class Probe:
@@ -258,10 +260,9 @@ class Trial:
         """Each fault comes in the middle of its share of the jobs."""
         for number, fault in enumerate(faults, 1):
             self.await_worker()
-            leader = self.cache.leader()
             end = max(jobs * number // len(faults), self.producer.sent)
             self.produce((self.producer.sent + end) // 2, end)
-            self.inject(fault, leader)
+            self.inject(fault, self.cache.leader())
         self.await_worker()
         total = max(jobs, self.producer.sent)
         self.produce(total, total)
