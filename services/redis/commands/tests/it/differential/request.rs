@@ -103,6 +103,10 @@ impl Request {
                 !is_short(self.word(4)) && !self.after("COUNT").any(|it| within(it, 1 << 20..1 << 60))
             }
             "xpending" => !self.after("IDLE").any(is_short),
+            // Redis's own check overflows, so it saturates these at the wrong end.
+            "bitfield" if self.has("SAT") && self.0.iter().any(|word| within(word, i64::MIN..-1 << 62)) => {
+                false
+            }
             "setrange" | "setbit" | "bitfield" => !self.0.iter().any(|word| within(word, 1 << 20..1 << 32)),
             "srandmember" | "hrandfield" | "zrandmember" => !within(self.word(2), -i64::MAX..-1000),
             "scan" => is_first_cursor(self.word(1)),

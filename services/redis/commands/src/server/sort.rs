@@ -1,0 +1,212 @@
+//! `SORT`. It needs to see the client's rights, because its patterns read keys that no argument names.
+
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use quorate_resp::Reply;
+use quorate_table::{Edit, Type, Value};
+
+use crate::args::{Options, double, is};
+use crate::command::flags::*;
+use crate::command::{Args, Command, Keys, ONE_KEY, server};
+use crate::database::{Class, Database};
+use crate::engine::Engine;
+use crate::error::{Error, Result, SYNTAX, WRONG_TYPE};
+use crate::registry::look_up;
+use crate::session::Client;
+
+const FLAGS: u32 = ANY_KEY | DANGEROUS | REVERSIBLE;
+
+/// The work of sorting, looking up or storing one element.
+const WORK: usize = 8;
+
+/// An estimate of the memory that an element takes in a list, besides its bytes.
+const ELEMENT_OVERHEAD_BYTES: usize = 4;
+
+pub(super) static COMMANDS: &[Command] = &[
+    Command { keys: Keys::Sort, ..server("sort", -2, WRITE | DENY_OOM | FLAGS, sort) },
+    Command { keys: ONE_KEY, ..server("sort_ro", -2, READ | FLAGS, sort) },
+];
+
+#[derive(Default)]
+struct Query<'a> {
+    by: Option<&'a [u8]>,
+    gets: Vec<&'a [u8]>,
+    target: Option<&'a [u8]>,
+    offset: usize,
+    count: Option<usize>,
+    is_unsorted: bool,
+    is_descending: bool,
+    is_alphabetic: bool,
+}
+
+impl<'a> Query<'a> {
+    fn parse(args: Args<'a>, may_read_all: bool) -> Result<Self> {
+        let mut query = Query::default();
+        let mut options = Options(&args[2..]);
+        while let Some(option) = options.keyword() {
+            match (&*option, options.0) {
+                (b"asc" | b"desc", _) => query.is_descending = &*option == b"desc",
+                (b"alpha", _) => query.is_alphabetic = true,
+                (b"limit", [_, _, ..]) => {
+                    query.offset = options.integer()?.try_into().unwrap_or(0);
+                    query.count = options.integer()?.try_into().ok();
+                }
+                (b"store", _) if is(args[0], "sort") => query.target = Some(options.value()?),
+                (b"by", [pattern, rest @ ..]) if !pattern.contains(&b'*') => {
+                    query.is_unsorted = true;
+                    options.0 = rest;
+                }
+                (b"by" | b"get", [_, ..]) if !may_read_all => {
+                    let reason = " option of SORT denied due to insufficient ACL permissions.";
+                    return Err(Error::quoting("ERR ", &option.to_ascii_uppercase(), reason));
+                }
+                (b"by", _) => query.by = Some(options.value()?),
+                (b"get", _) => query.gets.push(options.value()?),
+                _ => return Err(SYNTAX),
+            }
+        }
+        if query.gets.is_empty() {
+            query.gets.push(b"#");
+        }
+        Ok(query)
+    }
+}
+
+type Found<'a> = Option<Cow<'a, [u8]>>;
+
+/// An element after the number and the text by which it is sorted.
+type Row<'a> = ((f64, Found<'a>), &'a [u8]);
+
+/// Reads within a budget of bytes, since patterns can multiply the size of the data.
+struct Reader<'a> {
+    db: &'a Database,
+    budget: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn charge(&mut self, elements: usize, bytes: usize) -> Result {
+        let rest = self.budget.checked_sub(elements * size_of::<Row>() + bytes);
+        self.budget = rest.ok_or("ERR SORT needs more memory than this cache allows for a reply")?;
+        self.db.spend(elements * WORK)?;
+        self.db.spend_bytes(bytes)
+    }
+
+    fn look_up(&mut self, pattern: &[u8], element: &'a [u8]) -> Result<Found<'a>> {
+        self.charge(1, pattern.len() + element.len())?;
+        let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
+            return Ok((pattern == b"#").then_some(element.into()));
+        };
+        let rest = &pattern[star + 1..];
+        let arrow = rest.windows(3).position(|bytes| bytes.starts_with(b"->"));
+        let key = [&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat();
+        match (self.db.get(&key), arrow) {
+            (Some(Value::String(text)), None) => self.charge(0, text.len()).map(|()| Some(text.bytes())),
+            (Some(Value::Hash(hash)), Some(arrow)) => {
+                let value = hash.get(&rest[arrow + 2..]);
+                self.charge(0, value.map_or(0, <[u8]>::len)).map(|()| value.map(Cow::from))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the elements within the query's limit, in its order.
+    fn select(&mut self, key: &[u8], query: &Query) -> Result<Vec<&'a [u8]>> {
+        let Some(value) = self.db.get(key) else { return Ok(Vec::new()) };
+        let len = match value {
+            Value::List(list) => list.len(),
+            Value::Set(set) => set.len(),
+            Value::SortedSet(set) => set.len(),
+            _ => return Err(WRONG_TYPE),
+        };
+        let start = query.offset.min(len);
+        let end = start.saturating_add(query.count.unwrap_or(len)).min(len);
+        // The replicas may keep a set in different orders, so it is always sorted.
+        let keeps_order = query.is_unsorted && value.kind() != Type::Set;
+        let range = match keeps_order {
+            true if query.is_descending => len - end..len - start,
+            true => start..end,
+            false => 0..len,
+        };
+        let elements: &mut dyn Iterator<Item = &'a [u8]> = match value {
+            Value::List(list) => &mut list.range(range.clone()),
+            Value::Set(set) => &mut set.iter(),
+            Value::SortedSet(set) => &mut set.range(range.clone()).map(|(member, _)| member),
+            _ => return Err(WRONG_TYPE),
+        };
+        if !keeps_order {
+            return Ok(self.sorted(elements, query)?[start..end].iter().map(|row| row.1).collect());
+        }
+        self.charge(range.len(), 0)?;
+        let mut elements: Vec<_> = elements.collect();
+        if query.is_descending {
+            elements.reverse();
+        }
+        Ok(elements)
+    }
+
+    fn sorted(
+        &mut self,
+        elements: &mut dyn Iterator<Item = &'a [u8]>,
+        query: &Query,
+    ) -> Result<Vec<Row<'a>>> {
+        let pattern = query.by.filter(|_| !query.is_unsorted).unwrap_or(b"#");
+        let mut rows = Vec::new();
+        for element in elements {
+            let weight = match self.look_up(pattern, element)? {
+                text if query.is_alphabetic || query.is_unsorted => (0.0, text),
+                text => (score(&text.unwrap_or_default())?, Some(element.into())),
+            };
+            rows.push((weight, element));
+        }
+        rows.sort_by(|a, b| {
+            let order = a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal);
+            if query.is_descending { order.reverse() } else { order }
+        });
+        Ok(rows)
+    }
+}
+
+/// As in Redis, a number ends at a zero byte, and an empty one is 0.
+fn score(text: &[u8]) -> Result<f64> {
+    let Some(text @ [_, ..]) = text.split(|byte| *byte == 0).next() else { return Ok(0.0) };
+    double(text.trim_ascii_start())
+        .map_err(|_| "ERR One or more scores can't be converted into double".into())
+}
+
+fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    let query = Query::parse(args, engine.may_read_all_keys(&client.profile, look_up(args)?, args)?)?;
+    let mut reader = Reader { db: &engine.db, budget: engine.db.reply_limit() };
+    let mut values = Vec::new();
+    for element in reader.select(args[1], &query)? {
+        for pattern in &query.gets {
+            values.push(reader.look_up(pattern, element)?);
+        }
+    }
+    let Some(target) = query.target else {
+        reply.array(values.len());
+        values.iter().for_each(|value| reply.bulk_or_null(value.as_deref()));
+        return Ok(());
+    };
+    let values: Vec<_> = values.into_iter().map(|value| value.unwrap_or_default().into_owned()).collect();
+    reply.count(values.len());
+    store(&mut engine.db, target, &values)
+}
+
+fn store(db: &mut Database, key: &[u8], values: &[Vec<u8>]) -> Result {
+    let replaced = db.get(key).map(Value::memory);
+    let bytes: usize = values.iter().map(|value| value.len() + ELEMENT_OVERHEAD_BYTES).sum();
+    db.reserve(bytes.saturating_sub(replaced.unwrap_or(0)))?;
+    if !values.is_empty() {
+        db.write(key, Edit::Create(Type::List));
+        for (index, element) in values.iter().enumerate() {
+            db.write(key, Edit::InsertElement { index, element });
+        }
+        db.notify(Class::List, "sortstore", key);
+    } else if replaced.is_some() {
+        db.write(key, Edit::Delete);
+        db.notify(Class::Generic, "del", key);
+    }
+    Ok(())
+}
