@@ -4,7 +4,10 @@ mod keys;
 
 use alloc::vec::Vec;
 
+use quorate_algorithms::glob;
+
 use self::keys::needed_access;
+pub(crate) use self::keys::reports_miss;
 use crate::args::is;
 use crate::channels::Topic;
 use crate::command::flags::NO_AUTH;
@@ -12,7 +15,6 @@ use crate::command::{Args, Command};
 use crate::database::Database;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::glob;
 use crate::registry::categories;
 use crate::server::clients::{describe, user_of};
 use crate::session::{Client, Profile};
@@ -169,7 +171,6 @@ impl Engine {
     }
 
     /// Returns true if a request may also read keys that it does not name.
-    #[allow(dead_code, reason = "it is for the patterns of `SORT`, and for commands that observe all keys")]
     pub(crate) fn may_read_all_keys(&self, profile: &Profile, command: &Command, args: Args) -> Result<bool> {
         for selector in self.users.of(profile).into_iter().flat_map(User::selectors) {
             let reads_all =

@@ -10,6 +10,9 @@ use crate::contract::{ClientId, Outgoing};
 use crate::database::{Database, Effect};
 use crate::error::{Error, Result};
 
+/// The channel on which a client gets invalidations in RESP2.
+pub(crate) const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+
 const WORK_PER_RECEIVER: usize = 4;
 
 /// What a client can subscribe to.
@@ -52,11 +55,31 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    fn new(words: &[&[u8]]) -> Self {
+    pub fn new(words: &[&[u8]]) -> Self {
         let mut reply = Reply::new(false);
         reply.push(words.len());
         words.iter().for_each(|word| reply.bulk(word));
         Message { resp2: reply.into_bytes().into(), resp3: None }
+    }
+
+    /// Tells a client to forget these keys, or all keys if there are none.
+    pub fn invalidation(keys: &[Bytes]) -> Self {
+        let encode = |is_resp3, words: &[&[u8]]| {
+            let mut reply = Reply::new(is_resp3);
+            reply.push(words.len() + 1);
+            words.iter().for_each(|word| reply.bulk(word));
+            if keys.is_empty() {
+                reply.null()
+            } else {
+                reply.array(keys.len())
+            }
+            keys.iter().for_each(|key| reply.bulk(key));
+            Bytes::from(reply.into_bytes())
+        };
+        Message {
+            resp2: encode(false, &[b"message", INVALIDATIONS]),
+            resp3: Some(encode(true, &[b"invalidate"])),
+        }
     }
 
     /// Takes bytes that are the same in both protocols.
@@ -75,8 +98,21 @@ impl Message {
 impl Database {
     /// Publishes a message, unless the command is rolled back later. Returns the number of its receivers.
     pub fn publish(&mut self, topic: Topic, channel: &[u8], payload: &[u8]) -> Result<usize> {
-        let mut effects = Vec::new();
-        let mut count = 0;
+        let messages = self.messages(topic, channel, payload)?;
+        let count = messages.iter().map(|(_, receivers)| receivers.len()).sum();
+        self.has_published = true;
+        self.effects.extend(messages.into_iter().map(|(message, ids)| Effect::Published(message, ids)));
+        Ok(count)
+    }
+
+    /// Returns a message for each subscribed name that matches a channel, with its receivers.
+    pub fn messages(
+        &mut self,
+        topic: Topic,
+        channel: &[u8],
+        payload: &[u8],
+    ) -> Result<Vec<(Message, Vec<ClientId>)>> {
+        let mut messages = Vec::new();
         let mut published_bytes = self.published_bytes;
         let mut send = |words: &[&[u8]], receivers: &BTreeSet<ClientId>| -> Result {
             let bytes: usize = words.iter().map(|word| word.len()).sum();
@@ -86,8 +122,7 @@ impl Database {
             if published_bytes > self.reply_limit() {
                 return Err("OOM the published messages are too large for this cache".into());
             }
-            count += receivers.len();
-            effects.push(Effect::Published(Message::new(words), receivers.iter().copied().collect()));
+            messages.push((Message::new(words), receivers.iter().copied().collect()));
             Ok(())
         };
         let is_sharded = topic == Topic::ShardChannel;
@@ -103,8 +138,6 @@ impl Database {
             }
         }
         self.published_bytes = published_bytes;
-        self.has_published = true;
-        self.effects.append(&mut effects);
-        Ok(count)
+        Ok(messages)
     }
 }

@@ -4,11 +4,14 @@
 //! reads views and writes edits. What else follows from a write is recorded as an [`Effect`], which is
 //! carried out after the command, because a transaction or a script may still be rolled back.
 
+mod events;
 mod typed;
 
 use alloc::vec::Vec;
 use core::cell::{Cell, OnceCell, RefCell};
 
+use bytes::Bytes;
+use quorate_algorithms::glob;
 use quorate_protocol::Random;
 use quorate_resp::MAX_BULK_BYTES;
 use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
@@ -16,9 +19,10 @@ use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
 use crate::channels::{Channels, Message};
 use crate::contract::{ClientId, Conditions};
 use crate::error::{Error, OUT_OF_MEMORY, Result};
-use crate::glob;
+use crate::tracking::Trackers;
 use crate::waits::Waits;
 use crate::watches::{DbKey, Watches};
+pub(crate) use events::{Backlog, Class, Event, Events, may_match_events};
 pub(crate) use typed::system_hash;
 
 /// The work that a call may do on a thread that other caches share. A unit is one element, or 256 bytes.
@@ -29,9 +33,21 @@ const GLOB_STEPS_PER_WORK: usize = 32;
 /// A reply may always have this size, however small the cache is.
 const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
+/// The hidden hash with the state of the last import, and its field that says whether that is unfinished.
+pub(crate) const IMPORT: &[u8] = b"import";
+pub(crate) const IS_OPEN: &[u8] = b"open";
+
 #[derive(Debug)]
 pub(crate) enum Effect {
-    Changed(DbKey),
+    /// A key has changed, through a client's command or else by itself.
+    Changed(DbKey, Option<ClientId>),
+    /// A client may cache this key.
+    Read(Bytes, ClientId),
+    /// All clients must forget all that they cache.
+    Flushed,
+    Notified(Event),
+    /// There was no room for an event, so those who may have wanted it must be closed.
+    EventLost,
     Published(Message, Vec<ClientId>),
 }
 
@@ -65,6 +81,7 @@ pub(crate) struct Database {
     pub conditions: Conditions,
     /// The policy makes room by evicting keys.
     pub evicts: bool,
+    pub is_importing: bool,
     /// The command may fail with [`Error::Block`]. This is false within a transaction or a script.
     pub can_block: bool,
     /// The table is a follower's. A read leaves out what it would tidy up, so expired keys only look absent.
@@ -72,6 +89,10 @@ pub(crate) struct Database {
     pub watches: Watches,
     pub waits: Waits,
     pub channels: Channels,
+    pub events: Events,
+    pub trackers: Trackers,
+    /// The client whose command is being executed.
+    pub author: Option<ClientId>,
     /// The memory of the messages that the current call has published.
     pub published_bytes: usize,
     /// A message has been published in this epoch, whether or not anybody received it.
@@ -95,11 +116,15 @@ impl Database {
             selected: 0,
             conditions: Conditions::default(),
             evicts: false,
+            is_importing: false,
             can_block: false,
             is_read_only: false,
             watches: Watches::default(),
             waits: Waits::default(),
             channels: Channels::default(),
+            events: Events::default(),
+            trackers: Trackers::default(),
+            author: None,
             published_bytes: 0,
             has_published: false,
             effects: Vec::new(),
@@ -114,10 +139,17 @@ impl Database {
 
     pub fn begin_call(&mut self, conditions: Conditions) {
         self.conditions = conditions;
+        if self.is_importing {
+            self.conditions.time.expiry_ms = 0;
+        }
         self.needs = 0;
         self.published_bytes = 0;
         self.script_deadline_us.take();
         self.work.set(0);
+    }
+
+    pub fn import_field(&self, name: &[u8]) -> &[u8] {
+        system_hash(&self.table, IMPORT).and_then(|hash| hash.get(name)).unwrap_or_default()
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -144,7 +176,8 @@ impl Database {
         let mut steps = 0;
         self.spend(text.len() / GLOB_STEPS_PER_WORK)?;
         let is_match = glob::matches(pattern, text, &mut steps);
-        self.spend(steps / GLOB_STEPS_PER_WORK).and(is_match)
+        self.spend(steps / GLOB_STEPS_PER_WORK)?;
+        is_match.map_err(|_| "ERR the pattern takes too many steps to match".into())
     }
 
     /// Checks that there is room for bytes that the request does not contain, such as padding or a copy.
@@ -188,12 +221,44 @@ impl Database {
 
     pub fn expire(&mut self, db: Db, key: &[u8]) {
         self.counters.expired += u64::from(!self.is_read_only);
-        self.write_in(db, key, Edit::Delete);
+        self.discard(db, key, Class::Expired, "expired");
     }
 
     pub fn evict(&mut self, db: Db, key: &[u8]) {
         self.counters.evicted += 1;
+        self.discard(db, key, Class::Evicted, "evicted");
+    }
+
+    fn discard(&mut self, db: Db, key: &[u8], class: Class, event: &str) {
+        let author = self.author.take();
         self.write_in(db, key, Edit::Delete);
+        self.author = author;
+        self.notify_in(db, class, event, key);
+    }
+
+    /// Deletes a key that exists, and reports that.
+    pub fn delete(&mut self, key: &[u8]) {
+        self.write(key, Edit::Delete);
+        self.notify(Class::Generic, "del", key);
+    }
+
+    pub fn track(&mut self, key: &[u8], id: ClientId) {
+        if self.has_room_for_effect(key) {
+            self.effects.push(Effect::Read(Bytes::copy_from_slice(key), id));
+        } else {
+            self.invalidate_all();
+        }
+    }
+
+    pub fn invalidate_all(&mut self) {
+        if !matches!(self.effects.last(), Some(Effect::Flushed)) {
+            self.effects.push(Effect::Flushed);
+        }
+    }
+
+    fn has_room_for_effect(&mut self, key: &[u8]) -> bool {
+        self.published_bytes += size_of::<Effect>() + key.len();
+        self.published_bytes <= self.reply_limit()
     }
 
     pub fn entry(&self, key: &[u8]) -> Option<Entry<'_>> {
@@ -219,11 +284,14 @@ impl Database {
         if self.is_read_only {
             return;
         }
-        if !matches!(edit, Edit::Duplicate { .. }) {
+        if db != SYSTEM && !matches!(edit, Edit::Duplicate { .. }) {
             self.on_changed(db, key);
         }
         if let Edit::Rename { db, key } | Edit::Duplicate { db, key } = edit {
             self.on_changed(db, key);
+            self.notify_in(db, Class::New, "new", key);
+        } else if self.events.has(Class::New) && db != SYSTEM && self.table.get(db, key).is_none() {
+            self.notify_in(db, Class::New, "new", key);
         }
         self.table.write(db, key, edit);
         if db == SYSTEM {
@@ -237,6 +305,7 @@ impl Database {
     }
 
     pub fn swap(&mut self, first: Db, second: Db) {
+        self.invalidate_all();
         self.on_replaced([first, second]);
         self.table.swap(first, second);
     }
@@ -262,9 +331,10 @@ impl Database {
 
     fn on_changed(&mut self, db: Db, key: &[u8]) {
         let is_repeated =
-            matches!(self.effects.last(), Some(Effect::Changed(last)) if last.0 == db && last.1 == key);
-        if !is_repeated && (!self.watches.is_empty() || self.waits.contains(db, key)) {
-            self.effects.push(Effect::Changed((db, key.into())));
+            matches!(self.effects.last(), Some(Effect::Changed(last, _)) if last.0 == db && last.1 == key);
+        let is_observed = !self.watches.is_empty() || !self.trackers.clients().is_empty();
+        if !is_repeated && (is_observed || self.waits.contains(db, key)) {
+            self.effects.push(Effect::Changed((db, key.into()), self.author));
         }
     }
 
@@ -272,7 +342,7 @@ impl Database {
         let awaited = dbs.iter().flat_map(|db| self.waits.keys(*db).map(move |key| (db, key)));
         for (db, key) in self.watches.keys().map(|(db, key)| (db, key)).chain(awaited) {
             if dbs.contains(db) && dbs.iter().any(|db| self.table.get(*db, key).is_some()) {
-                self.effects.push(Effect::Changed((*db, key.clone())));
+                self.effects.push(Effect::Changed((*db, key.clone()), None));
             }
         }
     }

@@ -3,6 +3,7 @@
 mod blocking;
 mod commits;
 mod dispatch;
+mod effects;
 mod following;
 mod prefetch;
 mod upkeep;
@@ -19,12 +20,13 @@ use quorate_table::{DATABASES, Eviction, Table};
 
 use crate::channels::Channels;
 use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
-use crate::database::{Counters, Database, Effect};
+use crate::database::{Backlog, Class, Counters, Database, IS_OPEN};
 use crate::environment::Environment;
 use crate::interpreter::Scripting;
 use crate::session::Client;
 use crate::settings::{Durability, Reads, Settings};
 use crate::slow_log::SlowLog;
+use crate::tracking::Trackers;
 use crate::users::Users;
 use crate::waits::Waits;
 use crate::watches::Watches;
@@ -36,6 +38,9 @@ const ANSWER_BYTES: usize = 256 << 10;
 /// A write that leaves a longer log waits for its commit under any durability, because a leader that steps
 /// down hands over only a few megabytes.
 const MAX_UNAWAITED_BYTES: usize = 2 << 20;
+
+/// A new leader that reports expiry begins it this late, so that its subscribers can attach first.
+const REATTACH_MS: u64 = 1_000;
 
 pub struct Engine {
     pub(crate) db: Database,
@@ -54,9 +59,10 @@ pub struct Engine {
     /// The protocol of the client whose call is being executed, for the messages that it gets meanwhile.
     is_caller_resp3: bool,
     responses: Vec<Outgoing>,
+    backlog: Backlog,
     /// The earliest time of the next round of expiry and eviction.
     upkeep_ms: u64,
-    epoch: u64,
+    pub(crate) epoch: u64,
     /// The position up to which the table is committed.
     committed: u64,
     /// The clients that are or were blocked until a position is committed.
@@ -78,6 +84,7 @@ impl Engine {
             pinned_bytes: 0,
             is_caller_resp3: false,
             responses: Vec::new(),
+            backlog: Backlog::default(),
             upkeep_ms: 0,
             epoch: 0,
             committed: 0,
@@ -132,6 +139,10 @@ impl Engine {
         self.leading_since_ms = now_ms;
         self.db.system_changed_at = 0;
         self.read_system();
+        self.backlog = Backlog::default();
+        if self.settings.events.has(Class::Expired) {
+            self.upkeep_ms = now_ms + REATTACH_MS;
+        }
     }
 
     /// Forgets all clients, and all data that are not replicated. The table must have been rolled back.
@@ -143,6 +154,8 @@ impl Engine {
         self.db.watches = Watches::default();
         self.db.waits = Waits::default();
         self.db.channels = Channels::default();
+        self.db.trackers = Trackers::default();
+        self.responses.clear();
         self.read_system();
         if self.settings.durability == Durability::None {
             (0..DATABASES).for_each(|db| self.db.table.flush(db));
@@ -158,7 +171,9 @@ impl Engine {
 
     pub(crate) fn read_settings(&mut self) {
         self.settings = Settings::read(&self.db.table);
-        self.db.evicts = self.settings.eviction != Eviction::None;
+        self.db.is_importing = self.db.import_field(IS_OPEN) == b"1";
+        self.db.events = self.settings.events;
+        self.db.evicts = self.settings.eviction != Eviction::None && !self.db.is_importing;
         self.db.table.set_volatile(self.settings.durability == Durability::None);
     }
 
@@ -173,12 +188,18 @@ impl Engine {
         self.detach(id);
         client.written_at = self.db.table.position();
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
-        if client.is_subscribed() && (self.db.has_published || has_skipped_epoch) || self.is_revoked(&client) {
+        self.db.begin_call(Conditions { may_take_long: false, ..self.db.conditions });
+        let has_gap = client.is_subscribed() && (self.db.has_published || has_skipped_epoch);
+        let missed = if has_gap || self.is_revoked(&client) { None } else { self.missed_events(&client) };
+        if missed.is_none() {
+            client.tracking = None;
             self.unsubscribe_all(&mut client);
             client.closes = true;
         }
         client.all_subscriptions().for_each(|(topic, name)| self.db.channels.add(topic, name, id));
+        self.db.trackers.set(id, client.tracking.clone());
         self.put_client(Box::new(client));
+        self.catch_up(id, missed.unwrap_or_default());
         self.db.counters.connections += 1;
         Ok(())
     }
@@ -187,6 +208,7 @@ impl Engine {
         if let Some(mut client) = self.clients.remove(&id).flatten() {
             self.pinned_bytes -= client.pinned_bytes();
             self.unwatch(&mut client);
+            self.db.trackers.set(id, None);
             self.unsubscribe_all(&mut client);
             client.wait.inspect(|wait| self.db.waits.remove(id, wait));
         }
@@ -304,37 +326,10 @@ impl Engine {
             session: client.take_update(),
             is_authenticated: self.users.is_logged_in(&client.profile),
             is_subscribed: client.is_subscribed(),
-            is_tracking: false,
+            is_tracking: client.tracking.is_some() || self.db.trackers.is_target(client.id),
             closes: client.closes,
             reads_locally: self.reads_of(client) != Reads::Linearizable,
         })
-    }
-
-    pub(crate) fn carry_out_effects(&mut self) {
-        self.carry_out_effects_of(None, true);
-    }
-
-    /// `woken` is the client whose request has been repeated. A request that is not complete adds nothing
-    /// that others wait for, so only its deletions make keys ready. Otherwise it could wake itself forever.
-    fn carry_out_effects_of(&mut self, woken: Option<&Client>, is_complete: bool) {
-        for effect in self.db.effects.drain(..) {
-            match effect {
-                Effect::Changed(key) => {
-                    self.db.watches.on_changed(&key);
-                    if is_complete || self.db.table.get(key.0, &key.1).is_none() {
-                        self.db.waits.on_changed(&key);
-                    }
-                }
-                Effect::Published(mut message, receivers) => {
-                    for id in receivers {
-                        let Some(place) = self.clients.get(&id) else { continue };
-                        let client = place.as_deref().or(woken.filter(|client| client.id == id));
-                        let is_resp3 = client.map_or(self.is_caller_resp3, |client| client.profile.is_resp3);
-                        self.pending.push((id, Response::Push(message.encoded(is_resp3))));
-                    }
-                }
-            }
-        }
     }
 
     /// Releases the pending responses of a call that began at this position of the table.

@@ -11,6 +11,8 @@ mod introspection;
 mod pubsub;
 mod refusals;
 mod sentinel;
+mod sort;
+mod tracking;
 pub(crate) mod transaction;
 pub(crate) mod transfer;
 
@@ -27,6 +29,7 @@ pub(crate) static GROUPS: &[Group] = &[
     ("transaction", transaction::COMMANDS),
     ("pubsub", pubsub::COMMANDS),
     ("scripting", crate::scripting::COMMANDS),
+    ("list", sort::COMMANDS),
     ("", acl::COMMANDS),
     ("", config::COMMANDS),
     ("", diagnostics::COMMANDS),

@@ -15,6 +15,7 @@ use quorate_table::{DATABASES, Db};
 
 use crate::channels::{TOPICS, Topic};
 use crate::contract::{ClientId, SessionUpdate};
+use crate::tracking::Tracking;
 use crate::waits::Wait;
 use crate::watches::DbKey;
 
@@ -87,6 +88,7 @@ enum Change {
     /// A subscription begins or ends.
     Subscribed(Topic, Bytes, bool),
     Bookmark(Bookmark),
+    Tracking(Option<Tracking>),
 }
 
 layout!(struct Origin { address, local_address, is_operator });
@@ -100,7 +102,7 @@ layout!(struct Bookmark { epoch, request, unconfirmed_epoch; flags is_doubt_repo
 layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel, 3 => Monitor });
 layout!(enum Change "session" {
     0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed),
-    3 => Bookmark(bookmark)
+    3 => Bookmark(bookmark), 4 => Tracking(tracking)
 });
 
 /// Returns the session of a client that has just connected.
@@ -113,6 +115,7 @@ pub fn new_session(origin: Origin) -> Bytes {
 struct Saved {
     profile: Profile,
     bookmark: Bookmark,
+    tracking: Option<Tracking>,
     queued: usize,
     /// The number of queued bytes that are still valid.
     kept: usize,
@@ -126,6 +129,7 @@ pub(crate) struct Client {
     pub id: ClientId,
     pub profile: Profile,
     pub bookmark: Bookmark,
+    pub tracking: Option<Tracking>,
     /// The requests of the open transaction.
     queued: Vec<u8>,
     /// The watched keys, with their versions.
@@ -159,6 +163,7 @@ impl Client {
                 Change::Profile(_) => return Err(Malformed("session: database")),
                 Change::Subscribed(topic, name, is_on) => client.set_subscribed(topic, name, is_on),
                 Change::Bookmark(bookmark) => client.bookmark = bookmark,
+                Change::Tracking(tracking) => client.tracking = tracking,
                 Change::Queued(kept, requests) => {
                     client.queued.truncate(kept as usize);
                     client.queue(&requests);
@@ -175,6 +180,13 @@ impl Client {
         let waiting_bytes = self.wait.as_deref().map_or(0, Wait::memory);
         let waiting_bytes = waiting_bytes.max(self.bookmark.request.as_ref().map_or(0, Bytes::len));
         self.queued.len() + self.watched_bytes + self.subscribed_bytes + waiting_bytes
+    }
+
+    /// `CLIENT CACHING` holds for one command, or for one transaction.
+    pub fn end_caching_choice(&mut self) {
+        if let Some(tracking) = &mut self.tracking {
+            tracking.has_opted &= self.profile.is_in_transaction;
+        }
     }
 
     pub fn is_blocked(&self) -> bool {
@@ -228,6 +240,9 @@ impl Client {
         if self.bookmark != self.saved.bookmark {
             self.unsaved.push(Change::Bookmark(self.bookmark.clone()));
         }
+        if self.tracking != self.saved.tracking {
+            self.unsaved.push(Change::Tracking(self.tracking.clone()));
+        }
         let has_new_profile = self.profile != self.saved.profile;
         if !has_new_profile && kept == queued && kept == self.queued.len() && self.unsaved.is_empty() {
             return SessionUpdate::Keep;
@@ -240,6 +255,7 @@ impl Client {
         if replaces {
             self.unsaved =
                 self.all_subscriptions().map(|(topic, name)| Change::Subscribed(topic, name, true)).collect();
+            self.unsaved.extend(self.tracking.clone().map(|it| Change::Tracking(Some(it))));
             if self.bookmark != Bookmark::default() {
                 self.unsaved.push(Change::Bookmark(self.bookmark.clone()));
             }
@@ -261,6 +277,7 @@ impl Client {
         self.unsaved = Vec::new();
         self.saved.profile.clone_from(&self.profile);
         self.saved.bookmark.clone_from(&self.bookmark);
+        self.saved.tracking.clone_from(&self.tracking);
         self.saved.queued = self.queued.len();
         self.saved.kept = self.queued.len();
     }
@@ -279,6 +296,22 @@ mod tests {
         let samples = [true, false].map(|is_on| TOPICS.map(|it| Change::Subscribed(it, "x".into(), is_on)));
         let form = Form::of(|change| format!("{change:?}"));
         check("tests/encodings/subscriptions-level-6.txt", &form, samples.into_iter().flatten());
+    }
+
+    #[test]
+    fn tracking_keeps_its_encoding() {
+        let samples = [0, 1, 2, 3].map(|at| {
+            Some(super::Tracking {
+                redirect: (at == 0).then_some(7),
+                prefixes: (at == 2).then(|| "x".into()).into_iter().collect(),
+                is_opt_in: at == 0,
+                is_opt_out: at == 1,
+                skips_own_writes: at == 2,
+                has_opted: at == 3,
+            })
+        });
+        let samples = samples.into_iter().chain([None]).map(Change::Tracking);
+        check("tests/encodings/tracking-level-6.txt", &Form::of(|change| format!("{change:?}")), samples);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use quorate_resp::parse_integer;
 use quorate_table::{Eviction, Hash, Table};
 
 use crate::args::{is, keyword};
-use crate::database::system_hash;
+use crate::database::{Events, system_hash};
 
 pub(crate) const SETTINGS_KEY: &[u8] = b"settings";
 
@@ -58,6 +58,7 @@ pub struct Settings {
     /// A limit below the memory that the operator has given the cache.
     pub max_memory: Option<u64>,
     pub(crate) slow_log: SlowLogSettings,
+    pub(crate) events: Events,
 }
 
 /// The slow log does not count towards the cache's memory, so it stays within a few megabytes.
@@ -148,6 +149,11 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     stored("reads", "linearizable", set_reads),
     stored("maxmemory-policy", "noeviction", |settings, word| choose(&mut settings.eviction, POLICIES, word)),
     stored("maxmemory", "0", set_max_memory),
+    stored("notify-keyspace-events", "", |settings, word| {
+        settings.events =
+            Events::parse(word).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
+        Ok(settings.events.letters())
+    }),
     stored("slowlog-log-slower-than", "10000", |settings, word| {
         settings.slow_log.threshold_us = parse_between(word, -1, i64::MAX)?;
         Ok(settings.slow_log.threshold_us.to_string())
@@ -184,7 +190,6 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     fixed("latency-tracking", "no"),
     fixed("cluster-enabled", "no"),
     fixed("databases", "16"),
-    fixed("notify-keyspace-events", ""),
     fixed("proto-max-bulk-len", "536870912"),
     fixed("save", ""),
     fixed("timeout", "0"),

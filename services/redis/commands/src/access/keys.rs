@@ -2,7 +2,7 @@
 
 use crate::args::is;
 use crate::command::flags::READ;
-use crate::command::{Args, Command};
+use crate::command::{Args, Command, Handler};
 use crate::users::selector::{BOTH, READS, WRITES};
 
 /// Returns the access that a request needs to the key at a position. An unlisted write needs all access.
@@ -30,6 +30,17 @@ pub(super) fn needed_access(command: &Command, args: Args, at: usize) -> u8 {
         "bitfield" if only_gets_fields(&args[2..]) => READS,
         _ if command.has(READ) => READS,
         _ => BOTH,
+    }
+}
+
+/// Returns true if the absence of the key at a position is a `keymiss` event.
+pub(crate) fn reports_miss(command: &Command, args: Args, at: usize) -> bool {
+    match command.name {
+        _ if !matches!(command.handler, Handler::Data(_)) => false,
+        "memory|usage" => false,
+        "xack" => true,
+        "getdel" | "getex" | "getset" | "pfmerge" | "set" => needed_access(command, args, at) != WRITES,
+        _ => command.has(READ) || needed_access(command, args, at) == READS,
     }
 }
 

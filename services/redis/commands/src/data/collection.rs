@@ -8,7 +8,7 @@ use quorate_table::{Edit, Type, Value};
 
 use super::scan::{ScanOptions, cursor, reply_with_cursor};
 use crate::command::Args;
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Result, WRONG_TYPE};
 
 /// Writing an element counts as much as reading this many.
@@ -204,6 +204,12 @@ pub(super) fn remove(db: &mut Database, args: Args, reply: &mut Reply, kind: Typ
         }
     }
     db.delete_if_empty(args[1]);
+    match kind {
+        _ if removed == 0 => {}
+        Type::Hash => db.notify_removal(Class::Hash, "hdel", args[1]),
+        Type::Set => db.notify_removal(Class::Set, "srem", args[1]),
+        _ => db.notify_removal(Class::SortedSet, "zrem", args[1]),
+    }
     reply.count(removed);
     Ok(())
 }
@@ -248,12 +254,13 @@ impl NewSet {
     }
 
     /// Replaces a key, or deletes it if there are no members, and replies with their number.
-    pub fn store(self, db: &mut Database, key: &[u8], reply: &mut Reply) {
+    pub fn store(self, db: &mut Database, key: &[u8], event: &str, reply: &mut Reply) {
         reply.count(self.members.len());
         if !self.members.is_empty() {
             db.write(key, Edit::Create(self.kind));
+            db.notify(if self.kind == Type::Set { Class::Set } else { Class::SortedSet }, event, key);
         } else if db.entry(key).is_some() {
-            db.write(key, Edit::Delete);
+            db.delete(key);
         }
         for (member, score) in self.members {
             match self.kind {

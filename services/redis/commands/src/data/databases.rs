@@ -96,6 +96,7 @@ fn flush(db: &mut Database, args: Args, reply: &mut Reply, indexes: Range<Db>) -
         return Err(SYNTAX);
     }
     db.spend(db.watches.keys().len())?;
+    db.invalidate_all();
     for index in indexes {
         if db.table.len(index) > 0 {
             db.flush(index);

@@ -6,7 +6,7 @@ use quorate_table::Edit;
 use crate::args::{integer, is};
 use crate::command::flags::*;
 use crate::command::{Args, Command, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result};
 
 const INSPECT: u32 = READ | FAST | NO_TOUCH;
@@ -69,6 +69,7 @@ impl TimeUnit {
     pub fn expire(self, db: &mut Database, key: &[u8], deadline_ms: u64) {
         let has_come = self.has_come(db, deadline_ms);
         db.write(key, if has_come { Edit::Delete } else { Edit::Expire(Some(deadline_ms)) });
+        db.notify(Class::Generic, if has_come { "del" } else { "expire" }, key);
     }
 }
 
@@ -113,6 +114,7 @@ fn persist(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let is_expiring = db.entry(args[1]).is_some_and(|entry| entry.expires_ms.is_some());
     if is_expiring {
         db.write(args[1], Edit::Expire(None));
+        db.notify(Class::Generic, "persist", args[1]);
     }
     reply.integer(is_expiring.into());
     Ok(())

@@ -1,5 +1,6 @@
 //! The commands of hashes.
 
+use quorate_algorithms::float::LongDouble;
 use quorate_resp::{Decimal, Reply, parse_integer};
 use quorate_table::Edit;
 use quorate_table::Type::Hash;
@@ -9,9 +10,8 @@ use super::picks::pick;
 use crate::args::{NOT_FLOAT, integer};
 use crate::command::flags::*;
 use crate::command::{Args, Command, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result};
-use crate::float::LongDouble;
 
 const ADD: u32 = WRITE | DENY_OOM | FAST;
 
@@ -39,9 +39,10 @@ fn read_field<'a>(db: &'a Database, args: Args) -> Result<Option<&'a [u8]>> {
     Ok(db.hash(args[1])?.and_then(|hash| hash.get(args[2])))
 }
 
-fn write_field(db: &mut Database, args: Args, value: &[u8]) {
+fn write_field(db: &mut Database, args: Args, value: &[u8], event: &str) {
     db.create_if_absent(args[1], Hash);
     db.write(args[1], Edit::SetField { field: args[2], value });
+    db.notify(Class::Hash, event, args[1]);
 }
 
 /// Returns the number of new fields.
@@ -51,13 +52,14 @@ fn set(db: &mut Database, args: Args, command: &str) -> Result<usize> {
     db.spend(pairs.len() * WRITE_WORK)?;
     db.create_if_absent(args[1], Hash);
     pairs.iter().for_each(|[field, value]| db.write(args[1], Edit::SetField { field, value }));
+    db.notify(Class::Hash, "hset", args[1]);
     Ok(Collection::of(db, args[1], Hash)?.len() - old_len)
 }
 
 fn hsetnx(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let is_absent = read_field(db, args)?.is_none();
     if is_absent {
-        write_field(db, args, args[3]);
+        write_field(db, args, args[3], "hset");
     }
     reply.integer(is_absent.into());
     Ok(())
@@ -68,7 +70,7 @@ fn hincrby(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let old =
         read_field(db, args)?.map_or(Some(0), parse_integer).ok_or("ERR hash value is not an integer")?;
     let sum = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-    write_field(db, args, &Decimal::new(sum));
+    write_field(db, args, &Decimal::new(sum), "hincrby");
     reply.integer(sum);
     Ok(())
 }
@@ -83,7 +85,7 @@ fn hincrbyfloat(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     db.spend_bytes(old.len())?;
     let old = parse(old)?.ok_or("ERR hash value is not a float")?;
     let sum = old.checked_add(increment).ok_or("ERR increment would produce NaN or Infinity")?.to_text();
-    write_field(db, args, sum.as_bytes());
+    write_field(db, args, sum.as_bytes(), "hincrbyfloat");
     reply.bulk(sum.as_bytes());
     Ok(())
 }

@@ -6,7 +6,7 @@ use quorate_table::{DATABASES, Edit, Value};
 use crate::args::{Options, database, integer32};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, container, data, refused};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result, SYNTAX};
 use crate::registry::help;
 
@@ -77,7 +77,7 @@ fn del(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let mut deleted = 0;
     for key in &args[1..] {
         if db.entry(key).is_some() {
-            db.write(key, Edit::Delete);
+            db.delete(key);
             deleted += 1;
         }
     }
@@ -112,6 +112,8 @@ fn rename(db: &mut Database, args: Args, replaces: bool) -> Result<bool> {
     let is_allowed = args[1] != args[2] && (replaces || db.entry(args[2]).is_none());
     if is_allowed {
         db.write(args[1], Edit::Rename { db: db.selected, key: args[2] });
+        db.notify(Class::Generic, "rename_from", args[1]);
+        db.notify(Class::Generic, "rename_to", args[2]);
     }
     Ok(is_allowed)
 }
@@ -139,6 +141,7 @@ fn copy(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     if let Some(bytes) = bytes {
         db.reserve(bytes)?;
         db.write(args[1], Edit::Duplicate { db: target, key: args[2] });
+        db.notify_in(target, Class::Generic, "copy_to", args[2]);
     }
     reply.integer(bytes.is_some().into());
     Ok(())
@@ -153,6 +156,8 @@ fn move_key(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let is_allowed = db.entry(key).is_some() && !db.open(target, key, false);
     if is_allowed {
         db.write(key, Edit::Rename { db: target, key });
+        db.notify(Class::Generic, "move_from", key);
+        db.notify_in(target, Class::Generic, "move_to", key);
     }
     reply.integer(is_allowed.into());
     Ok(())

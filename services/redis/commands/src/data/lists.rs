@@ -12,13 +12,16 @@ use super::multi_pop::MultiPop;
 use crate::args::{Options, at_least, index_range, integer, integer_in, is, keyword, timeout_seconds};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Block, Error, Result, SYNTAX};
 
 const ADDS: u32 = WRITE | DENY_OOM;
 const TWO_KEYS: Keys = Keys::Range(1, 2, 1);
 const BEFORE_TIMEOUT: Keys = Keys::Range(1, -2, 1);
 const WORK_PER_EDIT: usize = 8;
+
+const PUSH_EVENTS: [&str; 2] = ["lpush", "rpush"];
+const POP_EVENTS: [&str; 2] = ["lpop", "rpop"];
 
 const ZERO_RANK: Error = Error::text(
     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to \
@@ -112,6 +115,7 @@ fn push(db: &mut Database, args: Args, end: End, creates: bool, reply: &mut Repl
             db.write(args[1], Edit::InsertElement { index: end.start(0, len), element });
             len += 1;
         }
+        db.notify(Class::List, PUSH_EVENTS[end as usize], args[1]);
     }
     reply.count(len);
     Ok(())
@@ -137,6 +141,9 @@ fn take(db: &mut Database, key: &[u8], end: End, wanted: Option<u64>, reply: &mu
         db.write(key, Edit::Delete);
     } else if count > 0 {
         db.write(key, Edit::RemoveElements { start: end.start(count, len), count });
+    }
+    if count > 0 {
+        db.notify_removal(Class::List, POP_EVENTS[end as usize], key);
     }
     Ok(())
 }
@@ -192,6 +199,8 @@ fn move_element(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     db.create_if_absent(args[2], Type::List);
     db.write(args[2], Edit::InsertElement { index, element: &element });
     db.delete_if_empty(args[1]);
+    db.notify(Class::List, PUSH_EVENTS[to as usize], args[2]);
+    db.notify_removal(Class::List, POP_EVENTS[from as usize], args[1]);
     Ok(())
 }
 
@@ -213,6 +222,7 @@ fn set(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let list = db.list(args[1])?.ok_or("ERR no such key")?;
     let index = index_in(list, args[2])?.ok_or("ERR index out of range")?;
     db.write(args[1], Edit::SetElement { index, element: args[3] });
+    db.notify(Class::List, "lset", args[1]);
     reply.ok();
     Ok(())
 }
@@ -227,8 +237,9 @@ fn range(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 
 fn trim(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let kept = index_range(integer(args[2])?, integer(args[3])?, length(db, args[1])?);
+    reply.ok();
     match length(db, args[1])? {
-        0 => {}
+        0 => return Ok(()),
         _ if kept.is_empty() => db.write(args[1], Edit::Delete),
         len => {
             // Even if it removes nothing, this edit aborts the transactions that watch the key, as in Redis.
@@ -238,7 +249,7 @@ fn trim(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
             }
         }
     }
-    reply.ok();
+    db.notify_removal(Class::List, "ltrim", args[1]);
     Ok(())
 }
 
@@ -296,6 +307,7 @@ fn insert(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let len = length(db, args[1])?;
     if let Some(pivot) = find(db, args[1], args[3], Left, 1, len)?.pop() {
         db.write(args[1], Edit::InsertElement { index: pivot + offset, element: args[4] });
+        db.notify(Class::List, "linsert", args[1]);
         reply.count(len + 1);
     } else {
         reply.integer(if len == 0 { 0 } else { -1 });
@@ -314,6 +326,9 @@ fn remove(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         db.write(args[1], Edit::RemoveElements { start: run[0], count: run.len() });
     }
     db.delete_if_empty(args[1]);
+    if !found.is_empty() {
+        db.notify_removal(Class::List, "lrem", args[1]);
+    }
     reply.count(found.len());
     Ok(())
 }

@@ -4,12 +4,13 @@ use alloc::format;
 
 use quorate_rdb::{Decoded, Error as RdbError};
 use quorate_resp::Reply;
+use quorate_table::Edit;
 
 use super::expiry::{PX, PXAT};
 use crate::args::{Options, integer};
 use crate::command::flags::*;
 use crate::command::{Args, Command, ONE_KEY, data};
-use crate::database::{Database, QUICK_WORK};
+use crate::database::{Class, Database, QUICK_WORK};
 use crate::error::{OUT_OF_MEMORY, Result, SYNTAX};
 
 /// Encoding or decoding this many bytes counts as the work on one element.
@@ -61,10 +62,16 @@ fn restore(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let value = decode(db, args[3])?;
     if deadline_ms.is_none_or(|deadline_ms| !unit.has_come(db, deadline_ms)) {
         db.reserve(value.bytes.saturating_sub(args[3].len()))?;
-        value.edits().for_each(|edit| db.write(key, edit));
-    }
-    if let Some(deadline_ms) = deadline_ms.filter(|_| db.entry(key).is_some()) {
-        unit.expire(db, key, deadline_ms);
+        if db.entry(key).is_some() {
+            db.notify(Class::New, "new", key);
+        }
+        value
+            .edits()
+            .chain(deadline_ms.map(|ms| Edit::Expire(Some(ms))))
+            .for_each(|edit| db.write(key, edit));
+        db.notify(Class::Generic, "restore", key);
+    } else if db.entry(key).is_some() {
+        db.delete(key);
     }
     reply.ok();
     Ok(())

@@ -11,7 +11,7 @@ use super::picks::{distinct, pick};
 use crate::args::at_least;
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Result, SYNTAX};
 
 pub(super) static COMMANDS: &[Command] = &[
@@ -29,7 +29,6 @@ pub(super) static COMMANDS: &[Command] = &[
 
 /// Returns the number of new members.
 fn add(db: &mut Database, key: &[u8], members: Args) -> Result<usize> {
-    db.spend(members.len() * WRITE_WORK)?;
     db.create_if_absent(key, Set);
     let mut added = 0;
     for member in members {
@@ -38,10 +37,14 @@ fn add(db: &mut Database, key: &[u8], members: Args) -> Result<usize> {
             added += 1;
         }
     }
+    if added > 0 {
+        db.notify(Class::Set, "sadd", key);
+    }
     Ok(added)
 }
 
 fn sadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    db.spend(args[2..].len() * WRITE_WORK)?;
     reply.count(add(db, args[1], &args[2..])?);
     Ok(())
 }
@@ -52,9 +55,10 @@ fn smove(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         None => false,
     };
     if is_member && args[1] != args[2] {
-        add(db, args[2], &args[3..])?;
         db.write(args[1], Edit::RemoveMember(args[3]));
         db.delete_if_empty(args[1]);
+        db.notify_removal(Class::Set, "srem", args[1]);
+        add(db, args[2], &args[3..])?;
     }
     reply.integer(is_member.into());
     Ok(())
@@ -88,6 +92,9 @@ fn spop(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     members.iter().for_each(|member| db.write(args[1], Edit::RemoveMember(member)));
     if takes_all {
         db.write(args[1], Edit::Delete);
+    }
+    if takes_all || !members.is_empty() {
+        db.notify_removal(Class::Set, "spop", args[1]);
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use super::collection::{Element, Elements, NewSet, Shape, WRITE_WORK};
 use crate::args::{Options, index_range, integer, lenient_double};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result, SYNTAX};
 
 const LIMIT_BY_RANK: Error =
@@ -140,7 +140,9 @@ fn range(db: &mut Database, args: Args, reply: &mut Reply, form: Form) -> Result
     };
     let elements = Selection::parse(db, words, by, is_reversed)?.limited(offset, count).elements();
     match form {
-        Store => NewSet::new(db, Type::SortedSet, elements).map(|set| set.store(db, args[1], reply)),
+        Store => {
+            NewSet::new(db, Type::SortedSet, elements).map(|set| set.store(db, args[1], "zrangestore", reply))
+        }
         _ => shape.reply(db, elements, reply),
     }
 }
@@ -153,11 +155,11 @@ fn count(db: &Database, args: Args, reply: &mut Reply, by: By) -> Result {
 fn remove(db: &mut Database, args: Args, reply: &mut Reply, by: By) -> Result {
     let ranks = Selection::parse(db, &args[1..], by, false)?.ranks;
     reply.count(ranks.len());
-    remove_ranks(db, args[1], ranks)
+    remove_ranks(db, args[1], ranks, ["zremrangebyrank", "zremrangebyscore", "zremrangebylex"][by as usize])
 }
 
 /// Spends the work, and removes ranks that exist.
-pub(super) fn remove_ranks(db: &mut Database, key: &[u8], ranks: Range<usize>) -> Result {
+pub(super) fn remove_ranks(db: &mut Database, key: &[u8], ranks: Range<usize>, event: &str) -> Result {
     match db.sorted_set(key)? {
         Some(set) if ranks.len() == set.len() => db.write(key, Edit::Delete),
         Some(set) if !ranks.is_empty() => {
@@ -165,7 +167,8 @@ pub(super) fn remove_ranks(db: &mut Database, key: &[u8], ranks: Range<usize>) -
             db.spend_bytes(set.range(ranks.clone()).map(|(member, _)| member.len()).sum())?;
             db.write(key, Edit::RemoveRanks { start: ranks.start, count: ranks.len() });
         }
-        _ => {}
+        _ => return Ok(()),
     }
+    db.notify_removal(Class::SortedSet, event, key);
     Ok(())
 }

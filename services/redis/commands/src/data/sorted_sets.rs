@@ -14,7 +14,7 @@ use super::sorted_ranges::{Selection, remove_ranks};
 use crate::args::{double, is, keyword, timeout_seconds};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Block, Error, Result, SYNTAX};
 
 const ADD: u32 = WRITE | DENY_OOM | FAST;
@@ -79,6 +79,7 @@ impl AddOptions {
     pub fn add(self, db: &mut Database, key: &[u8], members: &[(&[u8], f64)], reply: &mut Reply) -> Result {
         db.spend(members.len() * WRITE_WORK)?;
         let mut counted = 0;
+        let mut has_changed = false;
         let mut new = None;
         for &(member, given) in members {
             let old = db.sorted_set(key)?.and_then(|set| set.score(member));
@@ -87,7 +88,11 @@ impl AddOptions {
                 db.create_if_absent(key, SortedSet);
                 db.write(key, Edit::SetScore { member, score });
                 counted += usize::from(old.is_none() || self.counts_changed);
+                has_changed = true;
             }
+        }
+        if has_changed {
+            db.notify(Class::SortedSet, if self.increments { "zincr" } else { "zadd" }, key);
         }
         match new {
             _ if !self.increments => reply.count(counted),
@@ -156,7 +161,7 @@ fn pop(
         None => Shape::WithScores.reply_with_one(db, popped.elements().next(), reply)?,
     }
     let ranks = popped.ranks;
-    remove_ranks(db, key, ranks)
+    remove_ranks(db, key, ranks, if is_max { "zpopmax" } else { "zpopmin" })
 }
 
 fn zpop(db: &mut Database, args: Args, reply: &mut Reply, is_max: bool) -> Result {

@@ -1,5 +1,6 @@
 //! The commands of strings and counters.
 
+use quorate_algorithms::float::LongDouble;
 use quorate_resp::{Decimal, MAX_BULK_BYTES, Reply};
 use quorate_table::{Edit, Entry, Text, Value};
 
@@ -7,9 +8,8 @@ use super::expiry::{EX, PX, TimeUnit};
 use crate::args::{NOT_FLOAT, NOT_INTEGER, Options, integer};
 use crate::command::flags::*;
 use crate::command::{Args, Command, Keys, ONE_KEY, data};
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, OUT_OF_MEMORY, Result, SYNTAX, WRONG_TYPE};
-use crate::float::LongDouble;
 
 const ADD: u32 = WRITE | DENY_OOM;
 
@@ -74,6 +74,11 @@ impl<'a> Lifetime<'a> {
     }
 }
 
+fn put(db: &mut Database, key: &[u8], value: &[u8], expires_ms: Option<u64>) {
+    db.write(key, Edit::Put { value, expires_ms });
+    db.notify(Class::String, "set", key);
+}
+
 fn set(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let key = args[1];
     let mut options = Options(&args[3..]);
@@ -100,27 +105,31 @@ fn set(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         false => reply.null(),
     }
     if is_allowed {
-        db.write(key, Edit::Put { value: args[2], expires_ms });
+        put(db, key, args[2], expires_ms);
+        if matches!(lifetime, Lifetime::Given(..)) {
+            db.notify(Class::Generic, "expire", key);
+        }
     }
     Ok(())
 }
 
 fn setex(db: &mut Database, args: Args, reply: &mut Reply, unit: TimeUnit) -> Result {
     let expires_ms = Some(unit.positive_deadline(db, args[2], args[0])?);
-    db.write(args[1], Edit::Put { value: args[3], expires_ms });
+    put(db, args[1], args[3], expires_ms);
+    db.notify(Class::Generic, "expire", args[1]);
     reply.ok();
     Ok(())
 }
 
 fn getset(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     get(db, args, reply)?;
-    db.write(args[1], Edit::Put { value: args[2], expires_ms: None });
+    put(db, args[1], args[2], None);
     Ok(())
 }
 
 fn getdel(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     if reply_with(db, db.string(args[1])?, reply)? {
-        db.write(args[1], Edit::Delete);
+        db.delete(args[1]);
     }
     Ok(())
 }
@@ -143,7 +152,10 @@ fn getex(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let (text, expires_ms) = expiring_string(db, args[1])?;
     let exists = reply_with(db, text, reply)?;
     match lifetime {
-        Lifetime::Opposite if expires_ms.is_some() => db.write(args[1], Edit::Expire(None)),
+        Lifetime::Opposite if expires_ms.is_some() => {
+            db.write(args[1], Edit::Expire(None));
+            db.notify(Class::Generic, "persist", args[1]);
+        }
         Lifetime::Given(unit, time) if exists => {
             unit.expire(db, args[1], unit.positive_deadline(db, time, args[0])?);
         }
@@ -158,7 +170,7 @@ fn mget(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 }
 
 fn put_all(db: &mut Database, pairs: &[[&[u8]; 2]]) {
-    pairs.iter().for_each(|[key, value]| db.write(key, Edit::Put { value, expires_ms: None }));
+    pairs.iter().for_each(|[key, value]| put(db, key, value, None));
 }
 
 fn mset(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
@@ -227,7 +239,8 @@ fn setrange(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     reply.count(if args[3].is_empty() {
         len.unwrap_or(0)
     } else {
-        write_range(db, args[1], len, offset, args[3])?
+        write_range(db, args[1], len, offset, args[3])
+            .inspect(|_| db.notify(Class::String, "setrange", args[1]))?
     });
     Ok(())
 }
@@ -235,6 +248,7 @@ fn setrange(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 fn append(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let len = db.string(args[1])?.map(Text::len);
     reply.count(write_range(db, args[1], len, len.unwrap_or(0), args[2])?);
+    db.notify(Class::String, "append", args[1]);
     Ok(())
 }
 
@@ -243,6 +257,7 @@ fn add(db: &mut Database, key: &[u8], increment: i64, reply: &mut Reply) -> Resu
     let old = text.map_or(Ok(0), |text| integer(text.as_slice().ok_or(NOT_INTEGER)?))?;
     let sum = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
     db.write(key, Edit::Put { value: &Decimal::new(sum), expires_ms });
+    db.notify(Class::String, "incrby", key);
     reply.integer(sum);
     Ok(())
 }
@@ -258,6 +273,7 @@ fn incrbyfloat(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let (old, increment) = LongDouble::parse(old).zip(LongDouble::parse(args[2])).ok_or(NOT_FLOAT)?;
     let sum = old.checked_add(increment).ok_or("ERR increment would produce NaN or Infinity")?.to_text();
     db.write(args[1], Edit::Put { value: sum.as_bytes(), expires_ms });
+    db.notify(Class::String, "incrbyfloat", args[1]);
     reply.bulk(sum.as_bytes());
     Ok(())
 }

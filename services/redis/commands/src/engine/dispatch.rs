@@ -2,20 +2,22 @@
 
 use alloc::boxed::Box;
 use alloc::format;
+use alloc::vec::Vec;
 
 use quorate_resp::Reply;
 
 use super::Engine;
-use crate::access::Source;
+use crate::access::{Source, reports_miss};
 use crate::command::flags::{
     ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
 };
 use crate::command::{Args, Command, Handler};
 use crate::contract::Postponed;
+use crate::database::Class;
 use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
 use crate::server::transaction::queued_flags;
-use crate::server::transfer::check_not_restoring;
+use crate::server::transfer::check_available;
 use crate::session::Client;
 use crate::settings::Durability;
 
@@ -76,9 +78,7 @@ impl Engine {
         }
         let admitted = command.and_then(|command| {
             client.last_command = command.name;
-            if client.profile.origin.is_operator && (command.has(WRITE) || command.name == "config|set") {
-                check_not_restoring(&self.db)?;
-            }
+            check_available(&self.db, client, command, flags)?;
             if is_queued {
                 self.check_pinning(client, bytes)?;
             }
@@ -102,6 +102,9 @@ impl Engine {
         if let Err(error) = self.finish_reply(outcome, mark, reply) {
             client.profile.skips_next_reply = client.skips_this_reply;
             return if let Error::Block(block) = error { Ok(Some(block)) } else { Err(Postponed::Slow) };
+        }
+        if client.tracking.is_some() && !args[0].eq_ignore_ascii_case(b"client") {
+            client.end_caching_choice();
         }
         if (client.profile.is_muted || client.skips_this_reply) && !is_confirmation {
             reply.truncate(mark);
@@ -145,14 +148,21 @@ impl Engine {
         db.spend(args.len())?;
         db.selected = client.profile.db;
         let touches = !command.has(NO_TOUCH) && (!client.profile.never_touches || command.name == "touch");
+        db.author = Some(client.id);
         let mut lookups = [0, 0];
+        let mut missed = Vec::new();
         command.for_each_key(args, &mut |at| {
-            lookups[usize::from(db.open(db.selected, args[at], touches))] += 1;
+            let exists = db.open(db.selected, args[at], touches);
+            lookups[usize::from(exists)] += 1;
+            if db.events.has(Class::Miss) && !exists && reports_miss(command, args, at) {
+                missed.push(args[at]);
+            }
         });
         if command.has(ANY_KEY) {
             db.needs = db.table.position();
         }
         let position = db.table.position();
+        let earlier_effects = db.effects.len();
         let outcome = match command.handler {
             Handler::Data(run) if command.has(WRITE) && consumes_many(command, args) => {
                 let savepoint = db.savepoint();
@@ -172,6 +182,12 @@ impl Engine {
             self.on_async_write(client);
         }
         if !matches!(outcome, Err(Error::Slow | Error::Block(_))) {
+            if outcome.is_ok() && !missed.is_empty() {
+                let own_effects = self.db.effects.split_off(earlier_effects);
+                missed.iter().for_each(|key| self.db.notify(Class::Miss, "keymiss", key));
+                self.db.effects.extend(own_effects);
+            }
+            self.track_keys(client, command, args);
             self.feed_monitors(client, command, args);
             let counters = &mut self.db.counters;
             counters.commands += 1;
@@ -181,6 +197,14 @@ impl Engine {
             }
         }
         outcome
+    }
+
+    /// A script is tracked by the keys that it reads, and not by those that it declares.
+    fn track_keys(&mut self, client: &Client, command: &Command, args: Args) {
+        let is_read = command.has(READ) && matches!(command.handler, Handler::Data(_));
+        if is_read && client.tracking.as_ref().is_some_and(|it| it.tracks_reads()) {
+            command.for_each_key(args, &mut |at| self.db.track(args[at], client.id));
+        }
     }
 
     /// Replaces the reply since `mark` by the command's error, if it has one. Fails if it must be repeated.

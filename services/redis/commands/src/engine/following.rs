@@ -23,6 +23,12 @@ const HANDSHAKE: &[&str] = &[
     "echo",
     "quit",
     "readwrite",
+    "info",
+    "role",
+    "command",
+    "command|count",
+    "command|docs",
+    "command|info",
     "client|id",
     "client|setinfo",
     "client|setname",
@@ -90,6 +96,7 @@ impl Engine {
             || client.profile.is_in_transaction
             || client.profile.is_watching
             || client.is_subscribed()
+            || client.tracking.is_some()
     }
 
     fn is_local(

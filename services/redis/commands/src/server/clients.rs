@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_resp::{Reply, parse_integer};
 
+use super::tracking;
 use super::transaction::queued_commands;
 use crate::args::{Options, at_least, integer, is, keyword};
 use crate::channels::Topic;
@@ -38,6 +39,10 @@ static SUBCOMMANDS: &[Command] = &[
     server("client|unblock", -3, NO_SCRIPT | ADMIN, unblock),
     server("client|reply", 3, OWN, set_reply_mode),
     server("client|no-touch", 3, OWN, no_touch),
+    server("client|tracking", -3, OWN, tracking::tracking),
+    server("client|caching", 3, OWN, tracking::caching),
+    server("client|getredir", 2, OWN, tracking::get_redirect),
+    server("client|trackinginfo", 2, OWN, tracking::info),
     refused("client|no-evict", "a cache evicts no clients"),
     refused("client|pause", NO_PAUSE),
     refused("client|unpause", NO_PAUSE),
@@ -117,6 +122,8 @@ pub(crate) fn describe(engine: &Engine, client: &Client) -> Result<String> {
         (client.is_subscribed(), 'P'),
         (profile.is_in_transaction, 'x'),
         (client.is_blocked(), 'b'),
+        (client.tracking.is_some(), 't'),
+        (client.tracking.as_ref().is_some_and(|it| it.is_broadcast()), 'B'),
         (client.has_lost_watches, 'd'),
         (profile.never_touches, 'T'),
     ];
@@ -125,7 +132,7 @@ pub(crate) fn describe(engine: &Engine, client: &Client) -> Result<String> {
         "id={id} addr={address} laddr={local_address} fd=-1 name={name} age={age} idle={idle} flags={flags} \
          db={db} sub={channels} psub={patterns} ssub={shard_channels} multi={queued} \
          qbuf=0 qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} \
-         rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem={bytes} events=r cmd={command} user={user} redir=-1 \
+         rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem={bytes} events=r cmd={command} user={user} redir={redirect} \
          resp={protocol} lib-name={library} lib-ver={version}\n",
         id = client.id,
         address = profile.origin.address,
@@ -143,6 +150,7 @@ pub(crate) fn describe(engine: &Engine, client: &Client) -> Result<String> {
         bytes = size_of::<Client>() + client.pinned_bytes(),
         command = if client.last_command.is_empty() { "NULL" } else { client.last_command },
         user = String::from_utf8_lossy(user_of(client)),
+        redirect = tracking::redirect_of(client),
         protocol = if profile.is_resp3 { 3 } else { 2 },
         library = String::from_utf8_lossy(&profile.library),
         version = String::from_utf8_lossy(&profile.library_version),

@@ -123,6 +123,7 @@ fn quit(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Resu
 fn reset(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
     engine.db.spend_bytes(client.pinned_bytes())?;
     engine.unsubscribe_all(client);
+    engine.set_tracking(client, None);
     engine.end_transaction(client);
     let old = core::mem::take(&mut client.profile);
     client.profile.origin = old.origin;

@@ -1,4 +1,4 @@
-//! `INFO`, `ROLE` and `TIME`. Every member answers with the leader's figures.
+//! `INFO`, `ROLE` and `TIME`. Every member answers with the leader's figures, if there is a leader.
 
 use alloc::format;
 use alloc::string::String;
@@ -8,6 +8,7 @@ use quorate_resp::{Decimal, Reply};
 use quorate_table::DATABASES;
 
 use super::REDIS_VERSION;
+use super::transfer::ATTEMPT;
 use crate::args::is;
 use crate::channels::Topic;
 use crate::command::flags::*;
@@ -91,6 +92,7 @@ fn clients(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("maxclients", &facts.max_clients);
     let waits = || engine.clients.values().filter_map(|client| client.as_ref()?.wait.as_ref());
     report.field("blocked_clients", &waits().count());
+    report.field("tracking_clients", &engine.db.trackers.clients().len());
     report.field("clients_in_timeout_table", &waits().filter(|wait| wait.deadline_ms.is_some()).count());
     report.field("total_blocking_keys", &engine.db.waits.key_count());
     report.field("total_watched_keys", &engine.db.watches.keys().len());
@@ -106,7 +108,9 @@ fn memory(engine: &Engine, facts: &Facts, report: &mut Report) {
 }
 
 fn persistence(engine: &Engine, _: &Facts, report: &mut Report) {
-    report.field("loading", &0);
+    report.field("loading", &u8::from(engine.db.is_importing));
+    report.field("quorate_last_import", &engine.db.import_field(ATTEMPT).escape_ascii());
+    report.field("quorate_epoch", &engine.epoch);
     report.field("async_loading", &0);
     report.field("durability", &engine.settings.durability_name());
     report.field("rdb_bgsave_in_progress", &0);
@@ -131,12 +135,16 @@ fn statistics(engine: &Engine, _: &Facts, report: &mut Report) {
 }
 
 /// The other replicas are not listed as Redis's are, because a client that connects to one finds a master.
+/// Their number is the most that `WAIT` returns, since clients derive its argument from it.
 fn replication(engine: &Engine, facts: &Facts, report: &mut Report) {
+    let leads = !engine.db.is_read_only;
+    let replicates = leads && engine.settings.durability != Durability::None;
+    let leader = if leads { format!("{}:{}", facts.address.0, facts.address.1) } else { String::new() };
     report.field("role", &"master");
-    report.field("connected_slaves", &0);
+    report.field("connected_slaves", &if replicates { engine.environment.replica_count() / 2 } else { 0 });
     report.field("master_repl_offset", &engine.db.table.position());
     report.field("quorate_reads", &engine.settings.reads_name());
-    report.field("quorate_leader", &format!("{}:{}", facts.address.0, facts.address.1));
+    report.field("quorate_leader", &leader);
     report.field("quorate_not_listening", &facts.not_listening.join(","));
     report.field("quorate_replicas", &(facts.replicas.len() + 1));
 }

@@ -16,8 +16,10 @@ mod draw;
 mod exceptions;
 mod frames;
 mod grammar;
+mod hyperloglogs;
 mod libraries;
 mod payloads;
+mod pushes;
 mod request;
 mod scripts;
 mod search;
@@ -64,6 +66,22 @@ fn arities_keys_and_flags_are_those_of_redis() {
     assert!(findings.is_empty(), "\n{}", findings.join("\n"));
 }
 
+#[test]
+fn every_command_of_redis_is_served_or_refused_by_name() {
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let listed = oracle.call(0, &Request::new("COMMAND LIST"));
+    let mut names: Vec<_> = frames::items(&listed).iter().map(frames::text).collect();
+    assert!(names.len() > 300);
+    for command in quorate_commands::commands() {
+        let refuses_all = command.refusal().is_some() || command.name == "cluster";
+        names.retain(|name| match name.split_once('|') {
+            Some((container, _)) if refuses_all => container != command.name,
+            _ => command.subcommands().iter().chain([command]).all(|known| known.name != name),
+        });
+    }
+    assert!(names.is_empty(), "unknown: {names:?}");
+}
+
 /// An engine with one wrong reply, and one wrong effect that no reply shows.
 struct Planted(Quorate);
 
@@ -74,6 +92,16 @@ impl Server for Planted {
 
     fn reset(&mut self, now_ms: u64) {
         self.0.reset(now_ms);
+    }
+
+    fn send(&mut self, client: usize, request: &Request) {
+        self.0.send(client, request);
+    }
+
+    fn receive(&mut self, client: usize) -> Vec<Frame> {
+        let mut frames = self.0.receive(client);
+        frames.retain(|frame| !crate::common::show(frame).contains(":persist"));
+        frames
     }
 
     fn call(&mut self, client: usize, request: &Request) -> Frame {

@@ -10,7 +10,7 @@ use super::ids::{self, NewId};
 use super::{NO_KEY, NODE_ENTRIES, limit, reply_entries, reply_id};
 use crate::args::{Options, keyword};
 use crate::command::Args;
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result, SYNTAX};
 
 /// An approximate trim without `LIMIT` removes at most this many entries.
@@ -116,8 +116,10 @@ pub(super) fn xadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let mut buffer = Vec::new();
     let fields = Fields::pack(pairs.iter().map(|[name, value]| (*name, *value)), &mut buffer);
     db.write(args[1], Edit::AppendEntry { id, fields });
+    db.notify(Class::Stream, "xadd", args[1]);
     if excess > 0 {
         db.write(args[1], Edit::TrimEntries(excess));
+        db.notify(Class::Stream, "xtrim", args[1]);
     }
     reply_id(id, reply);
     Ok(())
@@ -128,6 +130,7 @@ pub(super) fn xtrim(db: &mut Database, args: Args, reply: &mut Reply) -> Result 
     db.spend(excess)?;
     if excess > 0 {
         db.write(args[1], Edit::TrimEntries(excess));
+        db.notify(Class::Stream, "xtrim", args[1]);
     }
     reply.count(excess);
     Ok(())
@@ -162,6 +165,9 @@ pub(super) fn xdel(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         found.retain(|id| stream.get(*id).is_some());
     }
     reply.count(found.len());
+    if !found.is_empty() {
+        db.notify(Class::Stream, "xdel", args[1]);
+    }
     for id in found {
         db.write(args[1], Edit::DeleteEntry(id));
     }
@@ -201,6 +207,7 @@ pub(super) fn xsetid(db: &mut Database, args: Args, reply: &mut Reply) -> Result
     let entries_added = added.unwrap_or(stream.entries_added());
     let max_deleted_id = if deleted == StreamId::MIN { stream.max_deleted_id() } else { deleted };
     db.write_unwatched(args[1], Edit::SetStreamIds { last_id, max_deleted_id, entries_added });
+    db.notify(Class::Stream, "xsetid", args[1]);
     reply.ok();
     Ok(())
 }

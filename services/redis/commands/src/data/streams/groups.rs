@@ -6,7 +6,7 @@ use quorate_table::{Edit, Group, Stream, StreamId, Type};
 use super::{group_of_subcommand, ids, subcommand_syntax};
 use crate::args::Options;
 use crate::command::Args;
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result};
 
 const NO_STREAM: Error = Error::text(
@@ -102,6 +102,7 @@ pub(super) fn create(db: &mut Database, args: Args, reply: &mut Reply) -> Result
         db.write(args[2], Edit::Create(Type::Stream));
     }
     db.write_unwatched(args[2], Edit::SetGroup { group: args[3], last_delivered, entries_read });
+    db.notify(Class::Stream, "xgroup-create", args[2]);
     reply.ok();
     Ok(())
 }
@@ -116,6 +117,7 @@ pub(super) fn set_id(db: &mut Database, args: Args, reply: &mut Reply) -> Result
         id => ids::inclusive_bound(id, 0)?,
     };
     db.write_unwatched(args[2], Edit::SetGroup { group: args[3], last_delivered, entries_read });
+    db.notify(Class::Stream, "xgroup-setid", args[2]);
     reply.ok();
     Ok(())
 }
@@ -130,6 +132,7 @@ pub(super) fn destroy(db: &mut Database, args: Args, reply: &mut Reply) -> Resul
             true => db.write(args[2], Edit::RemoveGroup(args[3])),
             false => db.write_unwatched(args[2], Edit::RemoveGroup(args[3])),
         }
+        db.notify(Class::Stream, "xgroup-destroy", args[2]);
     }
     Ok(())
 }
@@ -142,6 +145,7 @@ pub(super) fn create_consumer(db: &mut Database, args: Args, reply: &mut Reply) 
         let edit =
             Edit::SetConsumer { group: args[3], consumer: args[4], seen_ms: db.now_ms(), active_ms: None };
         db.write_unwatched(args[2], edit);
+        db.notify(Class::Stream, "xgroup-createconsumer", args[2]);
     }
     reply.count(is_new.into());
     Ok(())
@@ -153,6 +157,7 @@ pub(super) fn delete_consumer(db: &mut Database, args: Args, reply: &mut Reply) 
     if let Some(pending) = pending {
         db.spend(pending)?;
         db.write_unwatched(args[2], Edit::RemoveConsumer { group: args[3], consumer: args[4] });
+        db.notify(Class::Stream, "xgroup-delconsumer", args[2]);
     }
     reply.count(pending.unwrap_or(0));
     Ok(())

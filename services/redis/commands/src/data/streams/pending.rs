@@ -12,7 +12,7 @@ use super::groups::{Attempt, admit_consumer, record_attempt};
 use super::{find_group, ids, reply_entry, reply_id, spend_on};
 use crate::args::{Options, integer, is, keyword};
 use crate::command::Args;
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Error, Result, SYNTAX};
 
 const DEFAULT_CLAIMS: usize = 100;
@@ -165,8 +165,12 @@ impl Claim {
         }
         let attempt = if self.claimed.is_empty() { Attempt::FoundNothing } else { Attempt::Acquired };
         let Group { last_delivered, entries_read, .. } = view;
+        let is_new = view.consumer(consumer).is_none();
         if let Some(edit) = record_attempt(view, [group, consumer], attempt, db.now_ms()) {
             db.write_unwatched(key, edit);
+        }
+        if is_new {
+            db.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         if self.last_id > last_delivered {
             db.write_unwatched(key, Edit::SetGroup { group, last_delivered: self.last_id, entries_read });

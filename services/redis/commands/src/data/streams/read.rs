@@ -14,7 +14,7 @@ use super::lag::count_delivery;
 use super::{find_group, ids, limit, reply_entries, reply_entry, spend_on};
 use crate::args::{Options, timeout_millis};
 use crate::command::Args;
-use crate::database::Database;
+use crate::database::{Class, Database};
 use crate::error::{Block, Error, Result, SYNTAX};
 
 /// This id stands for `>`, the entries that a group has not delivered yet.
@@ -203,8 +203,12 @@ impl<'a> Read<'a> {
             UNDELIVERED if !self.skips_pending => Attempt::Acquired,
             _ => Attempt::Read,
         };
+        let is_new = view.consumer(consumer).is_none();
         for edit in record_attempt(view, reader, attempt, delivered_ms).into_iter().chain(edits) {
             db.write_unwatched(key, edit);
+        }
+        if is_new {
+            db.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         Ok(())
     }

@@ -9,13 +9,16 @@ use quorate_resp::Frame;
 use super::canonical::agree;
 use super::draw::{Sequence, Step};
 use super::exceptions::{Excuse, differ_in_negative_zero};
-use super::frames::{blank, is_error, items, leaves, text};
+use super::frames::{blank, is_error, items, items_mut, leaves, text};
 use super::request::{Method, Request};
 use super::servers::Server;
-use crate::common::show;
+use crate::common::{show, show_all};
 
 /// A scan that takes more calls than this does not end.
 const MAX_SCAN_CALLS: usize = 10_000;
+
+/// The client that subscribes to the keyspace events.
+const LISTENER: usize = 2;
 
 enum Stop {
     Differs(String),
@@ -33,6 +36,8 @@ pub struct Pair<'a> {
     pub successes: BTreeMap<String, usize>,
     began_ms: u64,
     client: usize,
+    /// The events of the current step that have been taken from the oracle already.
+    events: Vec<Frame>,
 }
 
 fn now_ms() -> u64 {
@@ -41,7 +46,15 @@ fn now_ms() -> u64 {
 
 impl<'a> Pair<'a> {
     pub fn new(subject: &'a mut dyn Server, oracle: &'a mut dyn Server, excuse: Option<Excuse>) -> Self {
-        Pair { subject, oracle, excuse, successes: BTreeMap::new(), began_ms: 0, client: 0 }
+        Pair {
+            subject,
+            oracle,
+            excuse,
+            successes: BTreeMap::new(),
+            began_ms: 0,
+            client: 0,
+            events: Vec::new(),
+        }
     }
 
     /// Describes the first difference, if there is one. A panic counts as one.
@@ -60,6 +73,13 @@ impl<'a> Pair<'a> {
     }
 
     fn run(&mut self, sequence: &Sequence) -> Outcome {
+        self.events.clear();
+        self.client = LISTENER;
+        // The moment of `expired` is not determined. Valkey's events are not the goal.
+        if self.excuse.is_none() {
+            self.both(&Request::new("CONFIG SET notify-keyspace-events Eg$lshztmn"));
+            self.both(&Request::new("PSUBSCRIBE *"));
+        }
         for client in [0, 1] {
             self.client = client;
             self.both(&Request::new(&format!("HELLO {}", sequence.protocol)));
@@ -78,9 +98,11 @@ impl<'a> Pair<'a> {
     fn step(&mut self, step: &Step) -> Outcome {
         self.client = step.client;
         let mut queued = Vec::new();
+        let mut has_failed = false;
         for request in &step.requests {
             let replies = match request.method() {
                 Method::Conditional if !self.is_comparable(request) => continue,
+                Method::Conditional if request.has("STOREDIST") => self.store_distances(request),
                 Method::Plain | Method::Conditional => self.both(request),
                 Method::Sample => self.sample(request)?,
                 Method::Scan => {
@@ -88,6 +110,7 @@ impl<'a> Pair<'a> {
                 }
                 Method::StreamChoice => self.follow_stream(request),
             };
+            has_failed |= is_error(&replies[1]) || items(&replies[1]).iter().any(is_error);
             match &replies[1] {
                 Frame::Status(status) if status == b"QUEUED" => queued.push(request),
                 reply => self.count(request, reply),
@@ -104,7 +127,35 @@ impl<'a> Pair<'a> {
                 replies => drop(self.judge(request, replies)?),
             }
         }
-        Ok(())
+        self.compare_events(step, has_failed)
+    }
+
+    /// Redis reports a miss for each lookup, also by a command that fails, and for the patterns of `SORT`.
+    fn compare_events(&mut self, step: &Step, has_failed: bool) -> Outcome {
+        let skips_misses =
+            has_failed || step.requests.iter().any(|it| it.unwrapped().name().starts_with("sort"));
+        let trims_twice = step.requests.iter().any(|request| request.has("~"));
+        self.events.extend(self.oracle.receive(LISTENER));
+        let [ours, theirs] =
+            [self.subject.receive(LISTENER), std::mem::take(&mut self.events)].map(|frames| {
+                let mut seen = BTreeSet::new();
+                let mut events: Vec<_> = frames.iter().map(|frame| show_all(&items(frame)[2..])).collect();
+                events.retain(|it| !it.contains(":keymiss") || !skips_misses && seen.insert(it.clone()));
+                events.dedup_by(|a, b| trims_twice && a == b);
+                events.join(", ")
+            });
+        if ours == theirs {
+            return Ok(());
+        }
+        Err(Stop::Differs(format!("  events\n    ours:   {ours:.400}\n    theirs: {theirs:.400}")))
+    }
+
+    /// Sends a request to the oracle alone, and drops its events.
+    fn call_oracle(&mut self, request: &Request) -> Frame {
+        self.events.extend(self.oracle.receive(LISTENER));
+        let reply = self.oracle.call(self.client, request);
+        self.oracle.receive(LISTENER);
+        reply
     }
 
     fn count(&mut self, request: &Request, reply: &Frame) {
@@ -118,7 +169,7 @@ impl<'a> Pair<'a> {
     }
 
     fn ask_oracle(&mut self, line: &str, key: &str) -> Frame {
-        self.oracle.call(self.client, &Request::on(line, key))
+        self.call_oracle(&Request::on(line, key))
     }
 
     fn judge(&self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
@@ -190,6 +241,26 @@ impl<'a> Pair<'a> {
         }
     }
 
+    /// The last digits of a sine depend on the C library, so close distances are rounded on both sides.
+    fn store_distances(&mut self, request: &Request) -> [Frame; 2] {
+        let replies = self.both(request);
+        let key = match request.name().as_str() {
+            _ if !matches!(replies[1], Frame::Integer(1..)) => return replies,
+            "geosearchstore" => request.word(1),
+            _ => request.after("STOREDIST").last().unwrap_or_default(),
+        };
+        let [ours, theirs] = self.both(&Request::on("ZRANGE _ 0 -1 WITHSCORES", key)).map(|it| leaves(&it));
+        let mut rounding = Request::on("ZADD _ XX", key);
+        for ([member, ours], [_, theirs]) in ours.as_chunks().0.iter().zip(theirs.as_chunks().0) {
+            let [a, b] = [ours, theirs].map(|score| text(score).parse::<f64>().unwrap());
+            if (a - b).abs() <= a * 1e-14 {
+                rounding.0.extend([a.round().to_string(), text(member)]);
+            }
+        }
+        self.call_oracle(&rounding);
+        replies
+    }
+
     /// Checks that our random choice was possible, and returns the shapes of both replies.
     fn sample(&mut self, request: &Request) -> Outcome<[Frame; 2]> {
         let name = request.name();
@@ -216,11 +287,14 @@ impl<'a> Pair<'a> {
             self.ask_oracle("COPY _ scratch", key);
             let mut removal = Request::on("SREM _", key);
             removal.0.extend(chosen.iter().map(text));
-            self.oracle.call(self.client, &removal);
+            self.call_oracle(&removal);
             request.0[1] = "scratch".into();
         }
         let mut replies = [ours, self.oracle.call(self.client, &request)];
         self.ask_oracle("DEL _", "scratch");
+        for word in self.events.iter_mut().flat_map(items_mut).filter(|word| text(word) == "scratch") {
+            *word = Frame::Bulk(key.into());
+        }
         replies.iter_mut().for_each(blank);
         Ok(replies)
     }

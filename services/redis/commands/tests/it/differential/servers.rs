@@ -12,10 +12,10 @@ use quorate_commands::{ClientId, commands};
 use quorate_resp::{Frame, encode_request};
 
 use super::request::Request;
-use crate::common::Driver;
+use crate::common::{Driver, show};
 use crate::skip::skip;
 
-const CLIENTS: usize = 2;
+const CLIENTS: usize = 3;
 
 /// This limit only ends a test that would hang.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -27,6 +27,11 @@ pub trait Server {
     fn reset(&mut self, now_ms: u64);
 
     fn call(&mut self, client: usize, request: &Request) -> Frame;
+
+    fn send(&mut self, client: usize, request: &Request);
+
+    /// Returns all that has been sent to a client, which must not be in a transaction.
+    fn receive(&mut self, client: usize) -> Vec<Frame>;
 
     fn begin_rewrite(&mut self) {}
 
@@ -58,6 +63,14 @@ impl Server for Quorate {
 
     fn call(&mut self, client: usize, request: &Request) -> Frame {
         self.driver.call(self.clients[client], &request.0)
+    }
+
+    fn send(&mut self, client: usize, request: &Request) {
+        self.driver.send(self.clients[client], &request.0);
+    }
+
+    fn receive(&mut self, client: usize) -> Vec<Frame> {
+        [self.driver.replies(self.clients[client]), self.driver.pushes(self.clients[client])].concat()
     }
 
     fn begin_rewrite(&mut self) {
@@ -138,13 +151,38 @@ impl Server for Process {
 
     fn reset(&mut self, _: u64) {
         for client in 0..CLIENTS {
-            assert_eq!(self.call(client, &Request::new("RESET")), Frame::Status(b"RESET".into()));
+            self.send(client, &Request::new("RESET"));
+            assert_eq!(self.receive(client).pop(), Some(Frame::Status(b"RESET".into())));
         }
         self.call(0, &Request::new("FLUSHALL"));
     }
 
     fn call(&mut self, client: usize, request: &Request) -> Frame {
         self.exchange(client, &request.0).unwrap_or_else(|| panic!("no reply to{request}"))
+    }
+
+    fn send(&mut self, client: usize, request: &Request) {
+        let mut bytes = Vec::new();
+        encode_request(&request.0, &mut bytes);
+        self.clients[client].write_all(&bytes).expect("the server runs");
+    }
+
+    fn receive(&mut self, client: usize) -> Vec<Frame> {
+        self.send(client, &Request::new("PING end-of-input"));
+        let mut frames = Vec::new();
+        let mut bytes = Vec::new();
+        let mut has_ended = false;
+        while !has_ended || !bytes.is_empty() {
+            let Ok(len @ 1..) = self.clients[client].read(&mut self.buffer) else {
+                panic!("no reply to PING")
+            };
+            bytes.extend_from_slice(&self.buffer[..len]);
+            while let Some((frame, len)) = Frame::parse(&bytes).unwrap() {
+                bytes.drain(..len);
+                if show(&frame).contains("end-of-input") { has_ended = true } else { frames.push(frame) }
+            }
+        }
+        frames
     }
 }
 
