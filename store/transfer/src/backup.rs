@@ -10,6 +10,7 @@ use quorate_client::ClientError;
 use quorate_resp::{Frame, encode_request};
 use quorate_table::{Malformed, Table};
 
+use crate::replies::{Info, failure, text};
 pub use rdb::write_rdb;
 pub use restore::Restore;
 
@@ -33,6 +34,30 @@ pub fn load_journal(read: &dyn Fn(Sink) -> Result<()>) -> Result<Table> {
 /// Waits until the journal has all acknowledged writes, which it may lack under the durability `async`.
 pub fn await_commit(execute: Execute) -> Result<()> {
     call(execute, &[&[b"TRANSFER", b"BARRIER"]]).map(drop)
+}
+
+/// The state of a cache before it is saved, by which a later replacement of its keys is noticed.
+pub struct Baseline(Info);
+
+impl Baseline {
+    /// Returns `None` if an import into the cache is unfinished.
+    pub fn take(execute: Execute) -> Result<Option<Baseline>> {
+        let info = Info(call(execute, &[&[b"INFO", b"persistence"]])?.iter().map(text).collect());
+        Ok((info.field("loading") == Some("0")).then_some(Baseline(info)))
+    }
+
+    /// Fails if an import has begun since, or if a cache that `was_scanned` has changed its leader.
+    pub fn check(&self, execute: Execute, was_scanned: bool) -> Result<()> {
+        let now = Baseline::take(execute)?;
+        let differs = |name| now.as_ref().is_none_or(|now| now.0.field(name) != self.0.field(name));
+        if differs("quorate_last_import") {
+            return Err(failure("an import into the cache has begun while it was saved"));
+        }
+        if was_scanned && differs("quorate_epoch") {
+            return Err(failure("the cache has lost its keys in a failover while it was saved"));
+        }
+        Ok(())
+    }
 }
 
 /// Returns a reply for each request, or the first error.

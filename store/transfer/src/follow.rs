@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use quorate_client::{Client, ClientError};
 use quorate_resp::{Framer, split_request};
 
-use crate::expiry::{postponed, restore_times};
 use crate::load::copy_items;
 use crate::progress::Progress;
 use crate::replay::replay;
-use crate::replies::{Result, failure};
+use crate::replies::{Info, Result, failure};
 use crate::scan::{CHANGES, copy_keys};
 use crate::source::{Link, Source, broken};
-use crate::target::Target;
+use crate::target::{Target, check_database};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -29,27 +28,21 @@ pub async fn follow(
     replaces: bool,
     quiet: Duration,
 ) -> Result<u64> {
-    let mut target = Target::open(client, id, replaces).await?;
-    let mut link = source.connect()?;
-    let info = link.info()?;
-    if info.field("cluster_enabled") == Some("1") {
+    let mut target = Target::new(client, id);
+    let cache = target.info().await?;
+    if !replaces && cache.keys() > 0 {
         return Err(failure(
-            "the source is in cluster mode, so it has only a part of the keys; that is not supported",
+            "the cache is not empty; `quorate cache follow --replace` deletes its keys first",
         ));
     }
-    if info.field("role") != Some("master") {
-        return Err(failure("the source is not a primary: name the server that takes the writes"));
-    }
-    // It might be the target itself, which `replaces` would empty.
-    if info.0.contains("\nquorate_") {
-        return Err(failure("the source is a cache of Quorate: use `quorate cache save` and `create --rdb`"));
-    }
-    let offset = request_snapshot(&mut link)?;
-    target.begin(replaces).await?;
+    let mut link = source.connect()?;
+    check_source(&link.info()?, &cache)?;
+    let snapshot = request_snapshot(&mut link)?;
+    target.begin(if replaces { "any" } else { "empty" }).await?;
     let copied = async {
-        match offset {
-            Some(offset) => {
-                copy_snapshot(&mut link, &mut target).await?;
+        match snapshot {
+            Some(snapshot @ Snapshot { offset, .. }) => {
+                copy_snapshot(&mut link, &mut target, snapshot).await?;
                 let replica = Replica {
                     link,
                     framer: Framer::default(),
@@ -63,12 +56,42 @@ pub async fn follow(
         }
         target.finish().await
     };
-    let remedy = "the cache is incomplete: do not use it, and begin again with --replace";
+    let remedy = "the cache is incomplete, and answers LOADING: begin again with --replace";
     copied.await.map_err(|error| ClientError::Explained(Box::new(error), remedy.into()))
 }
 
-/// Returns the offset at which the source's commands will begin, or `None` if it forbids replicas.
-fn request_snapshot(link: &mut Link) -> Result<Option<u64>> {
+/// Refuses what is bound to fail, before the cache loses its keys.
+fn check_source(info: &Info, cache: &Info) -> Result {
+    if info.field("cluster_enabled") == Some("1") {
+        return Err(failure(
+            "the source is in cluster mode, so it has only a part of the keys; that is not supported",
+        ));
+    }
+    if info.field("role") != Some("master") {
+        return Err(failure("the source is not a primary: name the server that takes the writes"));
+    }
+    // It might be the target itself, which `replaces` would empty.
+    if info.0.contains("\nquorate_") {
+        return Err(failure("the source is a cache of Quorate: use `quorate cache save` and `create --rdb`"));
+    }
+    if let (Some(used), Some(limit)) = (info.number("used_memory_dataset"), cache.number("maxmemory"))
+        && used > limit
+    {
+        eprintln!("quorate: the source's {used} bytes of data may not fit into the cache's {limit}");
+    }
+    info.databases().into_iter().try_for_each(|(db, _)| check_database(db))
+}
+
+/// A snapshot is announced with its length, or, if the source uses no disk, with the mark that follows it.
+struct Snapshot {
+    /// The offset at which the source's commands will begin.
+    offset: u64,
+    len: u64,
+    mark: Option<String>,
+}
+
+/// Waits until a snapshot begins. Returns `None` if the source forbids replicas.
+fn request_snapshot(link: &mut Link) -> Result<Option<Snapshot>> {
     eprintln!("Waiting for the source's snapshot");
     // Valkey drops an older replica if it has data of newer kinds, whose keys could then not be named.
     link.attempt(&["REPLCONF", "version", "9.0.0"])?;
@@ -79,7 +102,13 @@ fn request_snapshot(link: &mut Link) -> Result<Option<u64>> {
         line = link.line()?;
     }
     match Vec::from_iter(line.split(' '))[..] {
-        ["+FULLRESYNC", _, offset] => offset.parse().map(Some).map_err(broken),
+        ["+FULLRESYNC", _, offset] => {
+            let header = link.line()?;
+            let mark = header.strip_prefix("$EOF:");
+            let len = header.strip_prefix('$').and_then(|len| len.parse().ok()).or(mark.map(|_| u64::MAX));
+            let len = len.ok_or_else(|| failure(format!("the source sends no snapshot: {header}")))?;
+            Ok(Some(Snapshot { offset: offset.parse().map_err(broken)?, len, mark: mark.map(String::from) }))
+        }
         ["-ERR" | "-NOPERM", ..] => {
             eprintln!(
                 "The source forbids replicas ({line}). Copying with SCAN and DUMP: its writers must stop first"
@@ -106,15 +135,10 @@ impl Read for Loading<'_> {
     }
 }
 
-/// A snapshot is announced with its length, or, if the source uses no disk, with the mark that follows it.
-async fn copy_snapshot(link: &mut Link, target: &mut Target) -> Result {
-    let header = link.line()?;
-    let mark = header.strip_prefix("$EOF:");
-    let len = header.strip_prefix('$').and_then(|len| len.parse().ok()).or(mark.map(|_| u64::MAX));
-    let len = len.ok_or_else(|| failure(format!("the source sends no snapshot: {header}")))?;
+async fn copy_snapshot(link: &mut Link, target: &mut Target, Snapshot { len, mark, .. }: Snapshot) -> Result {
     let mut rdb = Loading { link, told_at: Instant::now() }.take(len);
-    copy_items(target, &mut rdb, postponed).await?;
-    let mut end = vec![0; mark.map_or(0, str::len)];
+    copy_items(target, &mut rdb).await?;
+    let mut end = vec![0; mark.as_ref().map_or(0, String::len)];
     rdb.read_exact(&mut end).map_err(broken)?;
     match mark.map_or(rdb.limit() == 0, |mark| mark.as_bytes() == end) {
         true => Ok(()),
@@ -157,19 +181,9 @@ impl Replica {
                 self.receive()?;
                 self.apply(target, changes.is_some()).await?;
             }
-            if self.applied >= offset
-                && !target.is_in_transaction
-                && polled_at.duration_since(self.written_at) >= quiet
-            {
-                break;
+            if self.applied >= offset && polled_at.duration_since(self.written_at) >= quiet {
+                return Ok(());
             }
-        }
-        drop(self);
-        eprintln!("The writers have stopped. Setting the times of expiry");
-        restore_times(target).await?;
-        match source.connect()?.info()?.number(CHANGES) {
-            now if now == changes || now == Some(0) => Ok(()),
-            _ => Err(failure("the source was written to again: stop its writers, or raise --quiet-seconds")),
         }
     }
 
@@ -217,10 +231,8 @@ impl Replica {
                 replay(target, &[&[&name[..]], &args[1..]].concat()).await?;
             }
         }
-        if !target.is_in_transaction {
-            target.flush().await?;
-            self.applied = self.received.saturating_sub(self.framer.buffered() as u64);
-        }
+        target.flush().await?;
+        self.applied = self.received.saturating_sub(self.framer.buffered() as u64);
         Ok(())
     }
 }

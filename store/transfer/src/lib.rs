@@ -2,10 +2,8 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
-mod expiry;
 mod follow;
 mod load;
-mod pieces;
 mod progress;
 mod replay;
 mod replies;
@@ -14,6 +12,5 @@ mod source;
 mod target;
 
 pub use follow::follow;
-pub use load::load;
+pub use load::Load;
 pub use source::Source;
-pub use target::is_unfinished;

@@ -5,22 +5,39 @@ use std::io::{self, BufReader, Read};
 use quorate_client::Client;
 use quorate_rdb::{Item, Reader};
 
-use crate::pieces::restore;
 use crate::progress::Progress;
 use crate::replies::{MAX_NAMED, Result, failure, quoted};
-use crate::target::{Target, is_unfinished};
+use crate::target::Target;
 
-/// Loads an RDB file into an empty cache, or over an unfinished transfer, and returns the number of keys.
-/// Reading blocks the thread.
-///
-/// # Errors
-/// Fails if the file is damaged, or if the cache cannot take all of it. The cache then [`is_unfinished`].
-pub async fn load(client: &Client, id: u32, rdb: &mut (dyn Read + Send)) -> Result<u64> {
-    let replaces = is_unfinished(client, id).await?;
-    let mut target = Target::open(client, id, replaces).await?;
-    target.begin(replaces).await?;
-    copy_items(&mut target, &mut BufReader::new(rdb), |ms| ms).await?;
-    target.finish().await
+/// The import of an RDB file into a new cache.
+pub struct Load(Target);
+
+impl Load {
+    /// Claims a cache, and discards what an earlier attempt has left in it.
+    ///
+    /// # Errors
+    /// Fails if the cache has ever had a password.
+    pub async fn begin(client: &Client, id: u32) -> Result<Load> {
+        let target = Target::new(client, id);
+        target.begin("new").await?;
+        Ok(Load(target))
+    }
+
+    /// Runs the command `configure`, loads the file, and sets the password as the import ends. Returns the
+    /// number of keys. Reading blocks the thread.
+    ///
+    /// # Errors
+    /// Fails if the file is damaged, or if the cache cannot take all of it.
+    pub async fn run(self, rdb: &mut (dyn Read + Send), configure: &[&str], password: &str) -> Result<u64> {
+        let Load(mut target) = self;
+        let configure = Vec::from_iter(configure.iter().map(|word| word.as_bytes()));
+        target.push(&configure).await?;
+        target.push(&[b"FUNCTION", b"FLUSH"]).await?;
+        target.flush().await?;
+        copy_items(&mut target, &mut BufReader::new(rdb)).await?;
+        target.push(&[b"CONFIG", b"SET", b"requirepass", password.as_bytes()]).await?;
+        target.finish().await
+    }
 }
 
 struct Input<'a> {
@@ -34,12 +51,8 @@ impl quorate_rdb::Source for Input<'_> {
     }
 }
 
-/// Copies all of a file, with `expiry` applied to each time of expiry. Nothing beyond its end is read.
-pub(crate) async fn copy_items(
-    target: &mut Target,
-    rdb: &mut (dyn Read + Send),
-    expiry: fn(u64) -> u64,
-) -> Result {
+/// Copies all of a file. Nothing beyond its end is read.
+pub(crate) async fn copy_items(target: &mut Target, rdb: &mut (dyn Read + Send)) -> Result {
     let mut input = Input { rdb, error: None };
     let mut reader = Reader::default();
     let mut progress = Progress::start();
@@ -64,10 +77,15 @@ pub(crate) async fn copy_items(
             // After a refusal, the rest is read only to find the others.
             Some(_) if refused > 0 => {}
             Some(Item::Aux { .. }) => {}
+            // This only warns, because Redis 8 writes such data even for modules that are unused.
+            Some(Item::ModuleData(name)) => eprintln!(
+                "quorate: the data that a module keeps outside keys is left out: {}",
+                name.escape_ascii()
+            ),
             Some(Item::Function(code)) => target.push(&[b"FUNCTION", b"LOAD", b"REPLACE", &code]).await?,
             Some(Item::Key { db, key, expires_ms, payload }) => {
                 target.db = db.into();
-                restore(target, &key, expires_ms.map(expiry), &payload).await?;
+                target.restore(&key, expires_ms, &payload).await?;
                 keys += 1;
                 progress.show(format_args!("Copied {keys} keys"));
             }

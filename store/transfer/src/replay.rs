@@ -1,11 +1,11 @@
-//! Applies the commands that a source propagates, in forms that a cache serves and with postponed expiry.
+//! Applies the commands that a source propagates, in forms that a cache serves and with absolute times.
 //!
 //! A source propagates only commands that have had an effect, so their conditions are left out.
 
+use std::time::UNIX_EPOCH;
+
 use quorate_resp::parse_integer;
 
-use crate::expiry::{now_ms, postponed};
-use crate::pieces::{push, restore};
 use crate::replies::{Result, failure};
 use crate::target::{Target, name};
 
@@ -16,11 +16,8 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
     let time = |unit: &[u8], word: &[u8]| deadline(unit, word).ok_or_else(refusal);
     match *args {
         [b"SELECT", db] => number(db).map(|db| target.db = db as u64),
-        [command @ (b"MULTI" | b"EXEC")] => {
-            target.is_in_transaction = command == b"MULTI";
-            target.flush_if_large().await
-        }
-        [b"FLUSHALL" | b"FLUSHDB" | b"SWAPDB", ..] => target.push_for_databases(args).await,
+        // No client sees the cache before the end, so a transaction may arrive in parts.
+        [b"MULTI" | b"EXEC"] => Ok(()),
         [b"SET" | b"SETNX" | b"GETSET", key, value, ref options @ ..] => {
             set(target, &[key, value], expiry(options).ok_or_else(refusal)?).await
         }
@@ -39,22 +36,22 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
         [b"RESTORE", key, word, payload, ref options @ ..] => {
             let is_absolute = options.iter().any(|option| option.eq_ignore_ascii_case(b"ABSTTL"));
             let expires_ms = time(if is_absolute { b"PXAT" } else { b"PX" }, word)?;
-            restore(target, key, (word != b"0").then_some(expires_ms), payload).await
+            target.restore(key, (word != b"0").then_some(expires_ms), payload).await
         }
         [b"DELIFEQ" | b"DELEX", key, ..] => target.push(&[b"DEL", key]).await,
-        [b"HGETDEL", key, _, _, ref fields @ ..] => push(target, &[&[b"HDEL", key], fields].concat()).await,
+        [b"HGETDEL", key, _, _, ref fields @ ..] => target.push(&[&[b"HDEL", key], fields].concat()).await,
         [b"HSETEX", key, ref rest @ ..] => {
             let at = rest.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS")).ok_or_else(refusal)?;
             match (expiry(&rest[..at]), rest.get(at + 2..)) {
                 (Some(Expiry::Never | Expiry::Kept), Some(pairs)) => {
-                    push(target, &[&[b"HSET", key], pairs].concat()).await
+                    target.push(&[&[b"HSET", key], pairs].concat()).await
                 }
                 _ => Err(failure(format!("{}: fields of a hash cannot expire", refusal()))),
             }
         }
         // Before Redis 5, scripts were propagated instead of their effects. They would see the wrong times.
         [b"EVAL" | b"EVALSHA", ..] => Err(refusal()),
-        _ => push(target, args).await,
+        _ => target.push(args).await,
     }
 }
 
@@ -80,7 +77,7 @@ fn expiry(options: &[&[u8]]) -> Option<Expiry> {
     Some(expiry)
 }
 
-/// Returns the postponed time that the argument of an option or a command stands for.
+/// Returns the time that the argument of an option or a command stands for.
 fn deadline(unit: &[u8], word: &[u8]) -> Option<u64> {
     let (origin_ms, unit_ms) = match unit {
         b"EX" | b"SETEX" | b"EXPIRE" => (now_ms(), 1000),
@@ -89,18 +86,20 @@ fn deadline(unit: &[u8], word: &[u8]) -> Option<u64> {
         b"PXAT" | b"PEXPIREAT" => (0, 1),
         _ => return None,
     };
-    Some(postponed(origin_ms.saturating_add_signed(parse_integer(word)?.checked_mul(unit_ms)?)))
+    Some(origin_ms.saturating_add_signed(parse_integer(word)?.checked_mul(unit_ms)?).max(1))
+}
+
+pub(crate) fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
 async fn set(target: &mut Target, pairs: &[&[u8]], expiry: Expiry) -> Result {
-    let was_in_transaction = std::mem::replace(&mut target.is_in_transaction, true);
     for [key, value] in pairs.as_chunks().0 {
         match expiry {
-            Expiry::Never => push(target, &[b"SET", key, value]).await?,
-            Expiry::Kept => push(target, &[b"SET", key, value, b"KEEPTTL"]).await?,
-            Expiry::At(ms) => push(target, &[b"SET", key, value, b"PXAT", ms.to_string().as_bytes()]).await?,
+            Expiry::Never => target.push(&[b"SET", key, value]).await?,
+            Expiry::Kept => target.push(&[b"SET", key, value, b"KEEPTTL"]).await?,
+            Expiry::At(ms) => target.push(&[b"SET", key, value, b"PXAT", ms.to_string().as_bytes()]).await?,
         }
     }
-    target.is_in_transaction = was_in_transaction;
-    target.flush_if_large().await
+    Ok(())
 }

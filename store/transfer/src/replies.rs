@@ -5,7 +5,7 @@ use quorate_resp::Frame;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, ClientError>;
 
-/// An error names at most this many keys or commands.
+/// An error names at most this many keys.
 pub(crate) const MAX_NAMED: usize = 20;
 
 pub(crate) fn failure(text: impl Into<String>) -> ClientError {
@@ -42,17 +42,17 @@ impl Info {
         self.field(name)?.parse().ok()
     }
 
-    /// Returns each database that has keys, with its count of `keys` or `expires`.
-    pub fn databases(&self, count: &str) -> Vec<(u64, u64)> {
+    /// Returns each database that has keys, with their number.
+    pub fn databases(&self) -> Vec<(u64, u64)> {
         let database = |line: &str| {
             let (db, counts) = line.strip_prefix("db")?.split_once(':')?;
-            let count = counts.split(',').find_map(|it| it.strip_prefix(count)?.strip_prefix('='))?;
+            let count = counts.split(',').find_map(|it| it.strip_prefix("keys="))?;
             Some((db.parse().ok()?, count.parse().ok()?))
         };
         self.0.lines().filter_map(database).collect()
     }
 
     pub fn keys(&self) -> u64 {
-        self.databases("keys").iter().fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
+        self.databases().iter().fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
     }
 }

@@ -2,10 +2,9 @@
 
 use quorate_resp::{Frame, encode_request};
 
-use crate::expiry::now_ms;
-use crate::pieces::restore;
 use crate::progress::Progress;
-use crate::replies::{Result, elements, failure, quoted, text};
+use crate::replay::now_ms;
+use crate::replies::{Info, Result, elements, failure, quoted, text};
 use crate::source::{Link, broken};
 use crate::target::Target;
 
@@ -13,7 +12,7 @@ use crate::target::Target;
 pub(crate) const CHANGES: &str = "rdb_changes_since_last_save";
 
 pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
-    let before = link.info()?;
+    let before = full_info(link)?;
     if !before.0.contains("# Keyspace") {
         return Err(failure("the source's INFO does not list its databases"));
     }
@@ -21,7 +20,7 @@ pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
     let has_absolute_times = matches!(link.attempt(&["PEXPIRETIME", ""])?, Frame::Integer(_));
     let mut progress = Progress::start();
     let mut copied = 0;
-    for (db, _) in before.databases("keys") {
+    for (db, _) in before.databases() {
         link.call(&["SELECT", &db.to_string()])?;
         target.db = db;
         let mut next = Some("0".to_owned());
@@ -37,10 +36,35 @@ pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
         }
     }
     target.flush().await?;
-    match link.info()?.number(CHANGES) {
-        now if now == before.number(CHANGES) || now == Some(0) => Ok(()),
-        _ => Err(failure("the source was written to during the copy: stop its writers first")),
+    match was_written_since(link, &before)? {
+        true => Err(failure("the source was written to during the copy: stop its writers first")),
+        false => Ok(()),
     }
+}
+
+fn full_info(link: &mut Link) -> Result<Info> {
+    Ok(Info(text(&link.call(&["INFO", "all"])?)))
+}
+
+/// After a save, only the statistics of the commands show whether anybody has written.
+fn was_written_since(link: &mut Link, before: &Info) -> Result<bool> {
+    let now = full_info(link)?;
+    let is_same = |name| now.field(name).is_some() && now.field(name) == before.field(name);
+    if is_same("rdb_saves") && is_same("rdb_last_save_time") && is_same(CHANGES) {
+        return Ok(false);
+    }
+    let unknown =
+        || failure("the source's INFO and COMMAND do not show whether it was written to during the copy");
+    now.field("cmdstat_info").ok_or_else(unknown)?;
+    for (field, _) in now.0.lines().filter_map(|line| line.split_once(':')) {
+        let Some(command) = field.strip_prefix("cmdstat_").filter(|_| !is_same(field)) else { continue };
+        let described = link.attempt(&["COMMAND", "INFO", command])?;
+        let flags = elements(&described).first().and_then(|it| elements(it).get(2)).ok_or_else(unknown)?;
+        if elements(flags).iter().any(|flag| text(flag) == "write") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn copy_page(link: &mut Link, target: &mut Target, keys: &[Frame], has_absolute_times: bool) -> Result {
@@ -59,7 +83,7 @@ async fn copy_page(link: &mut Link, target: &mut Target, keys: &[Frame], has_abs
         match (link.receive()?, link.receive()?) {
             (Frame::Null, _) | (_, Frame::Integer(-2)) => {}
             (Frame::Bulk(payload), Frame::Integer(ms)) => {
-                restore(target, key, u64::try_from(ms).ok().map(|ms| origin_ms + ms), &payload).await?;
+                target.restore(key, u64::try_from(ms).ok().map(|ms| origin_ms + ms), &payload).await?;
             }
             (Frame::Bulk(_), error) | (error, _) => {
                 return Err(failure(format!("the source does not return {}: {}", quoted(key), text(&error))));

@@ -34,6 +34,8 @@ pub enum Item {
     Function(Vec<u8>),
     /// A fact about the file, such as `repl-stream-db`. A number is decimal text.
     Aux { name: Vec<u8>, value: Vec<u8> },
+    /// The name of a module's type whose data outside keys, such as a search index, has been left out.
+    ModuleData([u8; 9]),
     /// A key that a cache cannot hold.
     Unsupported { db: u64, key: Vec<u8>, reason: &'static str },
 }
@@ -82,8 +84,7 @@ impl Reader {
             FREQUENCY => input.pass(&[Fixed(1)])?,
             DATABASE_SIZES => input.pass(&[Number; 2])?,
             SLOT_SIZES => input.pass(&[Number; 3])?,
-            // Redis 8 writes these for the modules that it comes with, even if they are not used.
-            MODULE_AUX => input.pass_module()?,
+            MODULE_AUX => return Ok(Some(Item::ModuleData(input.pass_module()?))),
             END => {
                 // A server with `rdbchecksum no` writes zero.
                 let accepted = [input.crc, 0];
@@ -199,7 +200,7 @@ impl Recorder<'_> {
             EXPIRING_HASH_2 => &[Fixed(8), Repeated(&[Number, Text, Text])],
             EXPIRING_LISTPACK_2 => &[Fixed(8), Text],
             STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => return self.pass_stream(tag),
-            MODULE_2 => return self.pass_module().map(|()| None),
+            MODULE_2 => return self.pass_module().map(|_| None),
             _ => return Err(UNKNOWN_END),
         })?;
         Ok(None)
@@ -231,18 +232,20 @@ impl Recorder<'_> {
     }
 
     /// Passes a module's id and its fields, each of which follows its type.
-    fn pass_module(&mut self) -> Result {
-        let mut part = Number;
+    /// Returns the name of the module's type, which is in the upper 54 bits of its id.
+    fn pass_module(&mut self) -> Result<[u8; 9]> {
+        let alphabet = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        let id = self.number()?;
         loop {
-            self.pass(&[part])?;
-            part = match self.number()? {
-                0 => return Ok(()),
+            let part = match self.number()? {
+                0 => return Ok(core::array::from_fn(|at| alphabet[(id >> (58 - 6 * at)) as usize % 64])),
                 1 | 2 => Number,
                 3 => Fixed(4),
                 4 => Fixed(8),
                 5 => Text,
                 _ => return Err(Error::Malformed("field of a module")),
             };
+            self.pass(&[part])?;
         }
     }
 }

@@ -64,6 +64,9 @@ enum Action {
         /// Replace the password by a random one, and print that
         #[arg(long, conflicts_with_all = ["no_password", "password_stdin"])]
         new_password: bool,
+        /// Along with a password: enable the user `default`, and give it all rights
+        #[arg(long)]
+        unlock: bool,
         #[command(flatten)]
         force: Force,
     },
@@ -97,6 +100,9 @@ struct Settings {
     /// Number of replicas; 0 uses the number that `quorate replicas` shows
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u32>,
+    /// How many replicas keep the data in memory; the others keep it only on disk. 0, the default, means all
+    #[arg(long, value_name = "NUMBER")]
+    copies: Option<u32>,
     /// Let every client in that can reach the port
     #[arg(long, conflicts_with = "password_stdin")]
     no_password: bool,
@@ -126,6 +132,7 @@ impl Settings {
             port: self.port.map_or(before.port, u32::from),
             memory_bytes: self.memory.unwrap_or(before.memory_bytes),
             replicas: self.replicas.unwrap_or(before.replicas),
+            copies: self.copies.unwrap_or(before.copies),
             volatile: self.durability.as_ref().map_or(before.volatile, |durability| durability == "none"),
             ..before
         }
@@ -171,20 +178,25 @@ impl Settings {
         password_parameter: &str,
         password: Option<&Password>,
     ) -> Result<(), ClientError> {
+        let mut command = self.command();
+        command.extend(password.iter().flat_map(|password| [password_parameter, &password.text]));
+        if command.len() > 2 {
+            reply(&client.write(&request(id, &command)).await?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the `CONFIG SET` for all but the password.
+    fn command(&self) -> Vec<&str> {
         let values = [
-            (password_parameter, password.map(|password| password.text.as_str())),
             ("durability", self.durability.as_deref()),
             ("reads", self.reads.as_deref()),
             ("maxmemory-policy", self.eviction.as_deref()),
             // A lower limit that a client has set would hide the new memory.
             ("maxmemory", self.memory.map(|_| "0")),
         ];
-        let given: Vec<&str> =
-            values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten().collect();
-        if !given.is_empty() {
-            reply(&client.write(&request(id, &[&["CONFIG", "SET"], &given[..]].concat())).await?)?;
-        }
-        Ok(())
+        let given = values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten();
+        ["CONFIG", "SET"].into_iter().chain(given).collect()
     }
 }
 
@@ -197,8 +209,8 @@ impl Caches {
             }
             Action::Follow(follow) => follow.run(context).await,
             Action::List => list::show(context, &all(context, true).await?).await,
-            Action::Set { name, settings, new_password, force } => {
-                set(context, &name, &settings, new_password, force).await
+            Action::Set { name, settings, new_password, unlock, force } => {
+                set(context, &name, &settings, new_password, unlock, force).await
             }
             Action::Save { name, file } => save_cache(context, find(context, &name).await?, file).await,
             Action::Delete { name } => {
@@ -232,13 +244,10 @@ async fn create(
     };
     let id = begun.ok_or_else(|| incomplete("cache"))?.id;
     let completed = async {
-        let parameter = if rdb.is_some() { "requirepass" } else { FIRST_PASSWORD };
-        if let Some(rdb) = rdb {
-            // Nobody gets in until a password is set, so no client sees a part of the data.
-            settings.configure(client, id, parameter, None).await?;
-            moving::load(client, id, wanted, rdb).await?;
+        match rdb.zip(password.as_ref()) {
+            Some((rdb, password)) => moving::load(client, id, &settings, &password.text, rdb).await?,
+            None => settings.configure(client, id, FIRST_PASSWORD, password.as_ref()).await?,
         }
-        settings.configure(client, id, parameter, password.as_ref()).await?;
         client
             .write(&pb::CacheSetRequest {
                 id,
@@ -247,7 +256,7 @@ async fn create(
             .await
     };
     let answer = match completed.await {
-        Err(ClientError::Input(why)) if why.contains(FIRST_PASSWORD) => {
+        Err(ClientError::Input(why)) if why.ends_with("the cache is in use") => {
             complete_for_other(context, &name).await?;
             return Err(ClientError::Input(format!(
                 "the cache {name} already exists, with the settings and the password of another `quorate cache \
@@ -264,10 +273,11 @@ async fn create(
 /// Takes the last step of another creation, which has set its password and may have been interrupted then.
 async fn complete_for_other(context: &Context, name: &str) -> Result<(), ClientError> {
     let id = find(context, name).await?.id;
-    if quorate_transfer::is_unfinished(&context.client, id).await? {
+    let info = list::Info::ask(&context.client, id).await?;
+    if info.is_importing() {
         return Err(ClientError::Input(unfinished(name)));
     }
-    let volatile = list::Info::ask(&context.client, id).await?.field("durability") == Some("none");
+    let volatile = info.field("durability") == Some("none");
     if let Some(begun) = find(context, name).await?.settings.filter(|settings| !settings.complete) {
         let settings = Some(pb::CacheSettings { complete: true, volatile, ..begun });
         context.client.write(&pb::CacheSetRequest { id, settings }).await?;
@@ -280,12 +290,19 @@ async fn set(
     name: &str,
     settings: &Settings,
     new_password: bool,
+    unlock: bool,
     force: Force,
 ) -> Result<(), ClientError> {
-    if *settings == Settings::default() && !new_password {
+    if *settings == Settings::default() && !new_password && !unlock {
         return Err(ClientError::Input("name a setting to change (see `quorate cache set --help`)".into()));
     }
     let password = settings.password(new_password)?;
+    let sets_password = password.is_some();
+    if unlock && !sets_password {
+        return Err(ClientError::Input(
+            "--unlock needs --new-password, --password-stdin or --no-password".into(),
+        ));
+    }
     let cache = find(context, name).await?;
     let id = cache.id;
     let before = cache.settings.unwrap_or_default();
@@ -311,15 +328,28 @@ async fn set(
             true => error,
             false => ClientError::Explained(
                 Box::new(error),
-                "memory, port and replicas are already as you asked".into(),
+                "memory, port, replicas and copies are already as you asked".into(),
             ),
         }
     })?;
     done(context, "changed", cache, password)?;
+    if unlock {
+        let words = ["ACL", "SETUSER", "default", "on", "allkeys", "allchannels", "allcommands"];
+        reply(&context.client.write(&request(id, &words)).await?)?;
+    } else if sets_password && is_default_user_off(&context.client, id).await == Some(true) {
+        eprintln!("quorate: the user `default` stays disabled; --unlock enables it, with all rights");
+    }
     if settings.port.is_some() {
         list::await_port(&context.client, id, name).await;
     }
     Ok(())
+}
+
+async fn is_default_user_off(client: &Client, id: u32) -> Option<bool> {
+    let answer = client.read(&request(id, &["ACL", "GETUSER", "default"])).await.ok()?;
+    let Frame::Array(fields) = reply(&answer).ok()? else { return None };
+    let Frame::Array(flags) = fields.get(1)? else { return None };
+    Some(flags.contains(&Frame::Bulk(b"off".into())))
 }
 
 fn unfinished(name: &str) -> String {

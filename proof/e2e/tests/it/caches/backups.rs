@@ -8,6 +8,7 @@ use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
 
 use super::client::{Redis, retry};
 use super::{assert_refused, json, placement, setup, start};
+use crate::common::quorate;
 use crate::files::outages::said;
 
 /// Requests that write every type, and requests that read it all.
@@ -16,7 +17,10 @@ const WRITES: &str = "SET text a PXAT 99999999999999,RPUSH list a b c,PEXPIREAT 
     XREADGROUP GROUP g c COUNT 1 STREAMS log >,SETRANGE long 3000000 end,SELECT 15,SET far away,SELECT 0";
 const READS: &str = "GET text,PEXPIRETIME text,LRANGE list 0 -1,PEXPIRETIME list,SMISMEMBER set 1 2 3,\
     ZRANGE scores 0 -1 WITHSCORES,XRANGE log - +,XPENDING log g,GET long,HGET hash large,DBSIZE,SELECT 15,\
-    GET far,SELECT 0";
+    GET far,SELECT 0,FCALL seven 0";
+
+pub(super) const LOAD_LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua\tname=numbers\n\
+    redis.register_function{function_name='seven',callback=function()return(7)end,flags={'no-writes'}}";
 
 fn run_all(redis: &mut Redis, lines: &str) -> Vec<String> {
     let replies = lines.split(',').map(|line| redis.call(line));
@@ -27,6 +31,7 @@ fn fill(cluster: &Cluster) -> Vec<String> {
     retry(cluster, 0, "MSET first 0 filler 0 second 0");
     let mut redis = Redis::at(cluster, 0);
     run_all(&mut redis, &format!("{WRITES},HSET hash large {}", "0123456".repeat(500_000)));
+    assert_eq!(redis.call(LOAD_LIBRARY), "numbers");
     run_all(&mut redis, READS)
 }
 
@@ -55,15 +60,17 @@ fn check_in_valkey(cluster: &Cluster, expected: &[String], count: u64) {
     let mut valkey = Process::start(Command::new(server).args(flags).arg(cluster.home()));
     valkey.prints("Ready to accept");
     check(&mut Redis::at(cluster, 0), expected, count);
+    assert!(Redis::at(cluster, 0).call("AUTH reader word").starts_with("-WRONGPASS"));
 }
 
 #[test]
 fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
-    let cluster = start(setup(5), "--replicas 3 --durability async --eviction volatile-ttl");
+    let cluster = start(setup(5), "--replicas 3 --copies 2 --durability async --eviction volatile-ttl");
     let expected = fill(&cluster);
     let (leader, replicas) = placement(&cluster);
     let outsider = (0..5).find(|at| !replicas.contains(at)).expect("a member");
     let mut redis = Redis::at(&cluster, leader);
+    run_all(&mut redis, "ACL SETUSER reader on >word ~text +get");
     let script = run_all(&mut redis, "SCRIPT LOAD return(7),CONFIG SET requirepass secret").remove(0);
     let (acknowledged, progress) = channel();
     let writer = std::thread::spawn(move || {
@@ -93,6 +100,7 @@ fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
     let other = Cluster::start(setup(3));
     let restore = format!("restore {folder} --cache-port jobs={}", other.cache_port(0));
     json(&other, 0, &restore);
+    assert_eq!(json(&other, 0, "cache list")["caches"][0]["copies"], 2);
     let mut redis = Redis::at(&other, 1);
     assert!(redis.call("GET text").starts_with("-NOAUTH"));
     assert_eq!(run_all(&mut redis, &format!("AUTH secret,EVALSHA {script} 0")), ["OK", "7"]);
@@ -105,6 +113,8 @@ fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
     json(&other, 0, &restore);
     assert_eq!(redis.call("GET text"), "newer");
     assert!(redis.call("TRANSFER BARRIER").starts_with("-NOPERM"));
+    assert_eq!(run_all(&mut redis, "AUTH reader word,GET text"), ["OK", "newer"]);
+    assert!(redis.call("GET first").starts_with("-NOPERM"));
 }
 
 #[test]
@@ -120,6 +130,26 @@ fn a_volatile_cache_is_scanned_and_comes_back_empty() {
     assert_eq!(retry(&cluster, 0, "DBSIZE"), "0");
     assert!(retry(&cluster, 0, "INFO").contains("durability:none"));
     check_in_valkey(&cluster, &expected, 0);
+}
+
+#[test]
+fn a_failover_of_a_volatile_cache_does_not_replace_the_saved_file() {
+    let mut cluster = start(setup(3), "--durability none");
+    retry(&cluster, 0, &format!("MSET{}", String::from_iter((0..40_000).map(|key| format!(" {key} v")))));
+    let file = path(&cluster, "dump.rdb");
+    std::fs::write(&file, "old").expect("written");
+    let (leader, _) = placement(&cluster);
+    let endpoint = cluster.endpoints_of(&[(leader + 1) % 3]);
+    let mut save = Process::start(quorate().args(["cache", "save", "jobs", &file, "--endpoints", &endpoint]));
+    save.says("SCAN and DUMP");
+    cluster.kill(leader);
+    // The save may have been faster than the kill.
+    if save.ends().success() {
+        save.prints("40000 keys");
+    } else {
+        save.says("lost its keys");
+        assert_eq!(std::fs::read(&file).expect("a file"), b"old");
+    }
 }
 
 /// Leaves the cache `jobs` as a restore does that is killed after one key, in the middle of the next.

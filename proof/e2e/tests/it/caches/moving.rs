@@ -1,11 +1,14 @@
 //! Moving in from the servers that `REDIS_SERVER` and `VALKEY_SERVER` name.
 
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use quorate_harness::{Cluster, TIMEOUT, skip, wait_until};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use super::backups::LOAD_LIBRARY;
 use super::client::{Redis, retry};
 use super::{assert_refused, create, json, leader, setup, start};
 use crate::common::{Process, free_ports, quorate};
@@ -53,7 +56,7 @@ impl Source {
         self.run(&format!(
             "SET text {large} EX 9000; RPUSH list{pairs} {large}; EXPIRE list 9000; HSET hash{pairs}; \
              SADD set{pairs}; ZADD sorted{pairs} -inf low; XADD stream * field {large}; \
-             SELECT 15; SETEX small 9000 value; SELECT 0"
+             SELECT 15; SETEX small 9000 value; SELECT 0; {LOAD_LIBRARY}"
         ));
     }
 
@@ -82,6 +85,7 @@ impl Source {
 
     fn assert_copied(&mut self, cluster: &Cluster, at: usize) {
         assert_eq!(digest(&mut Redis::at(cluster, at)), digest(&mut self.redis));
+        assert_eq!(Redis::at(cluster, at).call("FCALL seven 0"), "7");
     }
 }
 
@@ -111,20 +115,20 @@ fn digest(redis: &mut Redis) -> String {
 #[test]
 fn each_write_is_applied_once_across_a_failover() {
     let Some(mut source) = Source::start("REDIS_SERVER", "--repl-diskless-sync no") else { return };
-    let mut cluster = start(setup(3), "");
+    let mut cluster = start(setup(3), "--durability async");
     source.fill();
     let first = leader(&cluster);
     let other = (first + 1) % 3;
     let mut process = source.follow(&cluster.endpoints_of(&[first, other]), |source, _| {
         cluster.kill(first);
         source.fill();
-        source.run("SET done 1");
-        let has_arrived = || {
-            let both = "EVAL return(redis.call('GET','left')==redis.call('GET','right')) 0";
-            assert_eq!(retry(&cluster, other, both), "1");
-            retry(&cluster, other, "GET done") == "1"
-        };
-        wait_until!(has_arrived(), TIMEOUT, "the writes do not arrive");
+        source.run("SELECT 7; SET done 1; SELECT 0");
+        wait_until!(
+            retry(&cluster, other, "INFO keyspace").contains("db7:"),
+            TIMEOUT,
+            "the writes do not arrive"
+        );
+        assert!(Redis::at(&cluster, other).call("INCR left").starts_with("-LOADING"));
     });
     process.ends_with(0, &["Lag: "]);
     source.assert_copied(&cluster, other);
@@ -134,13 +138,15 @@ fn each_write_is_applied_once_across_a_failover() {
 fn newer_commands_are_translated_and_only_the_source_expires_keys() {
     let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
     let cluster = start(setup(1), "");
-    source.run("SET flushed 1");
+    source.run("SET flushed 1; ACL SETUSER theirs on >word");
+    retry(&cluster, 0, "ACL SETUSER ours on >word");
     let mut process = source.follow(&cluster.endpoints_of(&[0]), |source, process| {
         source.run(
             "FLUSHALL; SET a 1; SET a 2 IFEQ 1 EX 9000; SET b 1; DELIFEQ b 1; MSETEX 2 c 1 d 2 NX EX 9000",
         );
         source.run("HSETEX h FIELDS 2 1 2 3 4; HGETDEL h FIELDS 1 1; SWAPDB 0 15; INCRBYFLOAT f 0.5");
         source.run("XADD s MAXLEN ~ 5 * a b; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >");
+        source.run(LOAD_LIBRARY);
         process.signal(Signal::STOP);
         source.run("MULTI; SET kept 1 PX 300; SET gone 1 PX 1500; PERSIST kept; EXEC");
         wait_until!(source.redis.call("EXISTS gone") == "0", TIMEOUT, "the key does not expire");
@@ -149,6 +155,8 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
     process.ends_with(0, &[]);
     source.assert_copied(&cluster, 0);
     assert_eq!(retry(&cluster, 0, "XPENDING s g"), source.redis.call("XPENDING s g"));
+    assert_eq!(retry(&cluster, 0, "AUTH ours word"), "OK");
+    assert!(Redis::at(&cluster, 0).call("AUTH theirs word").starts_with("-WRONGPASS"));
     assert_refused(&cluster, &source.line(), "not empty");
 
     retry(&cluster, 0, "FLUSHALL");
@@ -158,6 +166,11 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
     process.ends_with(1, &["HPEXPIREAT \"odd\"", "incomplete"]);
     assert_refused(&cluster, &format!("{} --replace", source.line()), "\"odd\" in database 0");
     assert!(super::said(&cluster.run(&[0], &["cache", "list"])).contains("unfinished"));
+    assert_eq!(json(&cluster, 0, "cache list")["caches"][0]["importing"], true);
+    assert!(Redis::at(&cluster, 0).call("GET a").starts_with("-LOADING"));
+    let path = cluster.home().join("saved").display().to_string();
+    assert_refused(&cluster, &format!("cache save jobs {path}"), "jobs is unfinished");
+    assert!(super::said(&cluster.run(&[0], &["backup", &path])).contains("jobs has an unfinished import"));
 }
 
 #[test]
@@ -174,6 +187,9 @@ fn a_source_that_forbids_replicas_is_scanned_and_a_cluster_is_refused() {
     }
     let shard = Source::start("REDIS_SERVER", "--cluster-enabled yes").expect("a server");
     assert_refused(&cluster, &format!("{} --replace", shard.line()), "cluster mode");
+    let mut wide = Source::start("REDIS_SERVER", "--databases 32").expect("a server");
+    wide.run("SELECT 17; SET far 1");
+    assert_refused(&cluster, &format!("{} --replace", wide.line()), "database 17");
     assert_eq!(retry(&cluster, 0, "GET old"), "1");
     assert_eq!(json(&cluster, 0, &line)["keys"], 7);
     source.assert_copied(&cluster, 0);
@@ -199,4 +215,43 @@ fn a_cache_is_complete_only_with_all_of_its_file() {
     create(&cluster, &format!("--no-password --rdb {whole}"));
     source.assert_copied(&cluster, 0);
     assert_refused(&cluster, &format!("{line} --rdb {whole}"), "exists");
+}
+
+/// Relays the two connections of a copy, and runs commands at the source before its `SCAN`.
+fn relay(listener: &TcpListener, source: &mut Source, lines: &str) {
+    let port = source.port;
+    let source = &std::sync::Mutex::new(source);
+    std::thread::scope(|scope| {
+        for mut near in listener.incoming().flatten().take(2) {
+            let mut far = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+            let [mut from, mut to] = [&far, &near].map(|it| it.try_clone().expect("a socket"));
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            scope.spawn(move || {
+                let mut buffer = [0; 4096];
+                while let Ok(len @ 1..) = near.read(&mut buffer) {
+                    if buffer[..len].windows(4).any(|word| word == b"SCAN") {
+                        source.lock().expect("no panic").run(lines);
+                    }
+                    far.write_all(&buffer[..len]).expect("sent");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn a_save_at_a_scanned_source_hides_no_write() {
+    let Some(mut source) = Source::start("REDIS_SERVER", "") else { return };
+    let cluster = start(setup(1), "");
+    source.run("SET n 1; SAVE; ACL SETUSER default -psync");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("redis://:p%40ss@{}", listener.local_addr().expect("an address"));
+    let line = format!("cache follow jobs --replace --from {url}");
+    let relays = std::thread::spawn(move || {
+        relay(&listener, &mut source, "SET n 2; SAVE");
+        relay(&listener, &mut source, "GET n; SAVE");
+    });
+    assert_refused(&cluster, &line, "stop its writers first");
+    assert_eq!(json(&cluster, 0, &line)["keys"], 1);
+    relays.join().expect("no panic");
 }

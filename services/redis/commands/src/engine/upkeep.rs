@@ -36,7 +36,7 @@ impl Engine {
         }
         while self.is_full() {
             self.db.spend(8)?;
-            if !self.free_one() {
+            if self.db.is_importing || !self.free_one() {
                 return Err(OUT_OF_MEMORY);
             }
         }
@@ -59,7 +59,7 @@ impl Engine {
         self.db.begin_call(conditions);
         self.serve_committed();
         self.fire_timeouts();
-        if conditions.monotonic_ms >= self.upkeep_ms && !conditions.is_throttled {
+        if conditions.monotonic_ms >= self.upkeep_ms && !conditions.is_throttled && !self.db.is_importing {
             self.delete_keys(conditions);
         }
         self.serve_ready_keys();
@@ -88,7 +88,7 @@ impl Engine {
 
     fn deletion_ms(&self, conditions: Conditions) -> Option<u64> {
         let delay_ms = match self.settings.eviction {
-            _ if conditions.is_throttled => return None,
+            _ if conditions.is_throttled || self.db.is_importing => return None,
             eviction if eviction != Eviction::None && self.must_shrink() => 0,
             _ => {
                 self.db.table.next_expiry_ms()?.saturating_sub(conditions.time.expiry_ms).min(MAX_SLEEP_MS)

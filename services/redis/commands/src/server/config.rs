@@ -97,8 +97,10 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
         engine.users.contains(DEFAULT_USER) || (0..DATABASES).any(|db| engine.db.table.len(db) > 0);
     let memory = engine.db.conditions.memory_limit;
     let reason = match name {
-        "first-requirepass" if is_in_use => "the cache is in use",
-        "durability" | "reads" if !client.profile.origin.is_operator => "only `quorate cache set` can change it",
+        "first-requirepass" if is_in_use || engine.db.is_importing => "the cache is in use",
+        "durability" | "reads" if !client.profile.origin.is_operator => {
+            "only `quorate cache set` can change it"
+        }
         "durability" if is_in_use && is_volatile(new) != is_volatile(&engine.settings) => {
             "only a new cache can change to or from 'none'"
         }
@@ -130,7 +132,7 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
         engine.db.set_system_field(SETTINGS_KEY, name.as_bytes(), value.as_bytes());
     }
     if let Some(password) = password {
-        engine.users.set_default_password(&mut engine.db, password, client.profile.origin.is_operator);
+        engine.users.set_default_password(&mut engine.db, password);
     }
     engine.read_settings();
     reply.ok();

@@ -1,4 +1,4 @@
-//! `TRANSFER`: what an operator needs to save and restore a cache.
+//! `TRANSFER`: what an operator needs to save and restore a cache, and to [import] data.
 //!
 //! | subcommand | effect |
 //! |---|---|
@@ -7,9 +7,13 @@
 //! | `PIECE attempt number bytes` | stores a piece of a batch of edits |
 //! | `APPLY attempt number bytes` | completes the batch, and applies it, whatever the limit of memory is |
 //! | `FINISH attempt number bytes` | the same for the last batch, which is the hidden database |
+//! | `OPEN attempt condition` | empties a cache that is `new`, `empty` or `any`, and begins the import mode |
+//! | `HOLD`, `RUN`, `CLOSE` | like `PIECE`, `APPLY` and `FINISH`, for an import's batches of requests |
 //!
 //! Users and the policy of eviction come last, so until then nobody gets in and nothing is evicted. The
 //! progress is in the hidden database: a step can be repeated at any leader, and a new attempt ends the old.
+
+mod import;
 
 use alloc::vec::Vec;
 
@@ -17,7 +21,7 @@ use quorate_resp::{Reply, parse_integer};
 use quorate_table::{BatchReader, DATABASES, Edit, Mutation, SYSTEM, Type, Value};
 
 use crate::args::is;
-use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT};
+use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, WRITE};
 use crate::command::{Args, Command, container, server};
 use crate::database::{Database, system_hash};
 use crate::engine::Engine;
@@ -36,6 +40,10 @@ static SUBCOMMANDS: &[Command] = &[
     server("transfer|piece", 5, FLAGS, step),
     server("transfer|apply", 5, FLAGS, step),
     server("transfer|finish", 5, FLAGS, step),
+    server("transfer|open", 4, FLAGS, import::open),
+    server("transfer|hold", 5, FLAGS, import::step),
+    server("transfer|run", 5, FLAGS, import::step),
+    server("transfer|close", 5, FLAGS, import::step),
     help("transfer|help"),
 ];
 
@@ -44,7 +52,7 @@ const PROGRESS: &[u8] = b"restore";
 const PIECES: &[u8] = b"restore-pieces";
 
 const ORIGIN: &[u8] = b"origin";
-const ATTEMPT: &[u8] = b"attempt";
+pub(super) const ATTEMPT: &[u8] = b"attempt";
 const STEP: &[u8] = b"step";
 /// The limit of memory and the memory in use when the restore finished. Absent until then.
 const FINISHED: &[u8] = b"finished";
@@ -60,9 +68,20 @@ fn is_restoring(db: &Database) -> bool {
 }
 
 /// Keeps other commands of an operator from changing or opening a cache that is half restored.
-pub(crate) fn check_not_restoring(db: &Database) -> Result {
+fn check_not_restoring(db: &Database) -> Result {
     let refusal = Error::text("ERR the cache is half restored: repeat `quorate restore`, or delete it");
     if is_restoring(db) { Err(refusal) } else { Ok(()) }
+}
+
+/// Checks that no restore or import forbids a command. The `flags` of `EXEC` are those of its transaction.
+pub(crate) fn check_available(db: &Database, client: &Client, command: &Command, flags: u32) -> Result {
+    match client.profile.origin.is_operator {
+        true if command.has(WRITE) || command.name == "config|set" => check_not_restoring(db),
+        false if db.is_importing && flags & (READ | WRITE | MAY_WRITE) != 0 => {
+            Err("LOADING an import into this cache is unfinished".into())
+        }
+        _ => Ok(()),
+    }
 }
 
 impl Engine {

@@ -155,3 +155,10 @@ fn a_mutated_value_is_refused_or_survives_a_round_trip() {
         }
     }
 }
+
+#[test]
+fn the_data_of_a_module_outside_keys_is_named() {
+    let mut file = &b"REDIS0011\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x05\x01x\0"[..];
+    assert_eq!(Reader::default().read(&mut file), Ok(Some(Item::ModuleData(*b"ReJSON-RL"))));
+    assert!(file.is_empty());
+}

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
 use quorate_client::{ClientError, Connection};
-use quorate_transfer::backup::{Execute, Sink, await_commit, load_journal, write_rdb};
+use quorate_transfer::backup::{Baseline, Execute, Sink, await_commit, load_journal, write_rdb};
 use serde_json::json;
 use tonic::Status;
 
@@ -79,13 +79,16 @@ pub async fn save_cache(context: &Context, cache: pb::Cache, path: PathBuf) -> R
 }
 
 fn write_file(session: &Session, cache: &pb::Cache, path: &Path) -> Result<u64> {
+    let execute: Execute = &|requests| session.execute(cache.id, requests);
+    let unfinished = || ClientError::Input(format!("an import into the cache {} is unfinished", cache.name));
+    let baseline = Baseline::take(execute)?.ok_or_else(unfinished)?;
     let mut file = sealed::create(path)?;
     let table = session
         .retry(|connection| load_journal(&|sink| session.fetch_journal(connection, cache.id, sink)))?;
-    let execute: Execute = &|requests| session.execute(cache.id, requests);
     let volatile = cache.settings.unwrap_or_default().volatile.then_some(execute);
     volatile.inspect(|_| session.warn(SCANNED));
     let keys = write_rdb(&table, volatile, &mut |bytes| file.write_all(bytes).map_err(failed(path)))?;
+    baseline.check(execute, volatile.is_some())?;
     file.sync_all().map_err(failed(path))?;
     Ok(keys)
 }

@@ -17,6 +17,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::group_health::State;
 use quorate_api::proto::quorate::saved_group::Kind;
 use quorate_client::{ClientError, Connection};
+use quorate_transfer::backup::{Baseline, Execute};
 use tonic::Code;
 
 use super::folder::{FORMAT, Folder, is_dated_after};
@@ -225,7 +226,13 @@ impl Run<'_> {
             }
             Kind::Bucket(_) => self.bucket(group.name, &file),
             Kind::Topic(topic) => self.topic(group.name, topic, &file),
-            Kind::Cache(settings) if settings.complete => self.cache(group.name, &file),
+            Kind::Cache(settings) if settings.complete => {
+                let Some(saved) = self.cache(group.name, &file).transpose() else {
+                    self.session.warn(format_args!("{group} has an unfinished import, and is left out"));
+                    return Ok(None);
+                };
+                saved
+            }
             Kind::Cache(_) => {
                 self.session
                     .warn(format_args!("{group} is still being created or restored, and is left out"));
@@ -271,9 +278,12 @@ impl Run<'_> {
         Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
     }
 
-    fn cache(&self, name: &str, path: &Path) -> Result<pb::BackupEntry> {
+    /// Returns `None` if an import into the cache is unfinished.
+    fn cache(&self, name: &str, path: &Path) -> Result<Option<pb::BackupEntry>> {
         let cache = self.session.find_cache(name)?.filter(|it| it.settings.unwrap_or_default().complete);
         let id = cache.ok_or_else(|| ClientError::Input("it was deleted during the run".into()))?.id;
+        let execute: Execute = &|requests| self.session.execute(id, requests);
+        let Some(baseline) = Baseline::take(execute)? else { return Ok(None) };
         self.session.retry(|connection| {
             let mut file = sealed::Writer::create(path)?;
             let mut size = 0;
@@ -282,7 +292,8 @@ impl Run<'_> {
                 file.write(part)
             })?;
             self.copied.fetch_add(size, Ordering::Relaxed);
-            Ok(pb::BackupEntry { sha256: file.finish()?, bytes: size, ..Default::default() })
+            baseline.check(execute, false)?;
+            Ok(Some(pb::BackupEntry { sha256: file.finish()?, bytes: size, ..Default::default() }))
         })
     }
 

@@ -30,8 +30,8 @@ impl Info {
             0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
             _ => Info::ask(&client, cache.id).await,
         };
-        if answer.is_ok() && quorate_transfer::is_unfinished(&client, cache.id).await.unwrap_or(false) {
-            eprintln!("quorate: a transfer into the cache {} is unfinished: do not use its data", cache.name);
+        if answer.as_ref().is_ok_and(Info::is_importing) {
+            eprintln!("quorate: an import into the cache {} is unfinished, so it serves no data", cache.name);
         }
         let warn = |error: &_| eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
         answer.inspect_err(warn).unwrap_or_default()
@@ -42,6 +42,10 @@ impl Info {
             Frame::Bulk(text) => Ok(Info(String::from_utf8_lossy(&text).into_owned())),
             _ => Err(incomplete("text")),
         }
+    }
+
+    pub(super) fn is_importing(&self) -> bool {
+        self.field("loading") == Some("1")
     }
 
     fn not_listening(&self) -> Vec<&str> {
@@ -99,6 +103,7 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             let mut json = in_json(cache);
             json["leader"] = cache.leader.into();
             json["used_bytes"] = info.used_bytes().into();
+            json["importing"] = info.is_importing().into();
             json["keys"] = info.keys().into();
             json["durability"] = info.field("durability").into();
             json["reads"] = info.field("quorate_reads").into();
@@ -107,14 +112,29 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             objects.push(json);
         }
     }
-    let columns =
-        ["NAME", "PORT", "USED", "MEMORY", "KEYS", "DURABILITY", "READS", "EVICTION", "LEADER", "REPLICAS"];
+    let columns = [
+        "NAME",
+        "PORT",
+        "USED",
+        "MEMORY",
+        "KEYS",
+        "DURABILITY",
+        "READS",
+        "EVICTION",
+        "COPIES",
+        "LEADER",
+        "REPLICAS",
+    ];
     context.output.show_rows(&json!({ "caches": objects }), &columns, &rows, with_commas)
 }
 
 fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
     let settings = cache.settings.unwrap_or_default();
-    let durability = if settings.complete { info.field("durability") } else { Some("(incomplete)") };
+    let durability = match settings.complete {
+        false => Some("(incomplete)"),
+        true if info.is_importing() => Some("(importing)"),
+        true => info.field("durability"),
+    };
     let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
     vec![
         cache.name.clone(),
@@ -125,6 +145,11 @@ fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
         or_dash(durability.map(String::from)),
         or_dash(info.field("quorate_reads").map(String::from)),
         or_dash(info.field("maxmemory_policy").map(String::from)),
+        match settings.copies {
+            _ if settings.volatile => "1".into(),
+            0 => "all".into(),
+            copies => copies.to_string(),
+        },
         or_dash((cache.leader != 0).then(|| names.of(cache.leader))),
         keyspace::replicas(names, &cache.replicas, &cache.joining, &cache.leaving),
     ]
@@ -138,6 +163,7 @@ pub(super) fn in_json(cache: &pb::Cache) -> Value {
         "port": settings.port,
         "url": cache.urls.first(),
         "memory_bytes": settings.memory_bytes,
+        "copies": settings.copies,
         "complete": settings.complete,
         "replicas": cache.replicas,
         "joining": cache.joining,

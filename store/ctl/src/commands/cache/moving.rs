@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
 use quorate_client::{Client, ClientError};
-use quorate_transfer::Source;
+use quorate_transfer::{Load, Source};
 use serde_json::json;
 
-use super::{Context, find, unfinished};
+use super::{Context, Settings, find, unfinished};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Follow {
@@ -50,11 +50,15 @@ pub(super) fn open(path: &Path) -> Result<File, ClientError> {
 pub(super) async fn load(
     client: &Client,
     id: u32,
-    settings: pb::CacheSettings,
+    settings: &Settings,
+    password: &str,
     mut rdb: File,
 ) -> Result<(), ClientError> {
+    let load = Load::begin(client, id).await?;
     // An earlier attempt may have had less memory.
-    client.write(&pb::CacheSetRequest { id, settings: Some(settings) }).await?;
-    eprintln!("Loaded {} keys", quorate_transfer::load(client, id, &mut rdb).await?);
+    client
+        .write(&pb::CacheSetRequest { id, settings: Some(settings.over(pb::CacheSettings::default())) })
+        .await?;
+    eprintln!("Loaded {} keys", load.run(&mut rdb, &settings.command(), password).await?);
     Ok(())
 }
