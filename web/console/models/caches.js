@@ -56,7 +56,8 @@ export class Caches {
 async function execute(api, id, commands) {
   const answer = await api.call("cache/execute", { id, requests: toBase64(encode(commands)) });
   const replies = decode(fromBase64(answer.replies));
-  const error = replies.find((reply) => reply instanceof Error);
+  // A key may change its type between two questions about it.
+  const error = replies.find((reply) => reply instanceof Error && !reply.message.startsWith("WRONGTYPE"));
   if (error) throw error;
   return replies;
 }
@@ -116,7 +117,7 @@ async function readKeys(api, scan) {
   const fill = async (/** @type {string} */ field, /** @type {(type: string) => string} */ verb, /** @type {string[]} */ ...rest) => {
     const asked = keys.filter(({ name, type }) => name.length <= MAX_KEY_BYTES && verb(type) !== "");
     const replies = await ask(asked.map(({ name, type }) => [verb(type), name, ...rest]));
-    asked.forEach((key, at) => Object.assign(key, { [field]: replies[at] }));
+    asked.forEach((key, at) => Object.assign(key, replies[at] instanceof Error ? {} : { [field]: replies[at] }));
   };
   await fill("type", () => "TYPE");
   await Promise.all([

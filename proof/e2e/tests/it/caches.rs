@@ -10,6 +10,7 @@ mod monitoring;
 mod moving;
 mod outages;
 mod reads;
+mod witnesses;
 
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::Value;

@@ -142,6 +142,8 @@ pub struct Facts {
     pub address: (String, u16),
     /// The same for the other replicas.
     pub replicas: Vec<(String, u16)>,
+    /// Those of `replicas` that do not answer this member.
+    pub unreachable: Vec<(String, u16)>,
     /// The names of the running members that do not listen on the cache's port.
     pub not_listening: Vec<String>,
     /// The connections that this member takes for all its caches together.

@@ -175,16 +175,13 @@ impl Users {
         self.by_name.remove(name).inspect(|_| db.write_in(SYSTEM, KEY, Edit::RemoveField(name))).is_some()
     }
 
-    /// Replaces the passwords of the default user. An empty one lets everybody in. So that no cache stays
-    /// locked, an operator also enables the user, and gives it all rights if it has no command at all.
-    pub fn set_default_password(&mut self, db: &mut Database, password: &[u8], is_operator: bool) {
-        let mut user = self.by_name.remove(DEFAULT_USER).unwrap_or_default();
+    /// Replaces the passwords of the default user. An empty one lets everybody in. The first password
+    /// creates that user with all rights. Later ones neither enable it nor change its rights.
+    pub fn set_default_password(&mut self, db: &mut Database, password: &[u8]) {
+        let first = || User { is_enabled: true, root: Selector::unrestricted(), ..User::default() };
+        let mut user = self.by_name.remove(DEFAULT_USER).unwrap_or_else(first);
         user.needs_no_password = password.is_empty();
         user.password_hashes = Vec::from_iter((!password.is_empty()).then(|| hash_password(password)));
-        user.is_enabled |= is_operator;
-        if is_operator && !user.selectors().any(Selector::has_any_command) {
-            user.root = Selector::unrestricted();
-        }
         self.store(db, DEFAULT_USER, user);
     }
 

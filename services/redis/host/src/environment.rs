@@ -7,9 +7,11 @@ use quorate_config::Url;
 use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
 use quorate_node::process;
+use quorate_protocol::NodeId;
 use quorate_scripts::Lua;
 use ring::rand::{SecureRandom, SystemRandom};
 
+use crate::link::is_alive;
 use crate::shared::Shared;
 use crate::time::monotonic_us;
 
@@ -30,12 +32,13 @@ impl MemberEnvironment {
             let url = urls.find(|url| url.socket_path().is_none() && entry.settings.port != 0)?;
             Some((url.host().to_owned(), cluster.node.config.keyspace_url(entry.settings.port, &url).port()))
         };
+        let others = || entry.serving().filter(|member| *member != cluster.member());
         Some(Facts {
             name: name.to_owned(),
             address: address(cluster.member()).unwrap_or_default(),
-            replicas: entry
-                .serving()
-                .filter(|member| *member != cluster.member())
+            replicas: others().filter_map(address).collect(),
+            unreachable: others()
+                .filter(|it| !is_alive(&cluster.node, NodeId(*it)))
                 .filter_map(address)
                 .collect(),
             not_listening: shared.not_listening(entry),

@@ -1,4 +1,4 @@
-//! The state of a member's disks and ports.
+//! The state of a member's disks, ports and tables.
 
 use quorate_kv::DirectoryEntry;
 use quorate_node::groups::GroupId;
@@ -9,9 +9,11 @@ pub struct Health {
     pub is_disk_full: bool,
     /// The caches for which the member listens, each with the port in its settings.
     pub listening: Vec<(GroupId, u32)>,
+    /// The caches that the member could lead without loading.
+    pub tables: Vec<GroupId>,
 }
 
-layout!(struct Health { listening; flags is_disk_full });
+layout!(struct Health { listening, tables; flags is_disk_full });
 
 impl Health {
     pub fn listens_for(&self, cache: &DirectoryEntry) -> bool {

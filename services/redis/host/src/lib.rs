@@ -23,10 +23,11 @@
 
 mod client;
 mod environment;
-mod figures;
 mod export;
+mod figures;
 mod frontend;
 mod health;
+mod holders;
 mod inbox;
 mod journal;
 mod link;
@@ -43,6 +44,7 @@ mod threads;
 mod time;
 mod transit;
 
+pub use holders::Holders;
 pub use link::Message as LinkMessage;
 pub use runner::is_running_cache;
 pub use service::{RedisBuilder, RedisService, Unavailable};

@@ -26,6 +26,9 @@ const OF_ALL: &[Metric] = &[
     (Gauge, "quorate_cache_has_leader", "1 if this member reaches a leader", |it| it.has_leader.into()),
     (Gauge, "quorate_cache_listening", "1 if this member has the port open", |it| it.is_listening.into()),
     (Gauge, "quorate_cache_loading", "1 while this member's replica loads", |it| it.is_loading.into()),
+    (Gauge, "quorate_cache_loaded", "1 if this member has the data in memory", |it| {
+        it.figures.is_loaded.into()
+    }),
     (Gauge, "quorate_cache_damaged", "1 if this member's replica cannot load", |it| it.is_damaged.into()),
     (Gauge, "quorate_cache_full", "1 at the leader above 95 % of the memory with nothing to evict", |it| {
         it.figures.is_full().into()
@@ -63,12 +66,16 @@ pub fn families(shared: &Shared) -> Vec<Family> {
         let runner = route.as_ref().and_then(|route| route.runner());
         let figures = runner.as_ref().map(|runner| runner.figures()).unwrap_or_default();
         let is_damaged = runner.is_some_and(|runner| runner.damage.lock().is_some());
+        let member = shared.cluster.member();
+        let is_idle_witness =
+            route.as_ref().is_some_and(|it| it.is_witness(member) && it.claimed_round(member).is_none());
         caches.push(Observed {
             name,
             figures,
             has_leader: route.is_some_and(|route| route.has_leader()),
             is_listening: health.listens_for(entry),
-            is_loading: entry.replicas.contains(&shared.cluster.member())
+            is_loading: entry.replicas.contains(&member)
+                && !is_idle_witness
                 && !figures.is_loaded
                 && !is_damaged,
             is_damaged,

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 
+use crate::holders::Holders;
 use crate::link::Link;
 use crate::mailbox::Mailbox;
 use crate::pushes::{MIN_SHARED_BYTES, Pushes};
@@ -67,6 +68,7 @@ pub struct Route {
     pub memory_bytes: AtomicU64,
     /// This member's replica is being moved away.
     pub is_leaving: AtomicBool,
+    pub holders: Mutex<Holders>,
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
@@ -78,6 +80,7 @@ pub struct Route {
 #[derive(Default)]
 struct State {
     claims: Vec<Claim>,
+    predecessor: Option<u64>,
     sessions: BTreeMap<ClientId, Arc<Mailbox<Mail>>>,
     /// The sizes of the sessions' large buffers, and their sum.
     charges: BTreeMap<ClientId, u64>,
@@ -112,6 +115,7 @@ impl Route {
             home,
             memory_bytes: 0.into(),
             is_leaving: false.into(),
+            holders: Mutex::default(),
             runner: Mutex::default(),
             is_disk_full: false.into(),
             transit_bytes: Arc::default(),
@@ -122,6 +126,15 @@ impl Route {
 
     pub fn runner(&self) -> Option<Arc<Runner>> {
         self.runner.lock().clone()
+    }
+
+    pub fn is_witness(&self, member: u64) -> bool {
+        self.holders.lock().is_witness(member)
+    }
+
+    /// Returns the last other member that has claimed the cache.
+    pub fn predecessor(&self) -> Option<u64> {
+        self.state.lock().predecessor
     }
 
     pub fn has_leader(&self) -> bool {
@@ -181,6 +194,9 @@ impl Route {
     pub fn set_claim(&self, member: u64, round: Option<u64>, target: Target) {
         let mut state = self.state.lock();
         state.claims.retain(|claim| claim.member != member);
+        if round.is_some() && matches!(target, Target::Remote(_)) {
+            state.predecessor = Some(member);
+        }
         if !state.is_closed {
             state.claims.extend(round.map(|round| Claim { member, round, target }));
             state.broadcast(&state.leader());

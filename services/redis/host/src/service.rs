@@ -25,6 +25,7 @@ use quorate_storage::{StorageError, Store};
 
 use crate::export::{self, ExportCalls, Exports};
 use crate::frontend::{self, CacheFrontend};
+use crate::holders::Holders;
 use crate::journal::JournalHost;
 use crate::link;
 use crate::route::Route;
@@ -178,6 +179,10 @@ impl Service for RedisService {
         let journal = Arc::new(JournalHost::new(new.replica, new.replica.files.restore(new.store)?));
         let route = self.shared.route(new.replica.id);
         route.memory_bytes.store(new.settings.quota_bytes, Ordering::Relaxed);
+        let directory = self.shared.cluster.directory();
+        if let Some((_, entry)) = directory.of_kind(GroupKind::Cache).find(|(_, it)| it.id == route.group) {
+            *route.holders.lock() = Holders::of(&directory, entry);
+        }
         let runner = Runner::new(&self.shared, &route, &journal);
         *route.runner.lock() = Some(Arc::clone(&runner));
         let home = self.shared.threads().get(route.home).clone();
@@ -217,7 +222,9 @@ impl Service for RedisService {
             let route = self.shared.route(entry.id);
             route.is_leaving.store(entry.leaving.contains(&self.shared.cluster.member()), Ordering::Relaxed);
             let memory_bytes = entry.settings.quota_bytes;
-            if route.memory_bytes.swap(memory_bytes, Ordering::Relaxed) != memory_bytes {
+            let holders = Holders::of(directory, entry);
+            let has_new_holders = std::mem::replace(&mut *route.holders.lock(), holders.clone()) != holders;
+            if route.memory_bytes.swap(memory_bytes, Ordering::Relaxed) != memory_bytes || has_new_holders {
                 route.runner().inspect(|runner| runner.inbox.due.notify_one());
             }
             if let Some(ports) = self.ports.lock().as_mut() {
@@ -238,9 +245,13 @@ impl Service for RedisService {
     }
 
     fn unloaded_groups(&self) -> Vec<GroupId> {
-        let is_loaded = |group| self.runner(group).is_some_and(|runner| runner.figures().is_loaded);
-        let groups = self.shared.all_routes().into_iter().map(|route| route.group);
-        groups.filter(|group| !is_loaded(*group) || self.damage(*group).is_some()).collect()
+        let is_ready = |route: &Route| {
+            let is_witness = route.is_witness(self.shared.cluster.member());
+            route
+                .runner()
+                .is_some_and(|it| (is_witness || it.figures().is_loaded) && it.damage.lock().is_none())
+        };
+        self.shared.all_routes().iter().filter(|route| !is_ready(route)).map(|route| route.group).collect()
     }
 
     fn metrics(&self) -> Vec<Family> {
@@ -248,6 +259,7 @@ impl Service for RedisService {
     }
 
     fn hand_over(&self) {
+        self.shared.report(|health| health.tables.clear());
         let mut runners: Vec<_> =
             self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();
         await_handover(&mut || {

@@ -30,6 +30,7 @@ pub struct Table {
     /// The large value that the rewrite is copying.
     snapshot: Option<rewrite::Snapshot>,
     loading: bool,
+    has_system_changed: bool,
     /// While a value is half loaded: the mutations that have followed its first piece.
     held: Option<BatchWriter>,
     planted_uncopied_renames: bool,
@@ -67,6 +68,7 @@ impl Table {
             volatile: false,
             snapshot: None,
             loading: false,
+            has_system_changed: true,
             held: None,
             planted_uncopied_renames: false,
         }

@@ -26,9 +26,9 @@ fn settings(message: Option<pb::CacheSettings>) -> Result<(GroupSettings, CacheS
     let pb::CacheSettings { port, memory_bytes, replicas, copies, volatile, complete } =
         message.unwrap_or_default();
     let port = u16::try_from(port).map_err(|_| Status::invalid_argument("quorate: there is no such port"))?;
-    if copies != 0 {
+    if copies != 0 && volatile {
         return Err(Status::invalid_argument(
-            "quorate: copies must be 0: every replica keeps the data in memory",
+            "quorate: copies must be 0 under the durability none: only the leader has data",
         ));
     }
     Ok((

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use quorate_group::cluster::{self as placement, Action, Balancer, Origin, Replicas, Stored};
 use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind};
 use quorate_protocol::{Index, NodeId, Recovered};
+use quorate_redis_host::Holders;
 use quorate_storage::StorageError;
 use rustix::io::Errno;
 use tokio::task::JoinHandle;
@@ -253,7 +254,10 @@ impl ReplicaManager {
                 continue;
             }
             let leaders = leaders.get_or_insert_with(|| {
-                self.in_cluster(|cluster, _| cluster.first_leaders(|peer| node.peers.is_silent(peer)))
+                let mut leaders =
+                    self.in_cluster(|cluster, _| cluster.first_leaders(|peer| node.peers.is_silent(peer)));
+                leaders.extend(substitutes(&self.directory, &leaders));
+                leaders
             });
             match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
                 Ok(()) => self.waiting.remove(id),
@@ -396,7 +400,13 @@ impl ReplicaManager {
     fn balance(&mut self) -> Duration {
         self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
-        let moves = self.in_cluster(|cluster, balancer| balancer.balance(cluster, now));
+        let moves = self.in_cluster(|cluster, balancer| {
+            let has_witnesses = cluster.directory.caches().settings.values().any(|cache| cache.copies != 0);
+            let leaders = if has_witnesses { cluster.leaders() } else { BTreeMap::new() };
+            let staying = substitutes(cluster.directory, &leaders);
+            let leads = |id| (cluster.leads)(id) && !staying.contains_key(&id);
+            balancer.balance(&placement::Cluster { leads: &leads, ..*cluster }, now)
+        });
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
         if let Some(report) = settled {
             self.propose(report);
@@ -445,4 +455,13 @@ fn is_out_of_descriptors(error: &StartError) -> bool {
         return false;
     };
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+/// Returns a replica with a table for each cache whose entry in `leaders` is a witness.
+fn substitutes(directory: &Directory, leaders: &BTreeMap<GroupId, NodeId>) -> BTreeMap<GroupId, NodeId> {
+    let substitute = |(_, cache): (&str, &DirectoryEntry)| {
+        let holder = Holders::of(directory, cache).substitute(leaders.get(&cache.id)?.0)?;
+        Some((cache.id, NodeId(holder)))
+    };
+    directory.of_kind(GroupKind::Cache).filter_map(substitute).collect()
 }

@@ -84,3 +84,15 @@ fn a_blocked_client_that_leaves_takes_no_job() {
         assert_eq!(retry(&cluster, at, "LPOP jobs"), "first");
     }
 }
+
+#[test]
+fn only_unlock_enables_a_disabled_default_user() {
+    let cluster = start(setup(1), "");
+    retry(&cluster, 0, "ACL SETUSER default reset");
+    let output = cluster.run(&[0], &["cache", "set", "jobs", "--no-password"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("stays disabled"), "{output:?}");
+    assert!(Redis::at(&cluster, 0).call("SET a 1").starts_with("-NOAUTH"));
+    assert_refused(&cluster, "cache set jobs --unlock", "--new-password");
+    json(&cluster, 0, "cache set jobs --no-password --unlock");
+    assert_eq!(Redis::at(&cluster, 0).call("SET a 1"), "OK");
+}

@@ -20,6 +20,8 @@ fn metrics_show_a_full_cache_and_a_lost_leader() {
     wait_until!(metrics().contains("quorate_cache_full{cache=\"jobs\"} 1"), TIMEOUT, "{}", metrics());
     let readiness = || get(&cluster.endpoint(0), "/readyz?include=caches&verbose").body;
     wait_until!(readiness().contains("[+]caches ok"), TIMEOUT, "{}", readiness());
+    wait_until!(get(&cluster.endpoint(0), "/readyz/caches").body == "ok\n", TIMEOUT, "{}", readiness());
+    assert!(get(&cluster.endpoint(0), "/readyz?include=cache").body.starts_with("only the check"));
     cluster.retry(&[0], &["node", "can-stop", "m1"], TIMEOUT);
 
     (1..3).for_each(|at| cluster.kill(at));

@@ -30,6 +30,7 @@ fn a_minority_answers_reads_of_old_and_new_connections() {
             assert_eq!(new.call(line), "OK");
         }
         assert_eq!(new.call("GET a"), round.to_string());
+        assert!(new.call("INFO").contains("loading:0"));
         others.into_iter().for_each(|at| cluster.restart(at));
         leader(&cluster);
         assert_eq!(new.call("APPEND a x"), "2");
@@ -53,6 +54,11 @@ fn a_follower_answers_bounded_reads_and_sentinel_names_the_leader() {
     wait_until!(is_local(), TIMEOUT, "all reads go to the leader");
     let port = quorate_resp::Frame::Bulk(cluster.cache_port(first).to_string().into_bytes());
     assert!(redis.call("SENTINEL GET-MASTER-ADDR-BY-NAME jobs").contains(&format!("{port:?}")));
+    assert!(redis.call("INFO").contains("connected_slaves:1\r"));
+    let down = format!("{:?}", quorate_resp::Frame::Bulk(b"s_down,slave,disconnected".into()));
+    cluster.hang((first + 2) % 3, true);
+    let replicas = || retry(&cluster, first, "SENTINEL REPLICAS jobs");
+    wait_until!(replicas().matches(&down).count() == 1, TIMEOUT, "a hung replica is listed as healthy");
 }
 
 #[test]

@@ -23,7 +23,7 @@ use axum::routing::any;
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri, header};
 use quorate_api::ApiError;
-use quorate_group::cluster::assessment::{self, State as GroupState};
+use quorate_group::cluster::assessment::{self, Health, State as GroupState};
 use quorate_kv::{GroupKind, KeyRange, Range};
 
 use crate::keyspace::KeyspaceReplica;
@@ -59,6 +59,7 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
             router = router.route(&format!("{root}/{}", check.name()), any(one));
         }
     }
+    router = router.route("/readyz/caches", any(|state, request| run(state, request, &[Check::Caches])));
     router.with_state(Arc::clone(group))
 }
 
@@ -130,18 +131,18 @@ async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns true if this member is behind in a cache, and another voter is behind in none. So the check holds
-/// up a rolling restart, but does not keep clients from their keyspaces when all members start together.
 async fn awaits_caches(group: &KeyspaceReplica) -> bool {
     if group.cluster.directory().of_kind(GroupKind::Cache).next().is_none() {
         return false;
     }
     let assessed = group.cluster.survey(SURVEY_AGE).await;
-    let survey = &assessed.survey;
-    let is_behind =
-        |member| assessed.groups.iter().any(|it| it.kind == GroupKind::Cache && it.absent.contains(&member));
-    is_behind(group.cluster.member())
-        && survey.members.voters().any(|member| survey.report(member).is_some() && !is_behind(member))
+    assessed.groups.iter().any(|health| is_behind_another(health, group.cluster.member()))
+}
+
+/// Returns true for a cache in which `member` is behind and another replica is not. So the check holds up a
+/// rolling restart, but does not keep clients from their keyspaces while no replica has loaded the cache.
+fn is_behind_another(group: &Health, member: u64) -> bool {
+    group.kind == GroupKind::Cache && group.absent.contains(&member) && !group.current.is_empty()
 }
 
 /// Runs these checks, and reports those that failed.
@@ -151,7 +152,10 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
     }
     let uri = request.uri();
     let (mut report, mut is_good) = (String::new(), true);
-    let optional = parameters(uri, "include").any(|name| name == Check::Caches.name());
+    if parameters(uri, "include").any(|name| name != Check::Caches.name()) {
+        return (StatusCode::BAD_REQUEST, "only the check `caches` can be included\n").into_response();
+    }
+    let optional = parameters(uri, "include").next().is_some();
     for check in checks.iter().chain(optional.then_some(&Check::Caches)) {
         if parameters(uri, "exclude").any(|excluded| excluded == check.name()) {
             continue;
@@ -207,4 +211,30 @@ fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
 /// Returns the response to methods other than `GET` on read-only paths.
 pub fn only_get() -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "Method Not Allowed\n").into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_awaits_only_a_cache_that_another_replica_has_loaded() {
+        let awaits = |kind, current: &[u64], absent: &[u64]| {
+            let group = Health {
+                id: 2,
+                kind,
+                name: String::new(),
+                state: GroupState::UnderReplicated,
+                wanted: 3,
+                current: current.into(),
+                absent: absent.into(),
+                tolerance: None,
+            };
+            is_behind_another(&group, 1)
+        };
+        assert!(awaits(GroupKind::Cache, &[2], &[1, 3]));
+        assert!(!awaits(GroupKind::Cache, &[], &[1, 2, 3]));
+        assert!(!awaits(GroupKind::Cache, &[2], &[3, 4]));
+        assert!(!awaits(GroupKind::Keyspace, &[2], &[1, 3]));
+    }
 }

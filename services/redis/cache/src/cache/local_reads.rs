@@ -20,8 +20,6 @@ pub(super) struct LocalReads {
     marks: [Option<Mark>; 2],
     requested_ms: Option<u64>,
     is_requesting: bool,
-    /// The offset at which the settings and the users were last read.
-    system_offset: u64,
 }
 
 impl LocalReads {
@@ -59,7 +57,7 @@ impl<R: Rules> Cache<R> {
         }
         let conditions = self.conditions(false)?;
         let offset = self.replay.offset;
-        if core::mem::replace(&mut self.local_reads.system_offset, offset) != offset {
+        if self.engine.table_mut().take_system_change() {
             self.engine.read_system();
         }
         self.engine.run_locally(call, conditions, &mut |bound_ms| {

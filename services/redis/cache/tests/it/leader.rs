@@ -5,6 +5,7 @@ use quorate_cache::{Address, Cache, Call, Chunk, Clock, Event, Input, Limits, Ma
 use quorate_commands::{ClientId, LocalCall, Origin, Response, UnixTime, new_session};
 use quorate_protocol::codec::Reader;
 use quorate_resp::encode_request;
+use quorate_table::{BatchWriter, Edit, Mutation, SYSTEM, Table};
 
 struct Leader {
     cache: Cache,
@@ -175,4 +176,16 @@ fn a_deposed_leader_answers_bounded_reads_once_its_table_has_reached_a_recent_ma
     replica.commit();
     assert_eq!(read(&mut replica, 109), (Some(":1\r\n".into()), 1));
     assert_eq!(read(&mut replica, 110), (None, 0));
+}
+
+#[test]
+fn only_changes_of_the_hidden_database_make_a_follower_read_it_again() {
+    let mut follower = Table::new([0, 0]);
+    assert!(follower.take_system_change());
+    for db in [0, SYSTEM, 0] {
+        let mut batch = BatchWriter::default();
+        batch.push(Mutation::Edit { db, key: b"users", edit: Edit::RemoveField(b"old") });
+        follower.replay(&batch.take()).expect("a batch");
+        assert_eq!(follower.take_system_change(), db == SYSTEM);
+    }
 }

@@ -33,9 +33,9 @@ pub(super) static COMMANDS: &[Command] = &[
 ];
 
 static SLOWLOG: &[Command] = &[
-    query("slowlog|get", -2, list_slow),
-    query("slowlog|len", 2, count_slow),
-    server("slowlog|reset", 2, ADMIN | NO_SCRIPT, reset_slow),
+    server("slowlog|get", -2, ADMIN | REPEATABLE | REVERSIBLE, list_slow),
+    server("slowlog|len", 2, ADMIN | REPEATABLE | REVERSIBLE, count_slow),
+    server("slowlog|reset", 2, ADMIN, reset_slow),
     help("slowlog|help"),
 ];
 

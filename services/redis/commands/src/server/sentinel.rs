@@ -93,9 +93,13 @@ fn master(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) ->
 fn replicas(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
     let facts = facts(engine, args)?;
     let port = facts.address.1.to_string();
-    let more = [["master-link-status", "ok"], ["master-host", &facts.address.0], ["master-port", &port]];
     reply.array(facts.replicas.len());
-    facts.replicas.iter().for_each(|address| describe(&text(address), address, "slave", &more, reply));
+    for address in &facts.replicas {
+        let is_down = facts.unreachable.contains(address);
+        let (flags, link) = if is_down { ("s_down,slave,disconnected", "err") } else { ("slave", "ok") };
+        let more = [["master-link-status", link], ["master-host", &facts.address.0], ["master-port", &port]];
+        describe(&text(address), address, flags, &more, reply);
+    }
     Ok(())
 }
 

@@ -64,10 +64,6 @@ impl Selector {
         self.allows_by_default && self.commands.is_empty() && self.has_all_keys() && self.has_all_channels()
     }
 
-    pub fn has_any_command(&self) -> bool {
-        self.allows_by_default || self.commands.iter().any(|rule| rule.1)
-    }
-
     pub fn apply(&mut self, rule: &[u8], check: NameCheck) -> Applied {
         match (&*keyword(rule), rule) {
             _ if rule.iter().any(is_separator) => return Err(BAD_SYNTAX),

@@ -99,3 +99,21 @@ fn sentinel_knows_no_other_master() {
         assert!(driver.ask(OPERATOR, &format!("SENTINEL {query} other")).contains("No such master"));
     }
 }
+
+#[test]
+fn a_follower_describes_the_server_only_without_a_leader() {
+    let mut driver = configured("reads any requirepass ''");
+    for line in ["INFO", "ROLE", "COMMAND", "COMMAND DOCS get"] {
+        assert_eq!(offer(&mut driver, true, line), "");
+        assert!(offer(&mut driver, false, line).starts_with(['$', '*']), "{line}");
+    }
+    assert!(offer(&mut driver, false, "INFO").contains("quorate_leader: "));
+}
+
+#[test]
+fn a_follower_counts_a_hyperloglog_without_caching_the_count() {
+    let mut driver = configured("reads any requirepass ''");
+    driver.ask(OPERATOR, "PFADD log a b c");
+    commit(&mut driver);
+    assert_eq!(offer(&mut driver, true, "PFCOUNT log"), ":3");
+}

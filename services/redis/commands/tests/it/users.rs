@@ -51,14 +51,16 @@ fn clients_that_lose_their_user_or_channel_are_closed() {
 }
 
 #[test]
-fn an_operator_recovers_the_default_user() {
-    for (rules, reply) in [("off", "nil"), ("reset", "nil"), ("off -get", "-NOPERM")] {
+fn a_new_password_does_not_enable_the_default_user() {
+    for rules in ["off", "reset"] {
         let (mut driver, [a, b, _]) = three_clients();
+        driver.ask(a, "ACL SETUSER admin on >secret +@all");
+        driver.ask(a, "AUTH admin secret");
         driver.ask(a, &format!("ACL SETUSER default {rules}"));
-        assert!(driver.ask(b, "GET k").starts_with("-NOAUTH"));
-        driver.ask(OPERATOR, "CONFIG SET requirepass new");
-        assert_eq!(driver.ask(b, "AUTH new"), "OK");
-        assert!(driver.ask(b, "GET k").starts_with(reply));
+        for client in [a, OPERATOR] {
+            assert_eq!(driver.ask(client, "CONFIG SET requirepass new"), "OK");
+            assert!(driver.ask(b, "AUTH new").starts_with("-WRONGPASS"));
+        }
     }
 }
 

@@ -118,7 +118,7 @@ mod tests {
             Message::Request { group: 1, client: 2, attachment: 3, request: Request::Detach },
             Message::Response { group: 1, client: 2, attachment: 3, response: Response::Closed },
             Message::Piece { client: 1, bytes: "ab".into(), is_last: true },
-            Message::Health(Health { is_disk_full: true, listening: vec![(1, 6379)] }),
+            Message::Health(Health { is_disk_full: true, listening: vec![(1, 6379)], tables: vec![1] }),
             Message::Payload { payload: 1, bytes: "ab".into() },
             Message::Push { group: 1, client: 2, attachment: 3, payload: 4 },
             Message::Release { payload: 1 },

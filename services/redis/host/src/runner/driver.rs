@@ -3,6 +3,8 @@
 //! A panic in a cache costs only its table and its connections. Nothing that it has half done is proposed, so
 //! a new cache can be loaded from the journal.
 
+mod succession;
+
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
@@ -20,6 +22,7 @@ use crate::link::{LOCAL_LINK, Message};
 use crate::route::{Mail, Route, Target};
 use crate::shared::{Shared, secret_number};
 use crate::time::monotonic_ms;
+use succession::Succession;
 
 /// The most that all caches of a member have proposed and uncommitted. It bounds how long they delay other
 /// groups in the log. One cache gets at most half of it, and at least `MIN_WINDOW_BYTES`.
@@ -28,11 +31,6 @@ const MIN_WINDOW_BYTES: usize = 16 << 10;
 
 /// How long a turn loads, before other inputs are served.
 const LOADING_TURN_MS: u64 = 10;
-
-/// How long a replica leads without a table before it transfers the leadership. The time doubles with each
-/// transfer, because the other replicas may be loading, too.
-const TRANSFER_DELAY_MS: u64 = 300;
-const MAX_DOUBLINGS: usize = 5;
 
 /// A replica that has resigned serves again if it still leads the group after this time.
 const RESIGNATION_MS: u64 = 1_000;
@@ -73,8 +71,10 @@ pub struct Driver {
     /// This cache's part of [`Shared::proposed_bytes`].
     proposed_bytes: usize,
     is_damaged: bool,
-    transfer_ms: Option<u64>,
-    transfers: usize,
+    /// While this is false, the cache's first read of the journal stays unanswered, so it replays nothing.
+    wants_table: bool,
+    is_table_reported: bool,
+    succession: Succession,
     /// The last round in which the cache has resigned, and the time at which it takes that back.
     resigned: Option<u64>,
     resume_ms: Option<u64>,
@@ -105,8 +105,9 @@ impl Driver {
             turn_ms: 0,
             proposed_bytes: 0,
             is_damaged: false,
-            transfer_ms: None,
-            transfers: 0,
+            wants_table: !route.is_witness(shared.cluster.member()),
+            is_table_reported: false,
+            succession: Succession::default(),
             resigned: None,
             resume_ms: None,
         }
@@ -142,7 +143,7 @@ impl Driver {
         let Some(inputs) = self.journal.inbox.take(may_take_long) else { return Next::LongTurn };
         inputs.into_iter().for_each(|input| self.step(input));
         self.resign_if_leaving();
-        if may_take_long {
+        if may_take_long && self.wants_table {
             self.load();
         }
         self.run(Cache::flush);
@@ -152,10 +153,11 @@ impl Driver {
         }
         let uncommitted_bytes = self.cache.uncommitted_bytes();
         self.set_proposed(self.round.map_or(0, |_| uncommitted_bytes.min(MAX_PROPOSED_BYTES / 2)));
-        self.transfer_without_table();
-        let until_ms = self.cache.wake_ms().into_iter().chain(self.transfer_ms).chain(self.resume_ms).min();
+        let has_spare_table = self.manage_table(may_take_long);
+        let until_ms =
+            self.cache.wake_ms().into_iter().chain(self.succession.due_ms).chain(self.resume_ms).min();
         self.turn_ms = until_ms.unwrap_or(u64::MAX);
-        match self.has_long_work() {
+        match has_spare_table || self.has_long_work() {
             true => Next::LongTurn,
             false => Next::Wait { until_ms, is_following: self.round.is_none() && uncommitted_bytes == 0 },
         }
@@ -173,12 +175,13 @@ impl Driver {
     pub fn stop(mut self) {
         self.set_round(None);
         self.set_proposed(0);
+        self.report_table(false);
         self.reset_clients();
         spawn_blocking(move || drop(self.cache));
     }
 
     fn has_long_work(&self) -> bool {
-        self.reading.is_some() || self.cache.has_slow_call()
+        self.wants_table && self.reading.is_some() || self.cache.has_slow_call()
     }
 
     fn step(&mut self, input: Input) {
@@ -295,6 +298,7 @@ impl Driver {
         if std::mem::replace(&mut self.round, round) != round
             && let Some(runner) = self.runner.upgrade()
         {
+            self.succession = Succession::default();
             self.route.set_claim(self.shared.cluster.member(), round, Target::Local(runner));
             self.shared.broadcast(&Message::Claim { group: self.route.group, round });
         }
@@ -336,30 +340,6 @@ impl Driver {
             self.resume_ms = Some(monotonic_ms() + RESIGNATION_MS);
             self.journal.replica().orderer().transfer_leadership(successor);
         }
-    }
-
-    /// Offers the leadership to the other replicas in turn, as long as this one cannot serve.
-    fn transfer_without_table(&mut self) {
-        let has_table = self.cache.is_loaded() && !self.is_damaged;
-        if has_table {
-            self.transfers = 0;
-        }
-        if has_table || self.round.is_none() {
-            self.transfer_ms = None;
-            return;
-        }
-        let now_ms = monotonic_ms();
-        if self.transfer_ms.take_if(|at_ms| now_ms >= *at_ms).is_some() {
-            let replica = self.journal.replica();
-            let peers = &replica.node.peers;
-            let mut others = replica.view.replicas();
-            others.retain(|peer| peers.is_connected(*peer) && !peers.is_silent(*peer));
-            if let Some(peer) = others.iter().nth(self.transfers % others.len().max(1)) {
-                replica.orderer().transfer_leadership(*peer);
-            }
-            self.transfers += 1;
-        }
-        self.transfer_ms.get_or_insert(now_ms + (TRANSFER_DELAY_MS << self.transfers.min(MAX_DOUBLINGS)));
     }
 
     fn reset_clients(&self) {

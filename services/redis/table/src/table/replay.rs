@@ -21,6 +21,11 @@ impl Table {
         self.held = None;
     }
 
+    /// Returns true if the table is new, or if replay has changed the hidden database since the last call.
+    pub fn take_system_change(&mut self) -> bool {
+        core::mem::take(&mut self.has_system_changed)
+    }
+
     /// Applies a batch without logging it or keeping before-images. No write may be uncommitted.
     ///
     /// # Errors
@@ -28,6 +33,8 @@ impl Table {
     pub fn replay(&mut self, batch: &[u8]) -> Result<(), Malformed> {
         let mut reader = BatchReader::new(batch);
         while let Some(mutation) = reader.read()? {
+            self.has_system_changed |= self.loading
+                || matches!(mutation, Mutation::Edit { db: SYSTEM, .. } | Mutation::Flush(SYSTEM));
             match (mutation, &mut self.held) {
                 (Mutation::BeginRewrite | Mutation::Copies { .. }, _) if !self.loading => {}
                 (Mutation::BeginRewrite, _) => {
