@@ -46,7 +46,8 @@ pub(super) fn open(engine: &mut Engine, client: &mut Client, args: Args, reply: 
 pub(super) fn step(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     check_operator(client).and(engine.db.spend(usize::MAX))?;
     let db = &mut engine.db;
-    if engine.settings.durability == Durability::None && db.import_field(EPOCH) != engine.epoch.to_le_bytes() {
+    if engine.settings.durability == Durability::None && db.import_field(EPOCH) != engine.epoch.to_le_bytes()
+    {
         return Err("ERR the cache has lost its keys in a failover, since its durability is none".into());
     }
     let done = parse_integer(db.import_field(STEP)).filter(|_| db.import_field(ATTEMPT) == args[2]);
