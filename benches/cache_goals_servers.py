@@ -157,9 +157,6 @@ class Cluster(cache_jobs.Quorate):
         self.ports = self.until(lambda: self.create("bench", self.memory), "the cache")
         cache_jobs.Cache.prepare(self)
 
-    def leader(self) -> int:
-        return self.ports.index(self.until(lambda: info(self.ports[0], "tcp_port"), "a leader"))
-
     def metric(self, at: int, name: str) -> float:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.client_ports[at], timeout=30)) as connection:
             connection.request("GET", "/metrics")

@@ -136,7 +136,7 @@ class Probe:
         numbers = itertools.count()
         while not stop.wait(0.01):
             with contextlib.suppress(OSError), Link(port) as link:
-                while not stop.wait(0.005):
+                while not stop.wait(0.025):
                     number = next(numbers)
                     link.call("RPUSH", self.key, number)
                     self.numbers.append(number)

@@ -134,7 +134,8 @@ def celery_jobs(role: str) -> None:
             try:
                 report.delay(job)
                 break
-            except (OperationalError, RedisError) as error:
+            # Kombu can raise AttributeError while it reconnects.
+            except (OperationalError, RedisError, AttributeError) as error:
                 print(error, file=sys.stderr)
                 time.sleep(0.1)
         os.write(1, job.encode())
