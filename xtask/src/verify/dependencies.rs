@@ -52,7 +52,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("resp", &[]),
     ("table", &["protocol"]),
     ("rdb", &["table"]),
-    ("commands", &["protocol", "rdb", "resp", "table"]),
+    ("algorithms", &[]),
+    ("commands", &["algorithms", "protocol", "rdb", "resp", "table"]),
     ("scripts", &["commands", "resp"]),
     ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
     (
@@ -188,7 +189,7 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 19] = [
+const PURE: [&str; 20] = [
     "protocol",
     "synod",
     "raft",
@@ -207,6 +208,7 @@ const PURE: [&str; 19] = [
     "resp",
     "table",
     "rdb",
+    "algorithms",
     "commands",
     "cache",
 ];
@@ -216,7 +218,7 @@ const PURE: [&str; 19] = [
 const EXPORTING: &str = "web";
 
 /// Libraries that pure crates may use.
-const PURE_LIBRARIES: [&str; 4] = ["bytes", "hashbrown", "sha2", "siphasher"];
+const PURE_LIBRARIES: [&str; 5] = ["bytes", "hashbrown", "libm", "sha2", "siphasher"];
 
 /// Pairs of a consensus protocol's crate and the files that may use it. No other file outside that crate may.
 const PROTOCOLS: [(&str, &[&str]); 3] = [

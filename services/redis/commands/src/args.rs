@@ -3,11 +3,11 @@
 use alloc::format;
 use core::ops::{Deref, RangeInclusive};
 
+use quorate_algorithms::float::{LongDouble, parse_double};
 use quorate_resp::parse_integer;
 use quorate_table::{DATABASES, Db};
 
 use crate::error::{Error, Result, SYNTAX};
-use crate::float::{LongDouble, parse_double};
 
 pub(crate) const NOT_INTEGER: Error = Error::text("ERR value is not an integer or out of range");
 pub(crate) const NOT_FLOAT: Error = Error::text("ERR value is not a valid float");

@@ -58,6 +58,10 @@ pub(crate) enum Keys {
     },
     /// The first half of the words after `STREAMS`.
     Streams,
+    /// The first word, and the target of the last `STORE` among the options of `SORT`.
+    Sort,
+    /// The first word, and the targets of `STORE` and `STOREDIST` among the options of `GEORADIUS`.
+    Radius,
     /// There are no keys, but clients route by the channels from position 1 to this one.
     ShardChannels(i8),
 }
@@ -149,6 +153,14 @@ impl Command {
                 let count = count.filter(|count| *count <= args.len() - first).unwrap_or(0);
                 has_target.then_some(1).into_iter().chain(first..first + count).for_each(visit);
             }
+            Keys::Sort => [1].into_iter().chain(sort_target(args)).for_each(visit),
+            Keys::Radius => {
+                visit(1);
+                let mut rest = 5..args.len();
+                while rest.any(|at| matches!(&*keyword(args[at]), b"store" | b"storedist")) {
+                    rest.next().into_iter().for_each(&mut *visit);
+                }
+            }
             Keys::Streams => {
                 let mut at = 1;
                 while let Some(word) = args.get(at) {
@@ -162,4 +174,21 @@ impl Command {
             }
         }
     }
+}
+
+fn sort_target(args: Args) -> Option<usize> {
+    let mut target = None;
+    let mut at = 2;
+    while at + 1 < args.len() {
+        at += match &*keyword(args[at]) {
+            b"store" => {
+                target = Some(at + 1);
+                2
+            }
+            b"by" | b"get" => 2,
+            b"limit" => 3,
+            _ => 1,
+        };
+    }
+    target
 }

@@ -1,10 +1,13 @@
 //! The commands that see only a database.
 
 mod algebra;
+mod bitmaps;
 mod collection;
 mod databases;
 mod expiry;
+mod geo;
 mod hashes;
+mod hyperloglogs;
 mod keys;
 mod lcs;
 mod lists;
@@ -23,6 +26,7 @@ use crate::command::Group;
 pub(crate) static GROUPS: &[Group] = &[
     ("string", strings::COMMANDS),
     ("string", lcs::COMMANDS),
+    ("bitmap", bitmaps::COMMANDS),
     ("stream", streams::COMMANDS),
     ("list", lists::COMMANDS),
     ("hash", hashes::COMMANDS),
@@ -31,6 +35,8 @@ pub(crate) static GROUPS: &[Group] = &[
     ("sortedset", sorted_sets::COMMANDS),
     ("sortedset", sorted_ranges::COMMANDS),
     ("sortedset", algebra::SORTED_SET_COMMANDS),
+    ("hyperloglog", hyperloglogs::COMMANDS),
+    ("geo", geo::COMMANDS),
     ("keyspace", keys::COMMANDS),
     ("keyspace", databases::COMMANDS),
     ("keyspace", payloads::COMMANDS),

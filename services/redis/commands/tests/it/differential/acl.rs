@@ -59,7 +59,10 @@ fn rules_allow_what_they_allow_in_redis() {
     let mut compare = |line: &str, words: &Request| {
         let request = Request([Request::new(line).0, words.0.clone()].concat());
         let replies = [subject.call(0, &request), oracle.call(0, &request)].map(|reply| show(&reply));
-        if replies[0] != replies[1] {
+        // Redis checks no key at all if it cannot find all of them, as in `PFMERGE` without a source.
+        let get_keys = || Request([Request::new("COMMAND GETKEYS").0, words.0.clone()].concat());
+        let is_stricter = replies[0].ends_with(" key'") && replies[1] == "OK";
+        if replies[0] != replies[1] && !(is_stricter && show(&oracle.call(0, &get_keys())).starts_with('-')) {
             findings.entry(words.word(0).to_lowercase()).or_insert(format!("{request}: {replies:?}"));
         }
     };

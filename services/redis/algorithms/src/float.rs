@@ -45,14 +45,14 @@ fn shift_rounding(value: u128, shift: i32) -> u128 {
     }
 }
 
-pub(crate) struct ParsedDouble {
+pub struct ParsedDouble {
     pub value: f64,
     /// The value has become neither infinite nor zero by rounding.
     pub is_in_range: bool,
 }
 
 /// Parses a whole text like `strtod`, except that it takes neither leading spaces nor NaN.
-pub(crate) fn parse_double(text: &[u8]) -> Option<ParsedDouble> {
+pub fn parse_double(text: &[u8]) -> Option<ParsedDouble> {
     let literal = Literal::parse(text)?;
     let value: f64 = if literal.radix == 16 {
         let (mantissa, exponent) = (text.len() <= MAX_TEXT_BYTES).then(|| literal.to_binary())?;
@@ -68,7 +68,7 @@ pub(crate) fn parse_double(text: &[u8]) -> Option<ParsedDouble> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LongDouble {
+pub struct LongDouble {
     is_negative: bool,
     mantissa: u64,
     exponent: i32,

@@ -3,15 +3,14 @@
 //! After a mismatch only the last star takes more of the text, so the cost is never exponential. A limit of
 //! steps keeps it linear in the length of the text, whatever the pattern is.
 
-use crate::error::{Error, Result};
-
 const BASE_STEPS: usize = 4096;
 const STEPS_PER_BYTE: usize = 128;
 
-const TOO_COSTLY: Error = Error::text("ERR the pattern takes too many steps to match");
+#[derive(Debug, PartialEq, Eq)]
+pub struct TooCostly;
 
 /// Returns true if the pattern matches the whole text. Adds the steps that this took to `steps`.
-pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Result<bool> {
+pub fn matches(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Result<bool, TooCostly> {
     if text.is_empty() {
         return Ok(matches!(pattern, b"" | b"*"));
     }
@@ -40,7 +39,7 @@ pub(crate) fn matches(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) ->
             }
         }
     }
-    Err(TOO_COSTLY)
+    Err(TooCostly)
 }
 
 /// Returns whether the first element of a pattern matches a byte, and the length of that element.

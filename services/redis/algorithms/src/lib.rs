@@ -1,0 +1,13 @@
+//! The computations whose results clients can compare with those of Redis.
+//!
+//! They work on plain bytes and numbers, and know nothing of keys or replies. None uses the system's C
+//! library, so their results are the same on every machine.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+pub mod float;
+pub mod geo;
+pub mod glob;
+pub mod hyperloglog;
