@@ -8,7 +8,7 @@ use quorate_resp::Frame;
 
 use super::canonical::agree;
 use super::draw::{Sequence, Step};
-use super::exceptions::{Excuse, differ_in_negative_zero};
+use super::exceptions::{Excuse, differ_in_negative_zero, may_only_lengthen};
 use super::frames::{blank, is_error, items, items_mut, leaves, text};
 use super::request::{Method, Request};
 use super::servers::Server;
@@ -36,6 +36,8 @@ pub struct Pair<'a> {
     pub successes: BTreeMap<String, usize>,
     began_ms: u64,
     client: usize,
+    /// The sequence has had a request that may trip only our `WATCH`.
+    may_abort_alone: bool,
     /// The events of the current step that have been taken from the oracle already.
     events: Vec<Frame>,
 }
@@ -53,6 +55,7 @@ impl<'a> Pair<'a> {
             successes: BTreeMap::new(),
             began_ms: 0,
             client: 0,
+            may_abort_alone: false,
             events: Vec::new(),
         }
     }
@@ -74,6 +77,7 @@ impl<'a> Pair<'a> {
 
     fn run(&mut self, sequence: &Sequence) -> Outcome {
         self.events.clear();
+        self.may_abort_alone = false;
         self.client = LISTENER;
         // The moment of `expired` is not determined. Valkey's events are not the goal.
         if self.excuse.is_none() {
@@ -110,6 +114,7 @@ impl<'a> Pair<'a> {
                 }
                 Method::StreamChoice => self.follow_stream(request),
             };
+            self.may_abort_alone |= may_only_lengthen(request);
             has_failed |= is_error(&replies[1]) || items(&replies[1]).iter().any(is_error);
             match &replies[1] {
                 Frame::Status(status) if status == b"QUEUED" => queued.push(request),
@@ -182,7 +187,8 @@ impl<'a> Pair<'a> {
             texts.each_ref().map(|it| it.chars().skip(common.saturating_sub(before)).take(len).collect())
         };
         let [ours, theirs] = near(20, 100);
-        let is_known = differ_in_negative_zero(request, &texts);
+        let is_aborted = request.name() == "exec" && matches!(texts[0].as_str(), "nil" | "*nil");
+        let is_known = is_aborted && self.may_abort_alone || differ_in_negative_zero(request, &texts);
         if is_known || self.excuse.is_some_and(|excuse| excuse(request, &ours, &theirs)) {
             return Err(Stop::Excused);
         }
@@ -257,7 +263,7 @@ impl<'a> Pair<'a> {
                 rounding.0.extend([a.round().to_string(), text(member)]);
             }
         }
-        self.call_oracle(&rounding);
+        self.both(&rounding);
         replies
     }
 
