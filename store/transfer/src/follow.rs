@@ -32,7 +32,7 @@ pub async fn follow(
     let cache = target.info().await?;
     if !replaces && cache.keys() > 0 {
         return Err(failure(
-            "the cache is not empty; `quorate cache follow --replace` deletes its keys first",
+            "the cache is not empty; `quorate cache follow --replace` deletes its keys and functions first",
         ));
     }
     let mut link = source.connect()?;

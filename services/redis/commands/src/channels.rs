@@ -98,7 +98,7 @@ impl Message {
 impl Database {
     /// Publishes a message, unless the command is rolled back later. Returns the number of its receivers.
     pub fn publish(&mut self, topic: Topic, channel: &[u8], payload: &[u8]) -> Result<usize> {
-        let messages = self.messages(topic, channel, payload)?;
+        let messages = self.messages(topic, channel, payload, false)?;
         let count = messages.iter().map(|(_, receivers)| receivers.len()).sum();
         self.has_published = true;
         self.effects.extend(messages.into_iter().map(|(message, ids)| Effect::Published(message, ids)));
@@ -111,7 +111,9 @@ impl Database {
         topic: Topic,
         channel: &[u8],
         payload: &[u8],
+        is_event: bool,
     ) -> Result<Vec<(Message, Vec<ClientId>)>> {
+        let mut work = 0;
         let mut messages = Vec::new();
         let mut published_bytes = self.published_bytes;
         let mut send = |words: &[&[u8]], receivers: &BTreeSet<ClientId>| -> Result {
@@ -130,12 +132,19 @@ impl Database {
             send(&[if is_sharded { b"smessage" } else { b"message" }, channel, payload], receivers)?;
         }
         for (pattern, receivers) in self.channels.of(Topic::Pattern).iter().take_while(|_| !is_sharded) {
-            match self.spend(1).and_then(|()| self.matches(pattern, channel)) {
+            if is_event && work >= self.event_budget {
+                self.event_budget = 0;
+                return Err(Error::Slow);
+            }
+            match self.spend(1).and_then(|()| self.matches_counting(pattern, channel, &mut work)) {
                 Ok(true) => send(&[b"pmessage", pattern, channel, payload], receivers)?,
                 Err(Error::Slow) => return Err(Error::Slow),
                 // A subscriber whose pattern is too costly must not make the publishers fail.
                 _ => {}
             }
+        }
+        if is_event {
+            self.event_budget = self.event_budget.saturating_sub(work);
         }
         self.published_bytes = published_bytes;
         Ok(messages)

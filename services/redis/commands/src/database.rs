@@ -30,6 +30,16 @@ pub(crate) const QUICK_WORK: usize = 16_000;
 const BYTES_PER_WORK: usize = 256;
 const GLOB_STEPS_PER_WORK: usize = 32;
 
+/// The work of matching the events of a quick call, and of a slow one, with the subscribers' patterns.
+const QUICK_EVENT_WORK: usize = 64 * QUICK_WORK;
+const SLOW_EVENT_WORK: usize = 64 * QUICK_EVENT_WORK;
+
+/// Up to this length, looking a key up counts as part of the work on an element.
+pub(crate) const LONG_KEY_BYTES: usize = 1024;
+
+/// The limit on the length of a long key times the number of its edits.
+const MAX_LOOKUP_BYTES: usize = 1 << 30;
+
 /// A reply may always have this size, however small the cache is.
 const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
@@ -95,6 +105,8 @@ pub(crate) struct Database {
     pub author: Option<ClientId>,
     /// The memory of the messages that the current call has published.
     pub published_bytes: usize,
+    /// The work that the current call has left for matching its events with patterns.
+    pub event_budget: usize,
     /// A message has been published in this epoch, whether or not anybody received it.
     pub has_published: bool,
     pub effects: Vec<Effect>,
@@ -126,6 +138,7 @@ impl Database {
             trackers: Trackers::default(),
             author: None,
             published_bytes: 0,
+            event_budget: QUICK_EVENT_WORK,
             has_published: false,
             effects: Vec::new(),
             counters: Counters::default(),
@@ -144,6 +157,7 @@ impl Database {
         }
         self.needs = 0;
         self.published_bytes = 0;
+        self.event_budget = if conditions.may_take_long { SLOW_EVENT_WORK } else { QUICK_EVENT_WORK };
         self.script_deadline_us.take();
         self.work.set(0);
     }
@@ -171,11 +185,26 @@ impl Database {
         self.spend(bytes / BYTES_PER_WORK)
     }
 
+    /// Announces this many edits of one key, each of which looks the key up.
+    pub fn spend_lookups(&self, key: &[u8], edits: usize) -> Result {
+        match key.len().saturating_mul(edits) {
+            _ if key.len() <= LONG_KEY_BYTES => Ok(()),
+            bytes @ ..=MAX_LOOKUP_BYTES => self.spend_bytes(bytes),
+            _ => Err("ERR the key is too long for so many elements".into()),
+        }
+    }
+
     /// Matches a pattern, and [spends](Self::spend) the work.
     pub fn matches(&self, pattern: &[u8], text: &[u8]) -> Result<bool> {
+        self.matches_counting(pattern, text, &mut 0)
+    }
+
+    /// The same, and adds the work to a total.
+    pub fn matches_counting(&self, pattern: &[u8], text: &[u8], work: &mut usize) -> Result<bool> {
         let mut steps = 0;
         self.spend(text.len() / GLOB_STEPS_PER_WORK)?;
         let is_match = glob::matches(pattern, text, &mut steps);
+        *work += 1 + (text.len() + steps) / GLOB_STEPS_PER_WORK;
         self.spend(steps / GLOB_STEPS_PER_WORK)?;
         is_match.map_err(|_| "ERR the pattern takes too many steps to match".into())
     }
@@ -256,7 +285,7 @@ impl Database {
         }
     }
 
-    fn has_room_for_effect(&mut self, key: &[u8]) -> bool {
+    pub fn has_room_for_effect(&mut self, key: &[u8]) -> bool {
         self.published_bytes += size_of::<Effect>() + key.len();
         self.published_bytes <= self.reply_limit()
     }

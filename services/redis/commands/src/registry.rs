@@ -99,7 +99,8 @@ pub(crate) fn categories(command: &Command) -> impl Iterator<Item = &'static str
         if subject == "connection" { "" } else { flagged(BLOCKING, "blocking") },
         flagged(ADMIN | DANGEROUS, "dangerous"),
     ];
-    names.into_iter().filter(|name| !name.is_empty())
+    let more: &[_] = if matches!(command.name, "sort" | "sort_ro") { &["set", "sortedset"] } else { &[] };
+    names.into_iter().chain(more.iter().copied()).filter(|name| !name.is_empty())
 }
 
 /// Returns the subcommand `HELP`, which lists the subcommands of its container.

@@ -180,7 +180,7 @@ impl Output<'_> {
         self.id(stream.last_id());
         self.id(stream.nth(0).map_or(StreamId::MIN, |(id, _)| id));
         self.id(stream.max_deleted_id());
-        self.number(stream.entries_added());
+        self.number(stream.entries_added().min(i64::MAX as u64));
         self.count(stream.groups().len());
         stream.groups().for_each(|group| self.group(group));
     }

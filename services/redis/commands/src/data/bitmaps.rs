@@ -121,6 +121,7 @@ impl Field {
 /// Replies once for each operation. The string first grows to hold all fields that are to be written.
 fn operate(db: &mut Database, key: &[u8], operations: &[Operation], reply: &mut Reply) -> Result {
     db.spend(operations.len() * WRITE_WORK)?;
+    db.spend_lookups(key, operations.len())?;
     let len = db.string(key)?.map(Text::len);
     let written = operations.iter().filter(|(_, action, _)| *action != Action::Get);
     let end = written.map(|(field, ..)| field.bytes().end).max().unwrap_or(0);

@@ -254,7 +254,8 @@ impl NewSet {
     }
 
     /// Replaces a key, or deletes it if there are no members, and replies with their number.
-    pub fn store(self, db: &mut Database, key: &[u8], event: &str, reply: &mut Reply) {
+    pub fn store(self, db: &mut Database, key: &[u8], event: &str, reply: &mut Reply) -> Result {
+        db.spend_lookups(key, self.members.len())?;
         reply.count(self.members.len());
         if !self.members.is_empty() {
             db.write(key, Edit::Create(self.kind));
@@ -268,5 +269,6 @@ impl NewSet {
                 _ => db.write(key, Edit::SetScore { member: &member, score }),
             }
         }
+        Ok(())
     }
 }

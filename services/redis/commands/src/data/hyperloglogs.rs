@@ -1,5 +1,6 @@
 //! HyperLogLogs, which are strings. A command changes a copy, and writes only the bytes that differ.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -40,6 +41,8 @@ fn load(db: &Database, key: &[u8]) -> Result<HyperLogLog> {
 }
 
 fn union(db: &Database, keys: Args) -> Result<Union> {
+    let mut seen = BTreeSet::new();
+    let keys = Vec::from_iter(keys.iter().filter(|key| seen.insert(**key)));
     db.spend(keys.len() * PASS_WORK)?;
     keys.iter().try_fold(Union::default(), |union, key| Ok(union.with(&load(db, key)?)?))
 }

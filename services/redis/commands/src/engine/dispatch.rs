@@ -13,7 +13,7 @@ use crate::command::flags::{
 };
 use crate::command::{Args, Command, Handler};
 use crate::contract::Postponed;
-use crate::database::Class;
+use crate::database::{Class, Database, LONG_KEY_BYTES, QUICK_WORK};
 use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
 use crate::server::transaction::queued_flags;
@@ -51,6 +51,20 @@ fn consumes_many(command: &Command, args: Args) -> bool {
         "lmpop" | "blmpop" | "zmpop" | "bzmpop" | "xreadgroup" | "xclaim" | "xautoclaim" => true,
         _ => false,
     }
+}
+
+/// Each edit looks its key up, so a write of many elements to a long key is not quick.
+fn spend_on_arguments(db: &Database, command: &Command, args: Args) -> Result {
+    db.spend(args.len())?;
+    if !command.has(WRITE) || args.iter().all(|arg| arg.len() <= LONG_KEY_BYTES) {
+        return Ok(());
+    }
+    let mut keys = Vec::new();
+    command.for_each_key(args, &mut |at| keys.push(args[at]));
+    if let [key] = keys[..] {
+        db.spend_lookups(key, args.len() - 2)?;
+    }
+    if keys.iter().any(|key| key.len() > LONG_KEY_BYTES) { db.spend(QUICK_WORK) } else { Ok(()) }
 }
 
 impl Engine {
@@ -145,7 +159,7 @@ impl Engine {
         reply: &mut Reply,
     ) -> Result {
         let db = &mut self.db;
-        db.spend(args.len())?;
+        spend_on_arguments(db, command, args)?;
         db.selected = client.profile.db;
         let touches = !command.has(NO_TOUCH) && (!client.profile.never_touches || command.name == "touch");
         db.author = Some(client.id);
@@ -189,11 +203,10 @@ impl Engine {
             }
             self.track_keys(client, command, args);
             self.feed_monitors(client, command, args);
-            let counters = &mut self.db.counters;
-            counters.commands += 1;
+            self.db.counters.commands += 1;
             if command.has(READ) {
-                counters.misses += lookups[0];
-                counters.hits += lookups[1];
+                self.db.counters.misses += lookups[0];
+                self.db.counters.hits += lookups[1];
             }
         }
         outcome
@@ -201,7 +214,7 @@ impl Engine {
 
     /// A script is tracked by the keys that it reads, and not by those that it declares.
     fn track_keys(&mut self, client: &Client, command: &Command, args: Args) {
-        let is_read = command.has(READ) && matches!(command.handler, Handler::Data(_));
+        let is_read = command.has(READ) && !matches!(command.name, "eval_ro" | "evalsha_ro" | "fcall_ro");
         if is_read && client.tracking.as_ref().is_some_and(|it| it.tracks_reads()) {
             command.for_each_key(args, &mut |at| self.db.track(args[at], client.id));
         }

@@ -30,6 +30,7 @@ impl Engine {
         }
         let mut broadcasts: BTreeMap<_, BTreeSet<Bytes>> = BTreeMap::new();
         let mut has_lost_events = false;
+        let mut has_room = true;
         for effect in take(&mut self.db.effects) {
             match effect {
                 Effect::Changed(key, author) => {
@@ -40,20 +41,24 @@ impl Engine {
                     if !self.db.trackers.clients().is_empty() {
                         let key = Bytes::from(key.1);
                         for prefix in self.db.trackers.prefixes_of(&key) {
-                            broadcasts.entry((prefix, author)).or_default().insert(key.clone());
+                            if has_room && broadcasts.entry((prefix, author)).or_default().insert(key.clone())
+                            {
+                                has_room = self.db.has_room_for_effect(&key);
+                            }
                         }
                         self.invalidate_key(key, author, woken);
                     }
                 }
                 Effect::Read(key, id) => self.track(key, id, woken),
-                Effect::Flushed => {
-                    self.db.trackers.forget_reads();
-                    self.invalidate(self.db.trackers.clients().keys().copied().collect(), &[], None, woken);
-                }
+                Effect::Flushed => self.invalidate_all(woken),
                 Effect::Published(message, receivers) => self.push(message, receivers, woken),
                 Effect::Notified(event) => has_lost_events = has_lost_events || !self.announce(event, woken),
                 Effect::EventLost => has_lost_events = true,
             }
+        }
+        if !has_room {
+            broadcasts.clear();
+            self.invalidate_all(woken);
         }
         for ((prefix, author), keys) in broadcasts {
             self.invalidate(
@@ -81,10 +86,10 @@ impl Engine {
         }
     }
 
-    /// Returns false if there is no room for the messages. It is too late to postpone the command.
+    /// Returns false if there is no room or time for the messages. It is too late to postpone the command.
     fn announce(&mut self, event: Event, woken: Option<&Client>) -> bool {
         let may_take_long = replace(&mut self.db.conditions.may_take_long, true);
-        let messages = self.db.messages(Topic::Channel, &event.channel, &event.payload);
+        let messages = self.db.messages(Topic::Channel, &event.channel, &event.payload, true);
         self.db.conditions.may_take_long = may_take_long;
         self.backlog.add(event);
         messages.map(|all| all.into_iter().for_each(|(message, ids)| self.push(message, ids, woken))).is_ok()
@@ -144,6 +149,11 @@ impl Engine {
             self.db.needs = self.db.table.position();
             self.invalidate_key(key, None, woken);
         }
+    }
+
+    fn invalidate_all(&mut self, woken: Option<&Client>) {
+        self.db.trackers.forget_reads();
+        self.invalidate(self.db.trackers.clients().keys().copied().collect(), &[], None, woken);
     }
 
     fn invalidate_key(&mut self, key: Bytes, author: Option<ClientId>, woken: Option<&Client>) {

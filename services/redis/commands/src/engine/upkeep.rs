@@ -69,8 +69,13 @@ impl Engine {
     fn delete_keys(&mut self, conditions: Conditions) {
         for (db, key) in self.db.table.expired(conditions.time.expiry_ms, ROUND_KEYS) {
             self.db.expire(db, &key);
+            // With many patterns, the events of a whole round would exceed the call's budget.
+            if self.db.has_worked_long() {
+                break;
+            }
         }
-        let is_evicting = (0..ROUND_KEYS).all(|_| self.must_shrink() && self.free_one());
+        let is_evicting = (0..ROUND_KEYS)
+            .all(|at| self.must_shrink() && (at > 0 && self.db.has_worked_long() || self.free_one()));
         let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();

@@ -39,6 +39,10 @@ pub(super) fn text<'a>(db: &'a Database, library: &[u8]) -> Option<&'a [u8]> {
     system_hash(&db.table, TEXTS)?.get(library)
 }
 
+pub(super) fn is_empty(db: &Database) -> bool {
+    system_hash(&db.table, TEXTS).is_none()
+}
+
 fn memory(db: &Database, key: &[u8]) -> usize {
     db.table.get(SYSTEM, key).map_or(0, |entry| entry.value.memory())
 }

@@ -134,10 +134,20 @@ fn flush(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> 
         return Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into());
     }
     engine.db.spend(usize::MAX)?;
-    catalog::clear(&mut engine.db);
-    engine.scripting.interpreter = None;
+    engine.flush_libraries();
     reply.ok();
     Ok(())
+}
+
+impl Engine {
+    pub(crate) fn has_libraries(&self) -> bool {
+        !catalog::is_empty(&self.db)
+    }
+
+    pub(crate) fn flush_libraries(&mut self) {
+        catalog::clear(&mut self.db);
+        self.scripting.interpreter = None;
+    }
 }
 
 fn list(db: &mut Database, args: Args, reply: &mut Reply) -> Result {

@@ -7,7 +7,7 @@ use quorate_resp::Reply;
 
 use crate::args::{is, keyword};
 use crate::command::flags::*;
-use crate::command::{Args, Command, Keys, container, data};
+use crate::command::{Args, Command, Keys, container, data, refused};
 use crate::database::Database;
 use crate::error::{Result, SYNTAX};
 use crate::registry::{by_full_name, categories, commands, help, look_up, subject};
@@ -36,6 +36,7 @@ static SUBCOMMANDS: &[Command] = &[
     data("command|list", -2, REPEATABLE, Keys::None, list),
     data("command|getkeys", -3, REPEATABLE, Keys::None, get_keys),
     data("command|docs", -2, REPEATABLE, Keys::None, docs),
+    refused("command|getkeysandflags", "keys have no flags here; use COMMAND GETKEYS or ACL DRYRUN"),
     help("command|help"),
 ];
 
@@ -48,12 +49,13 @@ fn describe(command: &Command, reply: &mut Reply) {
     reply.bulk(command.name.as_bytes());
     reply.integer(command.arity.into());
     let flags = FLAG_NAMES.iter().filter(|(flag, _)| command.has(*flag));
-    let has_movable_keys = matches!(command.keys, Keys::Counted { .. } | Keys::Streams);
+    let has_movable_keys =
+        matches!(command.keys, Keys::Counted { .. } | Keys::Streams | Keys::Sort | Keys::Radius);
     let flags = flags.map(|(_, name)| *name).chain(has_movable_keys.then_some("movablekeys"));
     reply.set(flags.clone().count());
     flags.for_each(|name| reply.status(name.as_bytes()));
     let positions = match command.keys {
-        Keys::Counted { has_target: true, .. } => [1; 3],
+        Keys::Counted { has_target: true, .. } | Keys::Sort | Keys::Radius => [1; 3],
         Keys::None | Keys::Counted { .. } | Keys::Streams => [0; 3],
         Keys::ShardChannels(last) => [1, last.into(), 1],
         Keys::Range(first, last, step) => [first.into(), last.into(), step.into()],

@@ -195,6 +195,7 @@ fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
 }
 
 fn store(db: &mut Database, key: &[u8], values: &[Vec<u8>]) -> Result {
+    db.spend_lookups(key, values.len())?;
     let replaced = db.get(key).map(Value::memory);
     let bytes: usize = values.iter().map(|value| value.len() + ELEMENT_OVERHEAD_BYTES).sum();
     db.reserve(bytes.saturating_sub(replaced.unwrap_or(0)))?;

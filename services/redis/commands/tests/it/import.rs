@@ -81,3 +81,19 @@ fn only_one_creation_sets_the_password() {
     assert_eq!(driver.engine.key_count(), 1);
     assert!(!driver.ask(OPERATOR, "SLOWLOG GET").contains("secret"));
 }
+
+#[test]
+fn replacing_invalidates_everything_and_removes_the_libraries() {
+    let load =
+        |name| format!("FUNCTION LOAD '#!lua name={name}\nredis.register_function([[f]], function() end)'");
+    let mut driver = Driver::new();
+    let client = driver.connect();
+    for line in ["HELLO 3", "CLIENT TRACKING ON", &load("old")] {
+        driver.ask(client, line);
+    }
+    assert!(driver.ask(OPERATOR, "TRANSFER OPEN a empty").contains("not empty"));
+    assert_eq!(driver.ask(OPERATOR, "TRANSFER OPEN a any"), "OK");
+    assert_eq!(show(&driver.pushes(client)[0]), ">['invalidate' nil]");
+    assert_eq!(step(&mut driver, "CLOSE a 1", &load("new")), "OK");
+    driver.assert_replicated();
+}

@@ -6,6 +6,7 @@ mod ceilings;
 mod collections;
 mod common;
 mod consistency;
+mod costs;
 mod diagnostics;
 mod differential;
 mod functions;

@@ -84,3 +84,36 @@ fn a_full_table_invalidates_each_key_that_it_forgets() {
     (0..200).for_each(|at| ask_all(&mut driver, b, &format!("SET {at:010000} v")));
     assert!(forgotten > 90 && forgotten + driver.pushes(a).len() == 200, "{forgotten}");
 }
+
+#[test]
+fn a_read_only_sort_is_tracked() {
+    let (mut driver, [a, b, _]) = three_clients();
+    ask_all(&mut driver, a, "HELLO 3; CLIENT TRACKING ON; SORT_RO l");
+    ask_all(&mut driver, b, "RPUSH l 1");
+    assert_eq!(show_all(&driver.pushes(a)), ">['invalidate' ['l']]");
+}
+
+#[test]
+fn expiry_waits_for_many_patterns_and_a_command_loses_its_events() {
+    let (mut driver, [a, b, _]) = three_clients();
+    (0..1000).for_each(|at| ask_all(&mut driver, b, &format!("SET {at} v PX 5")));
+    (0..2000).for_each(|at| ask_all(&mut driver, a, &format!("PSUBSCRIBE *:{at}")));
+    ask_all(&mut driver, b, "CONFIG SET notify-keyspace-events KA");
+    (0..200).for_each(|_| driver.advance(2000));
+    assert_eq!((driver.pushes(a).len(), driver.is_closed(a)), (1000, false));
+    ask_all(&mut driver, b, &format!("MSET{}", " k v".repeat(1000)));
+    assert!(driver.is_closed(a));
+}
+
+#[test]
+fn broadcasts_that_are_too_large_become_one_full_invalidation() {
+    let mut driver = Driver::new();
+    driver.conditions.memory_limit = 8 << 20;
+    let clients = [(); 80].map(|()| driver.connect());
+    let key = "k".repeat(1 << 20);
+    for (at, client) in clients.into_iter().enumerate() {
+        ask_all(&mut driver, client, &format!("HELLO 3; CLIENT TRACKING ON BCAST PREFIX {}", &key[..=at]));
+    }
+    driver.call(clients[0], &["SET", &key, "v"]);
+    assert!(clients.iter().all(|client| show_all(&driver.pushes(*client)) == ">['invalidate' nil]"));
+}

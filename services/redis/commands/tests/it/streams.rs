@@ -1,6 +1,8 @@
 //! What the differential test cannot compare about streams: waiting, times, trimming and costs.
 
 use quorate_commands::ClientId;
+use quorate_resp::Frame;
+use quorate_table::{Edit, StreamId};
 
 use crate::common::{Driver, OPERATOR, START_MS, show_all};
 
@@ -162,4 +164,17 @@ fn a_reader_of_new_entries_keeps_its_position_at_the_next_leader() {
     assert_eq!(show_all(&driver.replies(reader)), SECOND);
     driver.change_leader();
     assert_eq!(driver.ask(reader, "PING"), "PONG");
+}
+
+#[test]
+fn a_payload_must_have_a_possible_number_of_added_entries() {
+    // `XADD` can count beyond what a payload may have, so `DUMP` lowers such a number.
+    for (entries_added, expected) in [(1, "-ERR Bad data format"), (2, "OK"), (1 << 63, "OK")] {
+        let mut driver = with_entries(2);
+        let edit =
+            Edit::SetStreamIds { last_id: StreamId::MAX, max_deleted_id: StreamId::MIN, entries_added };
+        driver.engine.table_mut().write(0, b"s", edit);
+        let Frame::Bulk(payload) = driver.call(OPERATOR, &["DUMP", "s"]) else { panic!("no payload") };
+        assert_eq!(show_all(&[driver.call(OPERATOR, &[&b"RESTORE"[..], b"t", b"0", &payload])]), expected);
+    }
 }

@@ -30,6 +30,7 @@ impl Decoder<'_> {
             let _first_id = self.id()?;
             max_deleted_id = self.id()?;
             entries_added = self.input.number()?;
+            check((len..=i64::MAX as u64).contains(&entries_added), "number of added entries")?;
         }
         self.edits.push(Edit::SetStreamIds { last_id, max_deleted_id, entries_added }, 0)?;
         for _ in 0..self.input.number()? {

@@ -20,7 +20,7 @@ pub(super) struct Follow {
     /// Verify the source's certificate with these authorities instead of the system's
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
-    /// Delete all keys of the cache first
+    /// Delete all keys and functions of the cache first
     #[arg(long)]
     replace: bool,
     /// End once nobody has written to the source for this long

@@ -28,10 +28,15 @@ pub(super) fn open(engine: &mut Engine, client: &mut Client, args: Args, reply: 
     if engine.db.import_field(ATTEMPT) != args[2] {
         match args[3] {
             b"new" if engine.users.contains(DEFAULT_USER) => return Err("ERR the cache is in use".into()),
-            b"empty" if engine.key_count() > 0 => return Err("ERR the cache is not empty".into()),
+            b"empty" if engine.key_count() > 0 || engine.has_libraries() => {
+                return Err("ERR the cache is not empty".into());
+            }
             b"new" | b"empty" | b"any" => (0..DATABASES).for_each(|number| engine.db.flush(number)),
             _ => return Err(SYNTAX),
         }
+        engine.db.invalidate_all();
+        // An old library could have a function of the same name as one of the source's.
+        engine.flush_libraries();
         engine.db.write_in(SYSTEM, PIECES, Edit::Delete);
         for (name, value) in [(EPOCH, &engine.epoch.to_le_bytes()[..]), (STEP, b"0"), (IS_OPEN, b"1")] {
             engine.db.set_system_field(IMPORT, name, value);

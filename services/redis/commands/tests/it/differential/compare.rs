@@ -310,7 +310,7 @@ impl<'a> Pair<'a> {
     fn follow_stream(&mut self, request: &Request) -> [Frame; 2] {
         let ours = self.subject.call(self.client, request);
         let mut explicit = request.clone();
-        if let (Some(at), Frame::Bulk(_)) = (request.position("*"), &ours) {
+        if let (Some(at), Frame::Bulk(_)) = (automatic_id(request), &ours) {
             explicit.0[at] = text(&ours);
         }
         let mut replies = [ours, self.oracle.call(self.client, &explicit)];
@@ -320,6 +320,18 @@ impl<'a> Pair<'a> {
             replies.iter_mut().filter(|reply| matches!(reply, Frame::Integer(_))).for_each(blank);
         }
         replies
+    }
+}
+
+/// Returns the position of the id of an `XADD`, if it is `*`. A field or a value may be `*`, too.
+fn automatic_id(request: &Request) -> Option<usize> {
+    let mut at = 2;
+    loop {
+        at += match request.word(at).to_uppercase().as_str() {
+            "NOMKSTREAM" => 1,
+            "MAXLEN" | "MINID" | "LIMIT" => 2 + usize::from(matches!(request.word(at + 1), "~" | "=")),
+            id => return (id == "*").then_some(at),
+        };
     }
 }
 

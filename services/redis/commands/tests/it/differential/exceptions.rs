@@ -65,3 +65,8 @@ pub fn valkey_has_changed(request: &Request, ours: &str, theirs: &str) -> bool {
         name => name.starts_with('z') && request.after("LIMIT").any(|offset| offset.starts_with('-')),
     }
 }
+
+/// A `BITFIELD` that lengthens a string trips a `WATCH` even if all its writes fail. In Redis it does not.
+pub fn may_only_lengthen(request: &Request) -> bool {
+    request.unwrapped().name() == "bitfield" && request.has("FAIL")
+}
