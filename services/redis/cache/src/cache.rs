@@ -271,6 +271,8 @@ impl<R: Rules> Cache<R> {
         match self.engine.table().log_len() {
             0 => None,
             bytes if bytes >= self.limits.entry_bytes => Some(0),
+            // Writes that have been acknowledged must not wait for the end of a slow call.
+            _ if self.has_slow_call() => Some(0),
             _ if !self.pipeline.is_empty() => None,
             _ if self.clients.is_holding() || self.engine.is_commit_awaited() => Some(0),
             _ => Some(leader.sealed_ms + BATCH_INTERVAL_MS),

@@ -342,6 +342,8 @@ impl Engine {
         let needs = match self.settings.durability {
             _ if self.db.system_changed_at > began_at => position,
             _ if has_written && self.db.table.log_len() > MAX_UNAWAITED_BYTES => position,
+            // The leader's lease may have ended while a slow call ran.
+            Durability::Async if has_written && self.db.conditions.may_take_long => position,
             Durability::Sync if has_written => position,
             Durability::Sync => self.db.needs.max(self.db.system_changed_at),
             Durability::Async | Durability::None => 0,

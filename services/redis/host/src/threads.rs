@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_node::threads::lower_priority;
+use rustix::process::{getpid, getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -19,6 +19,10 @@ const MAX_BLOCKING_THREADS: usize = 32;
 
 /// A cache executes one call at a time, so more threads for its connections would only contend for it.
 const MAX_THREADS_PER_CACHE: usize = 8;
+
+/// These threads get half the share of others. The priority of background work would be too low: they also
+/// run their groups' orderers, and a leader that steps down has only a moment to hand its last writes over.
+const NICENESS: i32 = 3;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -56,6 +60,13 @@ impl Threads {
     pub fn stop(&self) {
         let threads: Vec<_> = self.running.lock().drain(..).map(|(_, thread)| thread).collect();
         threads.into_iter().for_each(|thread| _ = thread.join());
+    }
+}
+
+/// Only Linux has priorities for single threads.
+fn lower_priority() {
+    if cfg!(target_os = "linux") {
+        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
     }
 }
 

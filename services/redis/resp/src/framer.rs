@@ -184,7 +184,8 @@ impl Framer {
             return Ok(None);
         }
         let words = split_words(&self.input[..self.at]).ok_or(ProtocolError::UnbalancedQuotes)?;
-        let is_http = |word: &Vec<u8>| word.eq_ignore_ascii_case(b"post") || word.eq_ignore_ascii_case(b"host:");
+        let is_http =
+            |word: &Vec<u8>| word.eq_ignore_ascii_case(b"post") || word.eq_ignore_ascii_case(b"host:");
         if words.first().is_some_and(is_http) {
             return Err(ProtocolError::Http);
         }

@@ -1,6 +1,8 @@
 //! Requests, replies and numbers on the wire.
 
-use quorate_resp::{Decimal, Frame, Framer, ProtocolError, Reply, format_double, parse_integer, split_request};
+use quorate_resp::{
+    Decimal, Frame, Framer, ProtocolError, Reply, format_double, parse_integer, split_request,
+};
 
 /// Returns the requests in `input` and the error that ends them, if the input arrives in pieces of `size`.
 fn framed(input: &[u8], size: usize) -> (Vec<String>, Option<ProtocolError>) {
@@ -27,7 +29,8 @@ fn framed(input: &[u8], size: usize) -> (Vec<String>, Option<ProtocolError>) {
 
 #[test]
 fn requests_do_not_depend_on_how_the_input_is_cut() {
-    let input = b"*2\r\n$3\r\nGET\r\n$2\r\n\r\n\r\n*0\r\n*-1\r\n\r\nset \"a\\x41\\n\" 'b\\'c'\n*1\r\n$0\r\n\r\n";
+    let input =
+        b"*2\r\n$3\r\nGET\r\n$2\r\n\r\n\r\n*0\r\n*-1\r\n\r\nset \"a\\x41\\n\" 'b\\'c'\n*1\r\n$0\r\n\r\n";
     for size in 1..=input.len() {
         assert_eq!(framed(input, size), (["GET|\r\n", "set|aA\n|b'c", ""].map(String::from).into(), None));
     }

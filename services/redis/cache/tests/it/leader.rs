@@ -189,3 +189,23 @@ fn only_changes_of_the_hidden_database_make_a_follower_read_it_again() {
         assert_eq!(follower.take_system_change(), db == SYSTEM);
     }
 }
+
+#[test]
+fn a_slow_call_puts_no_acknowledged_write_at_risk() {
+    let mut leader = Leader::new(Limits::default());
+    leader.call(1, "CONFIG SET durability async");
+    leader.commit();
+    leader.call(2, "SET a 1");
+    assert_eq!((leader.responses.len(), leader.proposed.len()), (2, 0));
+    leader.call(3, &format!("DEL{}", " a".repeat(20_000)));
+    assert!(leader.cache.has_slow_call());
+    assert_eq!(leader.proposed.len(), 1);
+
+    let mut out = Vec::new();
+    leader
+        .cache
+        .run_slow_call(Clock { monotonic_ms: leader.now_ms, unix: Some(UnixTime::default()) }, &mut out);
+    assert!(out.is_empty(), "{out:?}");
+    (0..2).for_each(|_| leader.commit());
+    assert_eq!(leader.responses.len(), 3);
+}

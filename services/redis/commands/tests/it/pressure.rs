@@ -9,7 +9,7 @@ use crate::common::{Driver, OPERATOR, START_MS};
 fn only_a_large_write_waits_for_its_commit_under_async() {
     let mut driver = Driver::new();
     assert_eq!(driver.ask(OPERATOR, "CONFIG SET durability async"), "OK");
-    let conditions = Conditions { may_take_long: true, ..driver.conditions };
+    let conditions = Conditions { may_take_long: false, ..driver.conditions };
     let needs = [1 << 20, 3 << 20].map(|len| {
         let mut request = Vec::new();
         encode_request(&["SET", "a", &"x".repeat(len)], &mut request);
