@@ -1,16 +1,12 @@
 //! Runs the body of a library, which sees little more than `redis.register_function`.
 
-use std::collections::BTreeMap;
-
 use quorate_commands::{FUNCTION_FLAGS, Function, is_function_name};
 use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
+use crate::running::Registered;
 use crate::values::{self, arguments, as_bytes, as_table, field, get, set, set_field, to_string};
 use crate::{budget, redis, running, sandbox};
-
-/// The functions of a library with their callbacks, by their names in lower case.
-pub(crate) type Registered = BTreeMap<Vec<u8>, (Function, Val)>;
 
 /// The fields of `redis` that the body shares with scripts.
 const SHARED: &str = "log LOG_DEBUG LOG_VERBOSE LOG_NOTICE LOG_WARNING REDIS_VERSION REDIS_VERSION_NUM";

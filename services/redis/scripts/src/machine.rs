@@ -8,10 +8,9 @@ use rilua::vm::gc::collector::GcPhase;
 use rilua::vm::state::LuaState;
 use rilua::{Lua, LuaApiMut, LuaError, LuaResult, StdLib, Val};
 
-use crate::functions::{self, Registered};
-use crate::running::Running;
+use crate::running::{Registered, Running};
 use crate::values::{self, as_bytes, closure_at, field, set, set_field, string, until_nul};
-use crate::{budget, compiler, libraries, protected, redis, replies, running, sandbox};
+use crate::{budget, compiler, functions, libraries, protected, redis, replies, running, sandbox};
 
 const MAX_SCRIPTS: usize = 2_000;
 const MAX_SOURCE_BYTES: usize = 8 << 20;

@@ -1,10 +1,13 @@
 //! The script that runs on this thread. Native functions are plain pointers, so they find it here.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
-use quorate_commands::Caller;
+use quorate_commands::{Caller, Function};
+use rilua::Val;
 
-use crate::functions::Registered;
+/// The functions of a library with their callbacks, by their names in lower case.
+pub(crate) type Registered = BTreeMap<Vec<u8>, (Function, Val)>;
 
 pub(crate) struct Running {
     pub caller: Box<Caller>,

@@ -78,7 +78,6 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (6, "quorate: keyspace already exists"),
     (5, "quorate: keyspace not found"),
     (9, "quorate: the port belongs to another keyspace"),
-        (Error::NoCacheMemory, 8, "quorate: a member lacks the memory for the cache"),
     (9, "quorate: too many keyspaces"),
     (9, "quorate: the member has the only replica of a keyspace"),
     (9, "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been"),
