@@ -189,7 +189,7 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 20] = [
+const PURE: [&str; 21] = [
     "protocol",
     "synod",
     "raft",
