@@ -160,6 +160,7 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
     assert_refused(&cluster, &source.line(), "not empty");
 
     retry(&cluster, 0, "FLUSHALL");
+    retry(&cluster, 0, "FUNCTION FLUSH");
     let mut process = source.follow(&cluster.endpoints_of(&[0]), |source, _| {
         source.run("HSET odd a 1; HEXPIRE odd 9000 FIELDS 1 a")
     });

@@ -118,6 +118,7 @@ fn unsupported_keys_are_named_until_one_has_an_unknown_type() {
     let mut file =
         &b"REDIS0012\xf7\x01\x02\x02\0\x07\x01a\x01\x05\x01x\x03....\0\xfe\x10\0\x01b\0\xfe\0\x63\x01c"[..];
     let mut reader = Reader::default();
+    assert!(matches!(reader.read(&mut file), Ok(Some(Item::ModuleData(_)))));
     for name in [b"a", b"b", b"c"] {
         assert!(matches!(reader.read(&mut file), Ok(Some(Item::Unsupported { key, .. })) if key == name));
     }
