@@ -35,6 +35,7 @@ mod deadline;
 mod endpoint;
 mod error;
 mod failover;
+pub mod memory;
 mod options;
 pub mod password;
 mod raw;

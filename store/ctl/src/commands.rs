@@ -47,7 +47,6 @@ mod upgrade;
 mod user;
 mod watch;
 
-pub use cache::memory::parse_memory;
 pub use output::Output;
 use output::print;
 

@@ -9,6 +9,6 @@ mod commands;
 mod process;
 mod restore;
 
-pub use commands::{Command, Output, follow, parse_memory, run};
+pub use commands::{Command, Output, follow, run};
 pub use process::exit_code;
 pub use restore::{Restore, RestoreFn};

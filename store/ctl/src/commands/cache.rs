@@ -4,13 +4,13 @@
 //! Redis's commands. So a creation takes several calls; if it is interrupted, the same command completes it.
 
 mod list;
-pub mod memory;
 mod moving;
 
 use std::io::Read;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
+use quorate_client::memory;
 use quorate_client::{Client, ClientError};
 use quorate_resp::{Frame, encode_request};
 use serde_json::json;

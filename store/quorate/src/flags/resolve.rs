@@ -243,7 +243,10 @@ impl Values {
 
     fn memory(&self, name: &'static str) -> Result<Option<u64>, FlagError> {
         let given = Some(self.get(name)).filter(|text| !text.is_empty());
-        given.map(quorate_ctl::parse_memory).transpose().map_err(|why| self.value_error(name, &why))
+        given
+            .map(quorate_client::memory::parse_memory)
+            .transpose()
+            .map_err(|why| self.value_error(name, &why))
     }
 
     pub(super) fn truth(&self, name: &'static str) -> bool {

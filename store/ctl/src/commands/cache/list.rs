@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
+use quorate_client::memory::format_memory;
 use quorate_client::{Client, ClientError};
 use quorate_resp::Frame;
 use serde_json::{Value, json};
 
-use super::memory::format_memory;
 use super::{reply, request, unfinished};
 use crate::commands::names::Names;
 use crate::commands::output::with_commas;

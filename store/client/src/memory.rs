@@ -17,7 +17,7 @@ pub fn parse_memory(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| "write a whole number with a unit, such as 256MB or 2GB".into())
 }
 
-pub(super) fn format_memory(bytes: u64) -> String {
+pub fn format_memory(bytes: u64) -> String {
     let (unit, factor) = UNITS.into_iter().find(|(_, factor)| bytes >= *factor).unwrap_or(("B", 1));
     format!("{:.*}{unit}", usize::from(!bytes.is_multiple_of(factor)), bytes as f64 / factor as f64)
 }
