@@ -35,11 +35,15 @@ impl Redis {
 
     /// Returns the next reply as text. An error of the server begins with a hyphen.
     pub fn receive(&mut self) -> io::Result<String> {
+        self.receive_frame().map(|frame| text(&frame))
+    }
+
+    pub fn receive_frame(&mut self) -> io::Result<Frame> {
         let mut buffer = vec![0; 1 << 16];
         loop {
             if let Some((frame, len)) = Frame::parse(&self.input).expect("RESP") {
                 self.input.drain(..len);
-                return Ok(text(&frame));
+                return Ok(frame);
             }
             match self.socket.read(&mut buffer)? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -70,7 +74,7 @@ pub fn retry(cluster: &Cluster, at: usize, line: &str) -> String {
     reply
 }
 
-fn text(frame: &Frame) -> String {
+pub fn text(frame: &Frame) -> String {
     match frame {
         Frame::Status(bytes) | Frame::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Frame::Error(bytes) => format!("-{}", String::from_utf8_lossy(bytes)),

@@ -1,15 +1,18 @@
 //! Moving in from the servers that `REDIS_SERVER` and `VALKEY_SERVER` name.
 
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use quorate_harness::{Cluster, TIMEOUT, skip, wait_until};
+use quorate_resp::Frame;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::backups::LOAD_LIBRARY;
-use super::client::{Redis, retry};
+use super::client::{Redis, retry, text};
 use super::{assert_refused, create, json, leader, setup, start};
 use crate::common::{Process, free_ports, quorate};
 
@@ -89,27 +92,52 @@ impl Source {
     }
 }
 
+fn elements(redis: &mut Redis, line: &str) -> Vec<Frame> {
+    redis.send(line).expect("sent");
+    match redis.receive_frame().expect("a reply") {
+        Frame::Array(elements) => elements,
+        other => panic!("{line}: {}", text(&other)),
+    }
+}
+
+fn hash_into(frame: &Frame, hasher: &mut DefaultHasher) {
+    match frame {
+        Frame::Array(elements) => elements.iter().for_each(|element| hash_into(element, hasher)),
+        other => text(other).hash(hasher),
+    }
+}
+
 /// Returns each key with its database, its time of expiry and a hash of its value.
-fn digest(redis: &mut Redis) -> String {
-    let script = "local all = {}
-        for db = 0, 15 do redis.call('SELECT', db) for _, key in ipairs(redis.call('KEYS', '*')) do
-            local kind = redis.call('TYPE', key).ok
-            local value = redis.call(unpack(({string = {'GET', key}, list = {'LRANGE', key, 0, -1},
-                hash = {'HGETALL', key}, set = {'SMEMBERS', key}, stream = {'XRANGE', key, '-', '+'},
-                zset = {'ZRANGE', key, 0, -1}})[kind]))
-            if kind == 'hash' or kind == 'set' then
-                for at, word in ipairs(value) do value[at] = tonumber(word) end
-                table.sort(value)
-            end
-            local hash = redis.sha1hex(cmsgpack.pack(value))
-            all[#all + 1] = table.concat({db, key, redis.call('PEXPIRETIME', key), hash}, ':')
-        end end
-        return table.concat(all, ',')";
-    let reply = redis.call(&format!("EVAL {} 0", script.replace(' ', "\t")));
-    assert!(!reply.starts_with('-'), "{reply}");
-    let mut keys = Vec::from_iter(reply.split(','));
-    keys.sort_unstable();
-    keys.join(" ")
+fn digest(redis: &mut Redis) -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for db in (0..16).rev() {
+        assert_eq!(redis.call(&format!("SELECT {db}")), "OK");
+        for key in elements(redis, "KEYS *").iter().map(text) {
+            let kind = redis.call(&format!("TYPE {key}"));
+            let line = match &*kind {
+                "string" => format!("MGET {key}"),
+                "list" => format!("LRANGE {key} 0 -1"),
+                "hash" => format!("HGETALL {key}"),
+                "set" => format!("SMEMBERS {key}"),
+                "zset" => format!("ZRANGE {key} 0 -1"),
+                _ => format!("XRANGE {key} - +"),
+            };
+            let mut value = elements(redis, &line);
+            match &*kind {
+                "hash" => value.as_chunks_mut::<2>().0.sort(),
+                "set" => value.sort(),
+                _ => {}
+            }
+            let mut hasher = DefaultHasher::new();
+            hash_into(&Frame::Array(value), &mut hasher);
+            all.insert(format!(
+                "{db} {key} {} {}",
+                redis.call(&format!("PEXPIRETIME {key}")),
+                hasher.finish()
+            ));
+        }
+    }
+    all
 }
 
 #[test]
