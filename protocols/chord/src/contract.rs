@@ -13,8 +13,8 @@ use crate::message::Message;
 
 /// The configuration of a node. The host defines the length of a tick.
 #[derive(Clone, Copy, Debug)]
-pub struct Config {
-    pub own: Peer,
+pub struct Config<A = NodeId> {
+    pub own: Peer<A>,
     /// The length r of the successor list. For n expected nodes, 2 log₂ n is ample (the journal version of
     /// the Chord paper proves in §V.A.3 that O(log n) suffices).
     pub successors: usize,
@@ -33,10 +33,10 @@ pub struct Config {
     pub max_lookups: usize,
 }
 
-impl Config {
+impl<A: Copy + Ord> Config<A> {
     /// Returns the default settings for ten ticks a second: stabilise every three seconds, refresh a finger
     /// every second, and consider a node dead after three unanswered tries of one second each.
-    pub fn new(own: Peer, successors: usize) -> Self {
+    pub fn new(own: Peer<A>, successors: usize) -> Self {
         Config {
             own,
             successors,
@@ -65,16 +65,16 @@ pub enum Manner {
 }
 
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Event<A = NodeId> {
     Tick,
     /// A message has arrived.
     Receive {
         /// The sender according to the transport.
-        from: NodeId,
-        message: Message,
+        from: A,
+        message: Message<A>,
     },
     /// Join the ring through this member.
-    Join(NodeId),
+    Join(A),
     /// Start a round of stabilisation now, if none is running.
     Stabilise,
     /// Find the node responsible for a key.
@@ -101,15 +101,15 @@ pub enum Refusal {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum Effect<A = NodeId> {
     /// Send a message; it may be lost.
     Send {
-        to: NodeId,
-        message: Message,
+        to: A,
+        message: Message<A>,
     },
     Found {
         lookup: LookupId,
-        owner: Peer,
+        owner: Peer<A>,
         /// The number of hops from this node to the key's predecessor on the ring; 0 if this node is
         /// that predecessor.
         hops: u32,
@@ -129,13 +129,13 @@ pub enum Effect {
     Gained {
         from: Id,
         upto: Id,
-        at: Option<Peer>,
+        at: Option<Peer<A>>,
     },
     /// `to` is now responsible for the keys after `from`, up to and including `upto`: hand them over.
     Given {
         from: Id,
         upto: Id,
-        to: Peer,
+        to: Peer<A>,
     },
     /// No successor is left: this node is no longer a member of the ring, and should join again.
     Lost,
@@ -143,4 +143,4 @@ pub enum Effect {
     Left,
 }
 
-pub type Effects = Vec<Effect>;
+pub type Effects<A = NodeId> = Vec<Effect<A>>;

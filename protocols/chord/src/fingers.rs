@@ -14,14 +14,20 @@ pub(crate) const FINGERS: u8 = 64;
 ///
 /// Invariant: each finger points to a node other than this one. `fix_finger` refreshes the fingers
 /// periodically.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Fingers {
+#[derive(Clone, Debug)]
+pub(crate) struct Fingers<A> {
     /// The fingers, run-length encoded. A run consists of consecutive fingers that point to the same node.
     /// Each item holds the number of a run's first finger, and that node. With N nodes there are about log₂ N
     /// runs.
-    runs: Vec<(u8, Option<Peer>)>,
+    runs: Vec<(u8, Option<Peer<A>>)>,
     /// The number of the finger to refresh next.
     next: u8,
+}
+
+impl<A> Default for Fingers<A> {
+    fn default() -> Self {
+        Fingers { runs: Vec::new(), next: 0 }
+    }
 }
 
 /// Returns the *start* of finger `number`: `own` plus 2^`number`. The finger points to the start's successor.
@@ -29,9 +35,9 @@ pub(crate) fn start(own: Id, number: u8) -> Id {
     Id(own.0.wrapping_add(1 << number))
 }
 
-impl Fingers {
+impl<A: Copy + Ord> Fingers<A> {
     /// Builds the finger table of the node `own` in a ring of `members`, which are sorted by identifier.
-    pub fn of(own: Id, members: &[Peer]) -> Self {
+    pub fn of(own: Id, members: &[Peer<A>]) -> Self {
         let mut fingers = Fingers::default();
         for number in 0..FINGERS {
             let from = start(own, number);
@@ -42,14 +48,14 @@ impl Fingers {
         fingers
     }
 
-    fn push(&mut self, number: u8, peer: Option<Peer>) {
+    fn push(&mut self, number: u8, peer: Option<Peer<A>>) {
         if self.runs.last().is_none_or(|(_, last)| *last != peer) {
             self.runs.push((number, peer));
         }
     }
 
     /// Returns all fingers in order, starting with finger 0.
-    pub fn iter(&self) -> impl Iterator<Item = Option<Peer>> {
+    pub fn iter(&self) -> impl Iterator<Item = Option<Peer<A>>> {
         let ends = self.runs.iter().skip(1).map(|(number, _)| *number).chain([FINGERS]);
         self.runs
             .iter()
@@ -60,7 +66,7 @@ impl Fingers {
     }
 
     /// Returns the distinct nodes that the fingers point to, in ring order.
-    pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer> {
+    pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer<A>> {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
@@ -74,10 +80,10 @@ impl Fingers {
 
     /// Points finger `number` to `peer`. Every later finger whose start (`own` plus 2^i) is at or before
     /// `peer` is pointed to `peer` too. If `peer` is this node, finger `number` is cleared instead.
-    pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
+    pub fn set(&mut self, own: Id, number: u8, peer: Peer<A>) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;
-        let all: Vec<Option<Peer>> = self.iter().collect();
+        let all: Vec<Option<Peer<A>>> = self.iter().collect();
         self.runs.clear();
         for (other, known) in (0..FINGERS).zip(all) {
             let found = other == number || (peer_is_other && reaches(other));
@@ -86,7 +92,7 @@ impl Fingers {
     }
 
     /// Removes a dead node from all fingers.
-    pub fn forget(&mut self, peer: Peer) {
+    pub fn forget(&mut self, peer: Peer<A>) {
         if self.runs.iter().any(|(_, known)| *known == Some(peer)) {
             let runs = core::mem::take(&mut self.runs);
             runs.into_iter()

@@ -32,6 +32,7 @@
 //! | `core` | the node: its state, timers, and the dispatch of events |
 //! | `ring` | join, stabilise, rectify, leave |
 //! | `lookup` | lookups, iterative and recursive |
+//! | [`overlay`] | a node for real networks: it forms a ring from seeds, admits crowds, and merges rings |
 //!
 //! # Invariants
 //!
@@ -66,6 +67,7 @@ mod fingers;
 mod id;
 mod lookup;
 mod message;
+pub mod overlay;
 mod pending;
 mod ring;
 mod rules;

@@ -15,8 +15,6 @@
 
 use alloc::vec::Vec;
 
-use quorate_protocol::NodeId;
-
 use crate::contract::{Effect, Effects, LookupId, Manner, Refusal};
 use crate::core::{Chord, Phase, send};
 use crate::fingers::{FINGERS, start};
@@ -28,18 +26,18 @@ use crate::rules::Rules;
 /// The maximum number of next-hop candidates that a node names in its answer to a lookup step.
 const NAMED: usize = 4;
 
-enum Next {
+enum Next<A> {
     /// This node is the key's predecessor.
     Owner,
     /// Nodes nearer to the key, the nearest first.
-    Closer(Vec<Peer>),
+    Closer(Vec<Peer<A>>),
 }
 
-impl<R: Rules> Chord<R> {
+impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     /// Returns the nodes to which a lookup of `key` goes next: the result of the Chord paper's
     /// `closest_preceding_finger`, followed by alternatives. Returns `Owner` if this node is the key's
     /// predecessor.
-    fn next_hop(&self, key: Id) -> Next {
+    fn next_hop(&self, key: Id) -> Next<A> {
         let own = self.config.own.id;
         let Some(head) = self.successors.first() else { return Next::Owner };
         if key.within(own, head.id) {
@@ -49,7 +47,7 @@ impl<R: Rules> Chord<R> {
         let fingers = self.fingers.peers().filter(|_| R::uses_fingers());
         // The fingers and the successors are both in ring order. So in each list, the last nodes before the
         // key are the nearest to the key.
-        let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer>| -> Vec<Peer> {
+        let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer<A>>| -> Vec<Peer<A>> {
             peers.rev().filter(|peer| peer.id.between(own, key)).take(NAMED).collect()
         };
         let mut peers = nearest(&mut self.successors[..count].iter().copied());
@@ -61,9 +59,16 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Starts the lookup that refreshes the next finger (routing table entry).
-    pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
+    pub(crate) fn fix_finger(&mut self, effects: &mut Effects<A>) {
+        if let Some((number, key)) = self.next_finger() {
+            self.start_finger_lookup(number, key, effects);
+        }
+    }
+
+    /// Returns the number and the start of the next finger that needs a lookup.
+    pub(crate) fn next_finger(&mut self) -> Option<(u8, Id)> {
         let own = self.config.own.id;
-        let Some(head) = self.successors.first().copied() else { return };
+        let head = *self.successors.first()?;
         // Fingers whose start (this node's identifier plus 2^i) is at or before the first successor point to
         // that successor, and need no lookup.
         let first = (0..FINGERS).find(|number| !start(own, *number).within(own, head.id)).unwrap_or(FINGERS);
@@ -71,14 +76,20 @@ impl<R: Rules> Chord<R> {
             self.fingers.set(own, 0, head);
         }
         if first == FINGERS || !R::uses_fingers() {
-            return;
+            return None;
         }
         let number = self.fingers.take_next(first);
-        self.start_finger_lookup(number, start(own, number), effects);
+        Some((number, start(own, number)))
     }
 
     /// Starts a lookup that the host has requested.
-    pub(crate) fn start_lookup(&mut self, lookup: LookupId, key: Id, manner: Manner, effects: &mut Effects) {
+    pub(crate) fn start_lookup(
+        &mut self,
+        lookup: LookupId,
+        key: Id,
+        manner: Manner,
+        effects: &mut Effects<A>,
+    ) {
         let refused = match self.phase {
             Phase::Member if self.lookups.len() >= self.config.max_lookups => Some(Refusal::TooMany),
             Phase::Member => None,
@@ -90,13 +101,13 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    pub(crate) fn start_finger_lookup(&mut self, finger: u8, key: Id, effects: &mut Effects) {
+    pub(crate) fn start_finger_lookup(&mut self, finger: u8, key: Id, effects: &mut Effects<A>) {
         self.start_here(Lookup::new(Purpose::Finger(finger), key, Manner::Iterative), effects);
     }
 
     /// Starts joining: looks up this node's own identifier through the member `through`, whose identifier is
     /// unknown.
-    pub(crate) fn join(&mut self, through: NodeId, effects: &mut Effects) {
+    pub(crate) fn join(&mut self, through: A, effects: &mut Effects<A>) {
         if self.phase != Phase::Outside {
             return;
         }
@@ -110,7 +121,7 @@ impl<R: Rules> Chord<R> {
         self.ask_next(token, lookup, effects);
     }
 
-    fn start_here(&mut self, mut lookup: Lookup, effects: &mut Effects) {
+    fn start_here(&mut self, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
         let own = self.config.own;
         let mine = self.predecessor.is_some_and(|peer| lookup.key.within(peer.id, own.id));
         if mine && R::knows_its_keys() && R::owner_is_successor() {
@@ -147,12 +158,12 @@ impl<R: Rules> Chord<R> {
 
     /// Returns the owner of the keys just after `predecessor`. That is `successor`, or `predecessor` itself
     /// if the ring has no other member.
-    fn owner_after(&self, predecessor: Peer, successor: Option<Peer>) -> Peer {
+    fn owner_after(&self, predecessor: Peer<A>, successor: Option<Peer<A>>) -> Peer<A> {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }
 
     /// Queries the lookup's next candidate: the unasked node nearest to the key.
-    fn ask_next(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
+    fn ask_next(&mut self, token: Token, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
         let Some(peer) = lookup.candidates.pop() else {
             return self.lookup_failed(lookup, effects);
         };
@@ -164,13 +175,13 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Removes and returns the lookup with this token (request id), if it waits for an answer from `from`.
-    fn take_lookup(&mut self, from: NodeId, token: Token) -> Option<Lookup> {
+    fn take_lookup(&mut self, from: A, token: Token) -> Option<Lookup<A>> {
         let asked = self.lookups.get(&token)?.asked?;
         if asked.node == from { self.lookups.remove(&token) } else { None }
     }
 
     /// Returns the answer to a step of another node's lookup.
-    pub(crate) fn next_step(&self, token: Token, key: Id) -> Message {
+    pub(crate) fn next_step(&self, token: Token, key: Id) -> Message<A> {
         if self.phase != Phase::Member {
             return Message::Absent { token };
         }
@@ -182,7 +193,13 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    pub(crate) fn on_owner(&mut self, token: Token, from: Peer, list: &[Peer], effects: &mut Effects) {
+    pub(crate) fn on_owner(
+        &mut self,
+        token: Token,
+        from: Peer<A>,
+        list: &[Peer<A>],
+        effects: &mut Effects<A>,
+    ) {
         let Some(mut lookup) = self.take_lookup(from.node, token) else { return };
         lookup.hops += 1;
         let successor = list.first().copied();
@@ -198,7 +215,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    pub(crate) fn on_closer(&mut self, from: NodeId, token: Token, peers: Vec<Peer>, effects: &mut Effects) {
+    pub(crate) fn on_closer(&mut self, from: A, token: Token, peers: Vec<Peer<A>>, effects: &mut Effects<A>) {
         let Some(mut lookup) = self.take_lookup(from, token) else { return };
         lookup.hops += 1;
         if let Some(asked) = lookup.asked {
@@ -208,15 +225,15 @@ impl<R: Rules> Chord<R> {
         self.ask_next(token, lookup, effects);
     }
 
-    pub(crate) fn on_lookup_absent(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
+    pub(crate) fn on_lookup_absent(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
         if let Some(lookup) = self.take_lookup(from, token) {
             self.unanswered(token, lookup, effects);
         }
     }
 
-    pub(crate) fn expire_lookups(&mut self, effects: &mut Effects) {
+    pub(crate) fn expire_lookups(&mut self, effects: &mut Effects<A>) {
         let now = self.now;
-        let due = |(token, lookup): (&Token, &Lookup)| (lookup.deadline <= now).then_some(*token);
+        let due = |(token, lookup): (&Token, &Lookup<A>)| (lookup.deadline <= now).then_some(*token);
         let expired: Vec<Token> = self.lookups.iter().filter_map(due).collect();
         for token in expired {
             if let Some(lookup) = self.lookups.remove(&token) {
@@ -227,7 +244,7 @@ impl<R: Rules> Chord<R> {
 
     /// Handles a lookup step that timed out, or reached a node that is not a member: drops that node from the
     /// fingers, and tries another.
-    fn unanswered(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
+    fn unanswered(&mut self, token: Token, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
         lookup.timeouts += 1;
         if !R::tries_others() {
             return self.lookup_failed(lookup, effects);
@@ -245,7 +262,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    fn finish_lookup(&mut self, lookup: Lookup, owner: Peer, effects: &mut Effects) {
+    fn finish_lookup(&mut self, lookup: Lookup<A>, owner: Peer<A>, effects: &mut Effects<A>) {
         match lookup.purpose {
             Purpose::Caller(id) => {
                 let (hops, timeouts) = (lookup.hops, lookup.timeouts);
@@ -256,7 +273,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    fn lookup_failed(&mut self, lookup: Lookup, effects: &mut Effects) {
+    fn lookup_failed(&mut self, lookup: Lookup<A>, effects: &mut Effects<A>) {
         match lookup.purpose {
             Purpose::Caller(lookup) => effects.push(Effect::Failed { lookup, why: Refusal::NoAnswer }),
             Purpose::Finger(_) => {}
@@ -265,7 +282,14 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Forwards or answers a recursive lookup.
-    pub(crate) fn on_route(&mut self, token: Token, asker: Peer, key: Id, hops: u32, effects: &mut Effects) {
+    pub(crate) fn on_route(
+        &mut self,
+        token: Token,
+        asker: Peer<A>,
+        key: Id,
+        hops: u32,
+        effects: &mut Effects<A>,
+    ) {
         match self.next_hop(key) {
             Next::Owner => {
                 let owner = self.owner_after(self.config.own, self.successors.first().copied());
@@ -280,7 +304,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    pub(crate) fn on_routed(&mut self, token: Token, owner: Peer, hops: u32, effects: &mut Effects) {
+    pub(crate) fn on_routed(&mut self, token: Token, owner: Peer<A>, hops: u32, effects: &mut Effects<A>) {
         let passed_on = self.lookups.get(&token).is_some_and(|lookup| lookup.asked.is_none());
         if passed_on && let Some(mut lookup) = self.lookups.remove(&token) {
             lookup.hops = hops;

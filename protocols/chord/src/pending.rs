@@ -12,7 +12,7 @@ use crate::message::Token;
 
 /// Why a node queries another for its predecessor and successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reason {
+pub enum Reason<A = NodeId> {
     /// Join: this node wants to enter the ring right after the queried node.
     Join,
     /// Stabilisation: the queried node is this node's first successor.
@@ -21,7 +21,7 @@ pub enum Reason {
     Nearer,
     /// Rectification (correcting the predecessor): the given peer claims to be this node's predecessor, and
     /// the query checks whether the current predecessor is alive.
-    Rectify(Peer),
+    Rectify(Peer<A>),
     /// The queried node sent a `Notify` after it had announced its departure. The query checks whether it has
     /// rejoined, or whether the `Notify` was only delayed.
     Returned,
@@ -29,9 +29,9 @@ pub enum Reason {
 
 /// A query without an answer yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Exchange {
-    pub reason: Reason,
-    pub to: Peer,
+pub(crate) struct Exchange<A> {
+    pub reason: Reason<A>,
+    pub to: Peer<A>,
     pub token: Token,
     pub tries: u32,
     pub deadline: u64,
@@ -50,22 +50,22 @@ pub(crate) enum Purpose {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Lookup {
+pub(crate) struct Lookup<A> {
     pub purpose: Purpose,
     pub key: Id,
     pub manner: Manner,
     /// The node queried last; `None` for a recursive lookup.
-    pub asked: Option<Peer>,
+    pub asked: Option<Peer<A>>,
     /// The nodes to query next, sorted so that the node nearest to the key comes last.
-    pub candidates: Vec<Peer>,
+    pub candidates: Vec<Peer<A>>,
     /// Nodes that have been queried.
-    pub asked_nodes: BTreeSet<NodeId>,
+    pub asked_nodes: BTreeSet<A>,
     pub hops: u32,
     pub timeouts: u32,
     pub deadline: u64,
 }
 
-impl Lookup {
+impl<A: Copy + Ord> Lookup<A> {
     pub fn new(purpose: Purpose, key: Id, manner: Manner) -> Self {
         let (candidates, asked_nodes) = (Vec::new(), BTreeSet::new());
         Lookup {
@@ -82,7 +82,7 @@ impl Lookup {
     }
 
     /// Adds `peers` to the candidates, except those that are already listed or were already queried.
-    pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer>) {
+    pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer<A>>) {
         for peer in peers {
             if !self.asked_nodes.contains(&peer.node) && !self.candidates.contains(&peer) {
                 self.candidates.push(peer);

@@ -22,8 +22,6 @@
 
 use alloc::vec::Vec;
 
-use quorate_protocol::NodeId;
-
 use crate::contract::{Effect, Effects, Refusal};
 use crate::core::{Chord, Phase, send};
 use crate::id::{Id, Peer, successors};
@@ -31,8 +29,8 @@ use crate::message::{Message, Token};
 use crate::pending::{Exchange, Reason};
 use crate::rules::Rules;
 
-impl<R: Rules> Chord<R> {
-    fn query(&mut self, to: Peer, reason: Reason, effects: &mut Effects) {
+impl<R: Rules, A: Copy + Ord> Chord<R, A> {
+    pub(crate) fn query(&mut self, to: Peer<A>, reason: Reason<A>, effects: &mut Effects<A>) {
         let token = self.token();
         let deadline = self.now + u64::from(self.config.timeout_ticks);
         self.exchange = Some(Exchange { reason, to, token, tries: 1, deadline });
@@ -41,13 +39,13 @@ impl<R: Rules> Chord<R> {
 
     /// Removes and returns the pending query, if it has this token (request id) and waits for an answer from
     /// `from`.
-    fn take_exchange(&mut self, from: NodeId, token: Token) -> Option<Exchange> {
+    fn take_exchange(&mut self, from: A, token: Token) -> Option<Exchange<A>> {
         self.exchange.take_if(|exchange| exchange.token == token && exchange.to.node == from)
     }
 
     /// Handles the timeout of the pending query for a node's predecessor and successors: repeats the query,
     /// or considers the receiver dead.
-    pub(crate) fn expire_exchange(&mut self, effects: &mut Effects) {
+    pub(crate) fn expire_exchange(&mut self, effects: &mut Effects<A>) {
         let Some(exchange) = self.exchange.as_mut().filter(|exchange| exchange.deadline <= self.now) else {
             return;
         };
@@ -60,14 +58,14 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    pub(crate) fn on_exchange_absent(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
+    pub(crate) fn on_exchange_absent(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
         if let Some(exchange) = self.take_exchange(from, token) {
             self.on_unreachable(exchange, effects);
         }
     }
 
     /// Once no query is pending any more, handles a `Notify` that was deferred during the query.
-    fn finish_exchange(&mut self, effects: &mut Effects) {
+    fn finish_exchange(&mut self, effects: &mut Effects<A>) {
         if self.exchange.is_none()
             && self.phase == Phase::Member
             && let Some(peer) = self.notified.take()
@@ -77,7 +75,7 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Starts a round of stabilisation, which updates the successor list by querying the first successor.
-    pub(crate) fn stabilise(&mut self, effects: &mut Effects) {
+    pub(crate) fn stabilise(&mut self, effects: &mut Effects<A>) {
         if self.phase != Phase::Member || self.exchange.is_some() {
             return;
         }
@@ -93,12 +91,12 @@ impl<R: Rules> Chord<R> {
     /// Handles the answer to a query for a node's predecessor and successors.
     pub(crate) fn on_state(
         &mut self,
-        from: NodeId,
+        from: A,
         token: Token,
-        own: Peer,
-        predecessor: Option<Peer>,
-        list: Vec<Peer>,
-        effects: &mut Effects,
+        own: Peer<A>,
+        predecessor: Option<Peer<A>>,
+        list: Vec<Peer<A>>,
+        effects: &mut Effects<A>,
     ) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         if own != exchange.to {
@@ -120,10 +118,10 @@ impl<R: Rules> Chord<R> {
 
     fn on_successor_state(
         &mut self,
-        head: Peer,
-        predecessor: Option<Peer>,
-        list: Vec<Peer>,
-        effects: &mut Effects,
+        head: Peer<A>,
+        predecessor: Option<Peer<A>>,
+        list: Vec<Peer<A>>,
+        effects: &mut Effects<A>,
     ) {
         self.set_first_successor(head, &list);
         let own = self.config.own;
@@ -139,14 +137,14 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Rebuilds the successor list: first `head`, which has answered a query, then the successors of `head`.
-    fn set_first_successor(&mut self, head: Peer, list: &[Peer]) {
+    fn set_first_successor(&mut self, head: Peer<A>, list: &[Peer<A>]) {
         let peers = core::iter::once(head).chain(list.iter().copied());
         self.successors = successors(self.config.own.id, peers, self.config.successors);
         self.alone = false;
     }
 
     /// Handles `Busy`: the queried node is alive, but awaits the answer to a query of its own.
-    pub(crate) fn on_busy(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
+    pub(crate) fn on_busy(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         match exchange.reason {
             Reason::Join => {
@@ -162,13 +160,13 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Handles a node that had left the ring and has rejoined: its `Notify` is now processed like any other.
-    fn on_returned(&mut self, peer: Peer, effects: &mut Effects) {
+    fn on_returned(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
         self.departed = None;
         self.rectify(peer, effects);
     }
 
     /// Handles a queried node that does not answer, or is not a member of the ring.
-    fn on_unreachable(&mut self, exchange: Exchange, effects: &mut Effects) {
+    fn on_unreachable(&mut self, exchange: Exchange<A>, effects: &mut Effects<A>) {
         self.fingers.forget(exchange.to);
         match exchange.reason {
             Reason::Join => return self.join_failed(Refusal::NoAnswer, effects),
@@ -193,7 +191,7 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Handles `Notify`: `peer` considers this node its successor, and so may be this node's predecessor.
-    pub(crate) fn on_notify(&mut self, peer: Peer, effects: &mut Effects) {
+    pub(crate) fn on_notify(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
         if self.exchange.is_some() {
             self.notified = Some(peer);
         } else {
@@ -201,7 +199,7 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    fn rectify(&mut self, peer: Peer, effects: &mut Effects) {
+    fn rectify(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
         let own = self.config.own;
         match self.predecessor {
             _ if peer.id == own.id => {}
@@ -215,7 +213,7 @@ impl<R: Rules> Chord<R> {
     }
 
     /// Changes the predecessor, and with it the keys that this node is responsible for.
-    fn set_predecessor(&mut self, peer: Peer, effects: &mut Effects) {
+    fn set_predecessor(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
         let own = self.config.own.id;
         match self.predecessor {
             None if self.alone => effects.push(Effect::Given { from: own, upto: peer.id, to: peer }),
@@ -234,7 +232,12 @@ impl<R: Rules> Chord<R> {
 
     /// Continues a join after the lookup of this node's own identifier has found its position, between
     /// `predecessor` and `successor`.
-    pub(crate) fn on_place_found(&mut self, predecessor: Peer, successor: Peer, effects: &mut Effects) {
+    pub(crate) fn on_place_found(
+        &mut self,
+        predecessor: Peer<A>,
+        successor: Peer<A>,
+        effects: &mut Effects<A>,
+    ) {
         let own = self.config.own;
         if self.phase != Phase::Joining {
             return;
@@ -255,14 +258,14 @@ impl<R: Rules> Chord<R> {
 
     /// Continues a join once `member` has answered with its successor list: joins right after `member`, or
     /// queries a node in that list that is nearer to this node.
-    fn on_join_state(&mut self, member: Peer, list: Vec<Peer>, effects: &mut Effects) {
+    fn on_join_state(&mut self, member: Peer<A>, list: Vec<Peer<A>>, effects: &mut Effects<A>) {
         let own = self.config.own;
         let head = list.first().map_or(member, |head| *head);
         if head.id == own.id {
             return self.join_failed(Refusal::Taken, effects);
         }
         if !own.id.between(member.id, head.id) {
-            let before_own = |peer: &&Peer| peer.id.between(member.id, own.id);
+            let before_own = |peer: &&Peer<A>| peer.id.between(member.id, own.id);
             return match list.iter().rev().find(before_own) {
                 Some(nearer) => self.query(*nearer, Reason::Join, effects),
                 None => self.join_failed(Refusal::NoAnswer, effects),
@@ -275,20 +278,20 @@ impl<R: Rules> Chord<R> {
         effects.push(Effect::Gained { from: member.id, upto: own.id, at: Some(head) });
     }
 
-    fn become_member(&mut self, effects: &mut Effects) {
+    fn become_member(&mut self, effects: &mut Effects<A>) {
         self.phase = Phase::Member;
         effects.push(Effect::Joined);
         // No node points to this one yet. Stabilise at once, so that its successor learns of it.
         self.stabilise(effects);
     }
 
-    pub(crate) fn join_failed(&mut self, why: Refusal, effects: &mut Effects) {
+    pub(crate) fn join_failed(&mut self, why: Refusal, effects: &mut Effects<A>) {
         self.end_membership(Phase::Outside, effects);
         effects.push(Effect::JoinFailed(why));
     }
 
     /// Notifies the neighbours, hands over the keys, and leaves.
-    pub(crate) fn leave(&mut self, effects: &mut Effects) {
+    pub(crate) fn leave(&mut self, effects: &mut Effects<A>) {
         let own = self.config.own;
         if self.phase == Phase::Member {
             if let Some(head) = self.successors.first() {
@@ -307,7 +310,7 @@ impl<R: Rules> Chord<R> {
 
     /// Handles the departure of a neighbour. `list` is the neighbour's last successor list. This node acts as
     /// if the neighbour had answered a query with that list and then died.
-    pub(crate) fn on_leaving(&mut self, peer: Peer, list: &[Peer], effects: &mut Effects) {
+    pub(crate) fn on_leaving(&mut self, peer: Peer<A>, list: &[Peer<A>], effects: &mut Effects<A>) {
         if self.phase != Phase::Member {
             return;
         }

@@ -51,6 +51,12 @@ pub trait Rules {
     fn tries_others() -> bool {
         true
     }
+
+    /// A member of an [overlay](crate::overlay) keeps greeting its seeds, and merges its ring with theirs. In
+    /// the papers, the rings that a partition leaves behind stay apart.
+    fn merges_rings() -> bool {
+        true
+    }
 }
 
 /// The correct rules.

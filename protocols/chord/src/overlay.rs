@@ -1,0 +1,246 @@
+//! A Chord node for real networks: it forms a ring from seeds, admits crowds, and merges rings.
+//!
+//! An [`Overlay`] contains a [`Chord`], the *core*, which alone changes the predecessor and the successors.
+//! The overlay decides when the core joins and stabilises. Zave's proof holds for every such schedule. It
+//! covers neither merging nor rings of at most r members: only simulation vouches for those.
+//!
+//! | module | content |
+//! |---|---|
+//! | `message` | messages between nodes, and their encoding |
+//! | `seeds` | finding, founding and merging rings |
+//! | `upkeep` | admission of joiners, prompt stabilisation, the roll call of successors |
+//! | `search` | lookups that get past dead and slow nodes |
+//!
+//! The host chooses a random identifier at each start. After a pause it must skip the ticks that it has
+//! missed. Otherwise requests time out while their answers wait in the socket.
+
+mod message;
+mod search;
+mod seeds;
+mod upkeep;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::{Chord, Config, Corrected, Id, LookupId, Phase, Rules, Token};
+pub use message::{MAX_MESSAGE_BYTES, Message, Owners, Standing, read_address, write_address};
+use search::{Goal, Search};
+use seeds::Seeds;
+use upkeep::Upkeep;
+
+type Peer = crate::Peer<SocketAddr>;
+type CoreEffects = crate::Effects<SocketAddr>;
+
+/// The length r of a successor list.
+pub const SUCCESSORS: usize = 16;
+
+/// Mean ticks between two refreshes of a finger.
+const FINGER_TICKS: u32 = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// 100 ms have passed.
+    Tick,
+    /// Replaces the addresses at which a ring may be found. They may include this node, dead nodes, and load
+    /// balancers.
+    Seeds(Vec<SocketAddr>),
+    Receive {
+        from: SocketAddr,
+        message: Message,
+    },
+    /// Find the owner of a key. Exactly one `Found` or `Failed` follows.
+    Lookup {
+        lookup: LookupId,
+        key: Id,
+    },
+    /// Leave the ring for good.
+    Leave,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Send a message; it may be lost.
+    Send { to: SocketAddr, message: Message },
+    Found {
+        lookup: LookupId,
+        /// The owner has the keys after this identifier, up to and including its own.
+        after: Id,
+        /// The owner, then its successors as far as known. They may include this node, and dead nodes.
+        nodes: Vec<Peer>,
+        /// The number of nodes whose answers led nearer to the key.
+        hops: u32,
+    },
+    /// This node is not a member, has too many lookups, or got no answer.
+    Failed { lookup: LookupId },
+    /// This node has joined or founded a ring.
+    Joined,
+    /// This node has lost all successors, or has given up a ring of one for another ring. It will join or
+    /// found a ring again by itself.
+    Lost,
+    /// `to` is now responsible for the keys after `from`, up to and including `upto`.
+    Given { from: Id, upto: Id, to: Peer },
+}
+
+/// A node that keeps itself in a ring.
+#[derive(Clone, Debug)]
+pub struct Overlay<R = Corrected> {
+    core: Chord<R, SocketAddr>,
+    seeds: Seeds,
+    upkeep: Upkeep,
+    searches: BTreeMap<Token, Search>,
+    finger_at: u64,
+}
+
+/// A request is repeated after 300 ms, but its receiver is considered dead only after 2.1 s.
+fn config(own: Peer) -> Config<SocketAddr> {
+    Config {
+        stabilise_ticks: 20,
+        timeout_ticks: 3,
+        tries: 7,
+        max_lookups: 4_096,
+        ..Config::new(own, SUCCESSORS)
+    }
+}
+
+impl<R: Rules> Overlay<R> {
+    /// Creates a node outside any ring. `seed` must differ between nodes, and between restarts of a node.
+    pub fn new(own: Peer, seed: u64) -> Self {
+        Self::around(Chord::new(config(own), seed))
+    }
+
+    /// Creates a member of a finished ring. `members` must be sorted by identifier, and include this node.
+    pub fn among(own: Peer, members: &[Peer], seed: u64) -> Self {
+        Self::around(Chord::among(config(own), members, seed))
+    }
+
+    /// Creates a node from a new core with other settings. It keeps at most [`SUCCESSORS`] successors, and
+    /// refreshes the fingers in place of the core.
+    pub fn around(mut core: Chord<R, SocketAddr>) -> Self {
+        core.config.finger_ticks = 0;
+        core.config.successors = core.config.successors.min(SUCCESSORS);
+        core.successors.truncate(SUCCESSORS);
+        Overlay {
+            seeds: Seeds::new(&mut core),
+            upkeep: Upkeep::new(&core.successors),
+            searches: BTreeMap::new(),
+            finger_at: core.next_due(FINGER_TICKS),
+            core,
+        }
+    }
+
+    pub fn core(&self) -> &Chord<R, SocketAddr> {
+        &self.core
+    }
+
+    pub fn own(&self) -> Peer {
+        self.core.own()
+    }
+
+    pub fn is_member(&self) -> bool {
+        self.core.phase == Phase::Member
+    }
+
+    pub fn predecessor(&self) -> Option<Peer> {
+        self.core.predecessor
+    }
+
+    /// Returns the next nodes in ring order, without this node.
+    pub fn successors(&self) -> &[Peer] {
+        &self.core.successors
+    }
+
+    pub fn step(&mut self, event: Event, effects: &mut Vec<Effect>) {
+        match event {
+            Event::Tick => self.tick(effects),
+            Event::Seeds(addresses) => self.set_seeds(addresses, effects),
+            Event::Receive { from, message } => self.receive(from, message, effects),
+            Event::Lookup { lookup, key } => self.search(Goal::Caller(lookup), key, effects),
+            Event::Leave => {
+                self.drive(effects, &mut Chord::leave);
+                self.abandon_searches(effects);
+            }
+        }
+        self.catch_up(effects);
+    }
+
+    fn tick(&mut self, effects: &mut Vec<Effect>) {
+        self.drive(effects, &mut |core, out| core.step(crate::Event::Tick, out));
+        self.tick_upkeep(effects);
+        self.tick_searches(effects);
+        self.tick_seeds(effects);
+        if self.core.now >= self.finger_at {
+            self.finger_at = self.core.next_due(FINGER_TICKS);
+            if let Some((number, key)) = self.core.next_finger() {
+                self.search(Goal::Finger(number), key, effects);
+            }
+        }
+    }
+
+    fn receive(&mut self, from: SocketAddr, message: Message, effects: &mut Vec<Effect>) {
+        self.upkeep.heard(from);
+        match message {
+            Message::Hello { own, standing } => self.on_hello(own, standing, effects),
+            Message::Welcome { own, standing, founder } => self.on_welcome(own, standing, founder, effects),
+            Message::Join { token, id } => self.on_join(Peer { id, node: from }, token, effects),
+            Message::Changed => self.upkeep.is_stale = self.is_member(),
+            Message::Meet { id } => self.upkeep.stranger = Some(Peer { id, node: from }),
+            Message::Find { token, key } => send(effects, from, self.directions(token, key)),
+            Message::Near { token, id, closer, owners } => {
+                self.on_near(token, Peer { id, node: from }, closer, owners, effects);
+            }
+            Message::Absent { token } if self.searches.contains_key(&token) => {
+                self.on_search_absent(from, token, effects);
+            }
+            message => self.deliver(from, message, effects),
+        }
+    }
+
+    /// Passes a message to the core.
+    fn deliver(&mut self, from: SocketAddr, message: Message, effects: &mut Vec<Effect>) {
+        let Some(message) = message.into_core() else { return };
+        let before = self.neighbours();
+        let mut out = Vec::new();
+        self.core.step(crate::Event::Receive { from, message }, &mut out);
+        self.carry_out(out, effects);
+        self.follow_up(before, effects);
+    }
+
+    /// Runs an operation of the core, and reacts to what it has changed.
+    fn drive(
+        &mut self,
+        effects: &mut Vec<Effect>,
+        operation: &mut dyn FnMut(&mut Chord<R, SocketAddr>, &mut CoreEffects),
+    ) {
+        let before = self.neighbours();
+        let mut out = Vec::new();
+        operation(&mut self.core, &mut out);
+        self.carry_out(out, effects);
+        self.follow_up(before, effects);
+    }
+
+    fn carry_out(&mut self, out: CoreEffects, effects: &mut Vec<Effect>) {
+        for effect in out {
+            match effect {
+                crate::Effect::Send { to, message: crate::Message::Query { token } } if !self.is_member() => {
+                    send(effects, to, Message::Join { token, id: self.own().id });
+                }
+                crate::Effect::Send { to, message } => {
+                    effects.extend(Message::from_core(message).map(|message| Effect::Send { to, message }));
+                }
+                crate::Effect::Joined => self.on_joined(effects),
+                crate::Effect::Lost => self.on_lost(effects),
+                crate::Effect::Given { from, upto, to } => effects.push(Effect::Given { from, upto, to }),
+                _ => {}
+            }
+        }
+    }
+
+    fn timeout(&self) -> u64 {
+        u64::from(self.core.config.timeout_ticks.max(1))
+    }
+}
+
+fn send(effects: &mut Vec<Effect>, to: SocketAddr, message: Message) {
+    effects.push(Effect::Send { to, message });
+}

@@ -1,0 +1,155 @@
+//! What makes a ring settle in seconds.
+//!
+//! * **Admission.** Nodes that join the same gap at once all get the same successor, and stabilisation sorts
+//!   them one round at a time. So a member admits one joiner, and turns the others away until its successor
+//!   has changed. Each join splits a gap in two, and N nodes join in O(log N) rounds.
+//! * **Prompt stabilisation.** A node whose pointers have changed tells the node that must learn of it.
+//! * **Roll call.** When the first successor is silent, all successors are queried. So a row of dead nodes
+//!   takes hardly longer to notice than one.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use super::{Effect, Message, Overlay, Peer, send};
+use crate::{Chord, Reason, Rules, Token};
+
+/// How long a member waits for an admitted joiner to become its successor.
+const ADMISSION_TICKS: u64 = 10;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Upkeep {
+    /// The admitted joiner, and the end of its admission.
+    admitted: Option<(Peer, u64)>,
+    /// Whether to stabilise as soon as the core is free.
+    pub is_stale: bool,
+    /// A node of another ring, which may be a nearer successor.
+    pub stranger: Option<Peer>,
+    /// The successors when the predecessor was last told of a change.
+    announced: Vec<Peer>,
+    /// The successors that have sent nothing since the roll call began, at `called_at`.
+    silent: Vec<Peer>,
+    called_at: u64,
+}
+
+impl Upkeep {
+    pub fn new(successors: &[Peer]) -> Self {
+        Upkeep { announced: successors.to_vec(), ..Upkeep::default() }
+    }
+
+    pub fn heard(&mut self, from: SocketAddr) {
+        self.silent.retain(|peer| peer.node != from);
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Neighbours {
+    predecessor: Option<Peer>,
+    successor: Option<Peer>,
+}
+
+impl<R: Rules> Overlay<R> {
+    /// Returns the joiner for which this node turns all others away.
+    pub fn admitted(&self) -> Option<Peer> {
+        self.upkeep.admitted.map(|(joiner, _)| joiner)
+    }
+
+    /// Returns true if this node will stabilise as soon as its pending query has ended.
+    pub fn is_stale(&self) -> bool {
+        self.upkeep.is_stale
+    }
+
+    pub(super) fn on_join(&mut self, joiner: Peer, token: Token, effects: &mut Vec<Effect>) {
+        let is_turn = self.admitted().is_none_or(|admitted| admitted == joiner);
+        if self.is_free() && is_turn && self.is_next(joiner) {
+            self.upkeep.admitted.get_or_insert((joiner, self.core.now + ADMISSION_TICKS));
+            self.deliver(joiner.node, Message::Query { token }, effects);
+        } else {
+            send(effects, joiner.node, Message::Absent { token });
+        }
+    }
+
+    fn is_free(&self) -> bool {
+        self.is_member() && self.core.exchange.is_none()
+    }
+
+    /// Returns true if `peer` lies between this node and its first successor.
+    fn is_next(&self, peer: Peer) -> bool {
+        let own = self.own().id;
+        peer.id.between(own, self.successors().first().map_or(own, |head| head.id))
+    }
+
+    /// Returns `None` if this node is not a member.
+    pub(super) fn neighbours(&self) -> Option<Neighbours> {
+        let successor = self.successors().first().copied();
+        self.is_member().then_some(Neighbours { predecessor: self.predecessor(), successor })
+    }
+
+    /// Reacts if the neighbours are no longer those of `before`.
+    pub(super) fn follow_up(&mut self, before: Option<Neighbours>, effects: &mut Vec<Effect>) {
+        let Some((before, now)) = before.zip(self.neighbours()) else { return };
+        if now.successor != before.successor {
+            // An admitted joiner has this node as its predecessor. Any other node may know a nearer one.
+            self.upkeep.is_stale |= now.successor != self.admitted();
+            self.upkeep.admitted = None;
+        }
+        if now.predecessor != before.predecessor {
+            match before.predecessor {
+                Some(old) => send(effects, old.node, Message::Changed),
+                None => self.upkeep.is_stale = true,
+            }
+        }
+    }
+
+    /// Starts the exchange that had to wait for the core, if any.
+    pub(super) fn catch_up(&mut self, effects: &mut Vec<Effect>) {
+        if !self.is_free() {
+            return;
+        }
+        if let Some(stranger) = self.upkeep.stranger.take().filter(|peer| self.is_next(*peer)) {
+            self.drive(effects, &mut |core, out| core.query(stranger, Reason::Nearer, out));
+        } else if core::mem::take(&mut self.upkeep.is_stale) {
+            self.drive(effects, &mut Chord::stabilise);
+        }
+    }
+
+    pub(super) fn tick_upkeep(&mut self, effects: &mut Vec<Effect>) {
+        self.upkeep.admitted.take_if(|(_, until)| *until <= self.core.now);
+        self.call_roll(effects);
+        if self.is_free() && self.upkeep.announced != self.core.successors {
+            self.upkeep.announced.clone_from(&self.core.successors);
+            self.seeds.remember(&self.core);
+            if let Some(predecessor) = self.predecessor() {
+                send(effects, predecessor.node, Message::Changed);
+            }
+        }
+    }
+
+    fn call_roll(&mut self, effects: &mut Vec<Effect>) {
+        if let Some(exchange) = &self.core.exchange
+            && exchange.reason == Reason::Successor
+            && exchange.tries > 2
+            && !self.upkeep.silent.contains(&exchange.to)
+        {
+            self.upkeep.silent.clone_from(&self.core.successors);
+            self.upkeep.called_at = self.core.now;
+        }
+        let patience = self.timeout() * u64::from(self.core.config.tries);
+        let age = self.core.now - self.upkeep.called_at;
+        if age < patience {
+            if age.is_multiple_of(self.timeout()) {
+                for peer in &self.upkeep.silent {
+                    send(effects, peer.node, Message::Query { token: self.core.token() });
+                }
+            }
+        } else if age - patience < patience {
+            // The silent nodes have had all their tries. For a while, the core need not wait for them.
+            while let Some(exchange) = &self.core.exchange
+                && self.upkeep.silent.contains(&exchange.to)
+            {
+                self.deliver(exchange.to.node, Message::Absent { token: exchange.token }, effects);
+            }
+        } else {
+            self.upkeep.silent.clear();
+        }
+    }
+}
