@@ -1,0 +1,216 @@
+//! The cache's folder, `mirror-v1` in the data directory. Another layout would get another name.
+//!
+//! | path | content |
+//! |---|---|
+//! | `lock` | nothing; a running mirror has locked it |
+//! | `pieces/FILE-INDEX` | the bytes, and a CRC-64 over them and the piece's name |
+//! | `records/NAME` | an encoded record, and its CRC-64 |
+//! | `temporary/NUMBER.part` | a file that is being written |
+//!
+//! Files with other names are left alone. Nothing is synced: what a crash has torn fails its checksum.
+//!
+//! One thread creates, renames, deletes and opens all files, in the order of the calls. Since nothing new is
+//! written before that thread has created a file for it, a slow disk slows down what feeds the queue.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crc_fast::CrcAlgorithm;
+use quorate_mirror::{Event, FileId, Name, PIECE_BYTES, Piece, Record};
+use quorate_protocol::codec::{Reader, Writer};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::counters::Counter;
+use crate::web::identity::{from_hex, to_hex};
+
+pub const CRC: CrcAlgorithm = CrcAlgorithm::Crc64Nvme;
+pub const CRC_BYTES: usize = 8;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+pub struct Disk {
+    root: PathBuf,
+    lock: File,
+    jobs: mpsc::UnboundedSender<Job>,
+    temporaries: Counter,
+    failures: Counter,
+}
+
+/// A file that is removed unless it is kept.
+pub struct Temporary {
+    disk: Arc<Disk>,
+    pub path: PathBuf,
+}
+
+/// Returns the size of the piece in a file of this length.
+pub fn piece_bytes(length: u64) -> Option<u32> {
+    let bytes = length.checked_sub(CRC_BYTES as u64)?;
+    (1..=PIECE_BYTES).contains(&bytes).then_some(bytes as u32)
+}
+
+impl Disk {
+    /// Locks the folder, and returns its content as events for the node. This blocks.
+    pub fn recover(data_dir: &Path) -> io::Result<(Arc<Disk>, Vec<Event>)> {
+        let root = data_dir.join("mirror-v1");
+        for folder in ["pieces", "records", "temporary"] {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(root.join(folder))?;
+        }
+        fs::set_permissions(&root, fs::Permissions::from_mode(0o700))?;
+        let lock = File::options().append(true).create(true).open(root.join("lock"))?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("it is in use by another mirror"),
+            TryLockError::Error(error) => error,
+        })?;
+        let events = scan(&root)?;
+        let (jobs, mut queue) = mpsc::unbounded_channel::<Job>();
+        std::thread::Builder::new().name("mirror-disk".into()).spawn(move || {
+            while let Some(job) = queue.blocking_recv() {
+                job();
+            }
+        })?;
+        let disk = Disk { root, lock, jobs, temporaries: Counter::default(), failures: Counter::default() };
+        Ok((Arc::new(disk), events))
+    }
+
+    /// Waits for all earlier changes, and leaves the folder to the next mirror.
+    pub async fn close(&self) {
+        _ = self.in_turn(self.root.clone(), File::open).await;
+        _ = self.lock.unlock();
+    }
+
+    pub async fn create(self: &Arc<Self>) -> io::Result<Temporary> {
+        let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
+        self.in_turn(temporary.path.clone(), File::create_new).await.inspect_err(|error| self.warn(error))?;
+        Ok(temporary)
+    }
+
+    pub async fn open(&self, piece: Piece) -> io::Result<File> {
+        self.in_turn(self.piece_path(piece), File::open).await
+    }
+
+    pub fn delete(self: &Arc<Self>, piece: Piece) {
+        self.remove(self.piece_path(piece));
+    }
+
+    pub fn save_record(self: &Arc<Self>, record: &Record) {
+        let mut bytes = Writer::whole(record).to_vec();
+        bytes.extend(crc_fast::checksum(CRC, &bytes).to_le_bytes());
+        let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
+        let path = self.record_path(record.name);
+        self.change(move || {
+            fs::write(&temporary.path, bytes).and_then(|()| fs::rename(&temporary.path, path))
+        });
+    }
+
+    pub fn delete_record(self: &Arc<Self>, name: Name) {
+        self.remove(self.record_path(name));
+    }
+
+    /// Logs a failure to write, the less often the more there are.
+    fn warn(&self, error: &io::Error) {
+        if self.failures.add(1).is_power_of_two() {
+            tracing::warn!("cannot write to {}: {error}", self.root.display());
+        }
+    }
+
+    async fn in_turn(&self, path: PathBuf, open: fn(PathBuf) -> io::Result<File>) -> io::Result<File> {
+        let (sender, file) = oneshot::channel();
+        _ = self.jobs.send(Box::new(move || _ = sender.send(open(path))));
+        file.await.map_err(io::Error::other)?
+    }
+
+    fn change(self: &Arc<Self>, change: impl FnOnce() -> io::Result<()> + Send + 'static) {
+        let disk = self.clone();
+        _ = self.jobs.send(Box::new(move || change().unwrap_or_else(|error| disk.warn(&error))));
+    }
+
+    fn remove(self: &Arc<Self>, path: PathBuf) {
+        self.change(move || match fs::remove_file(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        });
+    }
+
+    fn piece_path(&self, piece: Piece) -> PathBuf {
+        self.root.join("pieces").join(piece_name(piece))
+    }
+
+    fn record_path(&self, name: Name) -> PathBuf {
+        self.root.join("records").join(to_hex(&name.0))
+    }
+
+    fn temporary_path(&self) -> PathBuf {
+        self.root.join(format!("temporary/{}.part", self.temporaries.add(1)))
+    }
+}
+
+impl Temporary {
+    /// Moves the file into the cache. If that fails, the piece's first reader reports it as damaged.
+    pub fn keep(self, piece: Piece) {
+        self.disk.clone().change(move || fs::rename(&self.path, self.disk.piece_path(piece)));
+    }
+
+    pub fn warn(&self, error: &io::Error) {
+        self.disk.warn(error);
+    }
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        self.disk.remove(std::mem::take(&mut self.path));
+    }
+}
+
+fn piece_name(piece: Piece) -> String {
+    format!("{}-{}", to_hex(&piece.file.0), piece.index)
+}
+
+fn parse_piece(name: &str) -> Option<Piece> {
+    let (file, index) = name.split_once('-')?;
+    Some(Piece { file: FileId(from_hex(file)?), index: index.parse().ok()? })
+        .filter(|piece| piece_name(*piece) == name)
+}
+
+fn read_record(path: &Path) -> Option<Record> {
+    let content = fs::read(path).ok()?;
+    let (bytes, crc) = content.split_last_chunk()?;
+    Reader::whole(bytes.to_vec().into()).ok().filter(|_| crc_fast::checksum(CRC, bytes).to_le_bytes() == *crc)
+}
+
+fn scan(root: &Path) -> io::Result<Vec<Event>> {
+    sweep(&root.join("temporary"), &mut |name, _| {
+        Ok(name.strip_suffix(".part").is_none_or(|number| number.parse::<u64>().is_err()))
+    })?;
+    let mut pieces = Vec::new();
+    sweep(&root.join("pieces"), &mut |name, path| {
+        let Some(piece) = parse_piece(name) else { return Ok(true) };
+        let metadata = path.metadata()?;
+        let Some(bytes) = piece_bytes(metadata.len()) else { return Ok(false) };
+        pieces.push((metadata.accessed()?, piece, bytes));
+        Ok(true)
+    })?;
+    pieces.sort_unstable_by_key(|(used, ..)| *used);
+    let mut events: Vec<_> =
+        pieces.iter().map(|&(_, piece, bytes)| Event::RecoveredPiece { piece, bytes }).collect();
+    sweep(&root.join("records"), &mut |name, path| {
+        let Some(name) = from_hex(name) else { return Ok(true) };
+        let record = read_record(path).filter(|record| record.name.0 == name);
+        events.extend(record.map(Event::RecoveredRecord));
+        Ok(record.is_some())
+    })?;
+    Ok(events)
+}
+
+/// Removes the plain files of a folder for which `stays` returns false.
+fn sweep(folder: &Path, stays: &mut dyn FnMut(&str, &Path) -> io::Result<bool>) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() && !stays(&entry.file_name().to_string_lossy(), &entry.path())? {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Sends a range of a file to a client: piece by piece as the node directs, or past a cache that has failed.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use quorate_mirror::{Digest, Effect, Event, Failure, File, Outcome, PIECE_BYTES, Piece};
+use sha2::{Digest as _, Sha256};
+
+use super::reply::{Refusal, Reply};
+use super::suspects::Fault;
+use crate::node::{Node, Session};
+use crate::pieces::Checked;
+use crate::source::Source;
+
+/// How long the head of the answer waits for the first piece. Clients are more patient with a body.
+const HEAD_DELAY: Duration = Duration::from_secs(2);
+/// How often in a row a piece may be damaged, or the origin may fail a relay.
+const ATTEMPTS: u32 = 4;
+const RETRY_MS: u64 = 250;
+const MAX_RETRY_MS: u64 = 30_000;
+
+pub enum Stop {
+    /// The client must not complete what it has got.
+    Faulty(Fault),
+    Refused(Refusal),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Refused(match failure {
+            Failure::Changed => return Stop::Faulty(Fault::Changed),
+            Failure::Denied => {
+                Refusal::new(StatusCode::BAD_GATEWAY, "the origin no longer accepts the credentials")
+            }
+            Failure::Throttled { .. } => {
+                Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the origin answers with 429 or 5xx")
+            }
+            _ => Refusal::new(StatusCode::BAD_GATEWAY, "the origin does not send the rest of the file"),
+        })
+    }
+}
+
+pub struct Reading<'a> {
+    node: &'a Arc<Node>,
+    session: Session,
+    source: Arc<Source>,
+    file: File,
+    unsent: Range<u64>,
+    digest: Option<Digest>,
+    /// The hash of the bytes that were sent, if there is a digest.
+    hash: Option<Sha256>,
+}
+
+impl<'a> Reading<'a> {
+    pub fn new(
+        node: &'a Arc<Node>,
+        source: Source,
+        file: File,
+        range: Range<u64>,
+        digest: Option<Digest>,
+    ) -> Self {
+        let source = Arc::new(source);
+        let session = node.begin(Some(source.clone()));
+        Reading { node, session, source, file, unsent: range, digest, hash: digest.map(|_| Sha256::new()) }
+    }
+
+    pub async fn run(mut self, reply: &mut Reply) -> Result<(), Stop> {
+        let request = self.session.id;
+        let pieces = (self.unsent.start / PIECE_BYTES) as u32..self.unsent.end.div_ceil(PIECE_BYTES) as u32;
+        self.node.step(Event::Read { request, file: self.file, pieces, verify: self.digest.is_some() });
+        let mut verified = None;
+        let mut damages = 0;
+        while damages < ATTEMPTS {
+            let Ok(effect) = tokio::time::timeout(HEAD_DELAY, self.session.effects.recv()).await else {
+                reply.send_head();
+                continue;
+            };
+            match effect {
+                Some(Effect::Verify { piece, .. }) => {
+                    verified = self.check(piece).await;
+                    match &verified {
+                        Some((_, hash)) => self.verify(hash)?,
+                        None => damages += 1,
+                    }
+                }
+                Some(Effect::Deliver { piece, .. }) => {
+                    let checked = if verified.is_some() { verified.take() } else { self.check(piece).await };
+                    let Some((checked, hash)) = checked else {
+                        damages += 1;
+                        continue;
+                    };
+                    reply.send_piece(&checked, &self.unsent).await.map_err(Stop::Refused)?;
+                    self.unsent.start = self.unsent.end.min((u64::from(piece.index) + 1) * PIECE_BYTES);
+                    self.hash = hash;
+                    damages = 0;
+                    self.node.step(Event::Delivered(request));
+                }
+                Some(Effect::End { outcome, .. }) => match outcome {
+                    Outcome::Complete => return Ok(()),
+                    Outcome::Failed(failure) => return Err(failure.into()),
+                    Outcome::WrongDigest => return Err(Stop::Refused(Fault::WrongDigest.refusal())),
+                    Outcome::Relay | Outcome::NoRoom | Outcome::Missing => break,
+                },
+                _ => return Err(Stop::Refused(Refusal::stopping())),
+            }
+        }
+        self.relay(reply).await
+    }
+
+    /// Returns the piece and the hash up to its end, or reports it as damaged.
+    async fn check(&self, piece: Piece) -> Option<(Checked, Option<Sha256>)> {
+        let mut hash = self.hash.clone();
+        let checked =
+            Checked::open(&self.node.disk, piece, self.file.piece_bytes(piece.index), &mut hash).await;
+        Some((
+            checked.inspect_err(|error| self.node.report_damage(piece, Some(self.session.id), error)).ok()?,
+            hash,
+        ))
+    }
+
+    fn verify(&self, hash: &Option<Sha256>) -> Result<(), Stop> {
+        let Some((hash, digest)) = hash.clone().zip(self.digest) else { return Ok(()) };
+        let matches = hash.finalize()[..] == digest.0;
+        self.node.step(Event::Verified { request: self.session.id, matches });
+        if matches { Ok(()) } else { Err(Stop::Faulty(Fault::WrongDigest)) }
+    }
+
+    async fn relay(&mut self, reply: &mut Reply) -> Result<(), Stop> {
+        self.node.counters.relayed.add(1);
+        let mut failures = 0;
+        while !self.unsent.is_empty() {
+            let start = self.unsent.start;
+            let Some(failure) = self.relay_once(reply).await? else { break };
+            failures = if self.unsent.start > start { 1 } else { failures + 1 };
+            let pause_ms = match failure {
+                _ if failures == ATTEMPTS => return Err(failure.into()),
+                Failure::Throttled { retry_after_ms: Some(pause_ms) } => pause_ms.min(MAX_RETRY_MS),
+                Failure::Throttled { .. } | Failure::Broken => RETRY_MS << failures,
+                _ => return Err(failure.into()),
+            };
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the origin's failure, if it has not sent all.
+    async fn relay_once(&mut self, reply: &mut Reply) -> Result<Option<Failure>, Stop> {
+        let mut part = match self.source.read(self.unsent.clone()).await {
+            Ok(part) => part,
+            Err(failure) => return Ok(Some(failure)),
+        };
+        loop {
+            let chunk = match part.chunk().await {
+                Ok(Some(chunk)) => chunk,
+                end => return Ok(end.err()),
+            };
+            self.unsent.start += chunk.len() as u64;
+            if let Some(hash) = &mut self.hash {
+                hash.update(&chunk);
+            }
+            if self.unsent.is_empty() {
+                self.verify(&self.hash)?;
+            }
+            reply.send(chunk).await;
+        }
+    }
+}

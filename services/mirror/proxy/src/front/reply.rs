@@ -1,0 +1,194 @@
+//! The answer to a client, which the request's task writes and the connection reads.
+//!
+//! The head waits for the first bytes, so an early failure can still become a status. A later one cuts the
+//! connection.
+
+use std::io;
+use std::ops::Range;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use http::{HeaderMap, Response, StatusCode};
+use hyper::body::Frame;
+use quorate_budget::Busy;
+use quorate_mirror::PIECE_BYTES;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::counters::Counters;
+use crate::net::{Task, Work};
+use crate::pieces::{CHUNK_BYTES, Checked};
+use crate::web::headers::set;
+use crate::web::range::Selection;
+
+pub struct Refusal {
+    pub status: StatusCode,
+    pub why: String,
+    header: Option<(&'static str, String)>,
+}
+
+impl Refusal {
+    pub fn new(status: StatusCode, why: &str) -> Refusal {
+        Refusal { status, why: why.into(), header: None }
+    }
+
+    pub fn with(self, name: &'static str, value: &str) -> Refusal {
+        Refusal { header: Some((name, value.into())), ..self }
+    }
+
+    pub fn of_method(allowed: &str) -> Refusal {
+        Refusal::new(StatusCode::METHOD_NOT_ALLOWED, &format!("only {allowed} are served"))
+            .with("allow", allowed)
+    }
+
+    pub fn of_origin(error: io::Error) -> Refusal {
+        let is_late = error.kind() == io::ErrorKind::TimedOut;
+        let status = if is_late { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY };
+        Refusal::new(status, &format!("the request to the origin has failed: {error}"))
+    }
+
+    pub fn stopping() -> Refusal {
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the mirror is stopping")
+    }
+}
+
+pub struct Reply {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    head: Option<oneshot::Sender<(StatusCode, HeaderMap)>>,
+    /// `None` ends the body. If the channel closes without it, the connection is cut.
+    chunks: mpsc::Sender<Option<Bytes>>,
+    began: SystemTime,
+    counters: Arc<Counters>,
+}
+
+pub struct Body {
+    chunks: mpsc::Receiver<Option<Bytes>>,
+    _task: Task,
+    _busy: Busy,
+}
+
+/// Runs a request's task until the connection needs no more of it.
+pub async fn respond(
+    counters: Arc<Counters>,
+    busy: Busy,
+    write: impl FnOnce(Reply) -> Work,
+) -> io::Result<Response<Body>> {
+    let (head_sender, head) = oneshot::channel();
+    let (sender, chunks) = mpsc::channel(1);
+    let task = Task::spawn(write(Reply {
+        status: StatusCode::OK,
+        headers: HeaderMap::new(),
+        head: Some(head_sender),
+        chunks: sender,
+        began: SystemTime::now(),
+        counters,
+    }));
+    let mut response = Response::new(Body { chunks, _task: task, _busy: busy });
+    (*response.status_mut(), *response.headers_mut()) = head.await.map_err(io::Error::other)?;
+    Ok(response)
+}
+
+impl Reply {
+    /// Sets the status and the lengths, and returns the bytes of the file that are to be sent.
+    pub fn select(&mut self, selection: Selection, size: u64) -> Result<Range<u64>, Refusal> {
+        let range = match selection {
+            Selection::Whole => 0..size,
+            Selection::Part(range) => {
+                self.status = StatusCode::PARTIAL_CONTENT;
+                set(
+                    &mut self.headers,
+                    "content-range",
+                    &format!("bytes {}-{}/{size}", range.start, range.end - 1),
+                );
+                range
+            }
+            Selection::Unsatisfiable => {
+                let refusal =
+                    Refusal::new(StatusCode::RANGE_NOT_SATISFIABLE, "the range is outside the file");
+                return Err(refusal.with("content-range", &format!("bytes */{size}")));
+            }
+        };
+        set(&mut self.headers, "accept-ranges", "bytes");
+        set(&mut self.headers, "content-length", &(range.end - range.start).to_string());
+        Ok(range)
+    }
+
+    pub fn send_head(&mut self) {
+        if let Some(head) = self.head.take() {
+            _ = head.send((self.status, std::mem::take(&mut self.headers)));
+        }
+    }
+
+    pub async fn send(&mut self, bytes: Bytes) {
+        self.counters.to_clients.add(bytes.len());
+        self.push(Some(bytes)).await;
+    }
+
+    /// Sends what a piece has of a range of its file.
+    pub async fn send_piece(&mut self, checked: &Checked, range: &Range<u64>) -> Result<(), Refusal> {
+        let base = u64::from(checked.piece.index) * PIECE_BYTES;
+        let within = |offset: u64| offset.saturating_sub(base).min(checked.stored.bytes.into()) as u32;
+        let mut at = within(range.start);
+        while at < within(range.end) {
+            let chunk = checked.chunk(at / CHUNK_BYTES).await.map_err(|error| {
+                Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, &format!("cannot read the cache: {error}"))
+            })?;
+            let mut chunk = chunk.slice((at % CHUNK_BYTES) as usize..);
+            chunk.truncate((within(range.end) - at) as usize);
+            at += chunk.len() as u32;
+            if checked.stored.arrived < self.began {
+                self.counters.from_disk.add(chunk.len());
+            }
+            self.send(chunk).await;
+        }
+        Ok(())
+    }
+
+    /// Sends a whole body of the mirror's own.
+    pub async fn send_text(&mut self, content_type: &str, text: String) {
+        set(&mut self.headers, "content-type", content_type);
+        set(&mut self.headers, "content-length", &text.len().to_string());
+        self.push(Some(text.into())).await;
+    }
+
+    pub fn set_empty(&mut self, status: StatusCode) {
+        self.status = status;
+        set(&mut self.headers, "content-length", "0");
+    }
+
+    pub async fn finish(mut self, result: Result<(), Refusal>) {
+        if let Err(Refusal { status, why, header }) = result {
+            if self.head.is_none() {
+                return;
+            }
+            self.status = status;
+            self.headers.clear();
+            if let Some((name, value)) = header {
+                set(&mut self.headers, name, &value);
+            }
+            self.send_text("text/plain; charset=utf-8", format!("quorate mirror: {why}\n")).await;
+        }
+        self.push(None).await;
+    }
+
+    async fn push(&mut self, chunk: Option<Bytes>) {
+        self.send_head();
+        // This fails only if the body was dropped, which also ends this task.
+        _ = self.chunks.send(chunk).await;
+    }
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        self.chunks.poll_recv(context).map(|next| match next {
+            Some(chunk) => chunk.map(|bytes| Ok(Frame::data(bytes))),
+            None => Some(Err(io::ErrorKind::ConnectionAborted.into())),
+        })
+    }
+}

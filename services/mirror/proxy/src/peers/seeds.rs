@@ -1,0 +1,70 @@
+//! The names in `--join`, and their addresses.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use crate::net::resolve;
+use crate::settings::StartError;
+use crate::web::url::host_and_port;
+
+const DEFAULT_PORT: u16 = 2370;
+
+pub struct Seeds(Vec<Seed>);
+
+struct Seed {
+    host: String,
+    port: u16,
+    /// The last addresses that the name has had. They outlast a failure of DNS.
+    addresses: Vec<SocketAddr>,
+    is_failing: bool,
+}
+
+impl Seeds {
+    pub fn parse(join: &[String]) -> Result<Seeds, StartError> {
+        let mut seeds = Vec::new();
+        for text in join {
+            let (host, port) = host_and_port(text)
+                .or_else(|| host_and_port(&format!("[{text}]")))
+                .ok_or_else(|| StartError::new("--join", text, &"expected HOST[:PORT]"))?;
+            seeds.push(Seed {
+                host,
+                port: port.unwrap_or(DEFAULT_PORT),
+                addresses: Vec::new(),
+                is_failing: false,
+            });
+        }
+        Ok(Seeds(seeds))
+    }
+
+    pub async fn resolve(&mut self) -> Vec<SocketAddr> {
+        let mut all = Vec::new();
+        for seed in &mut self.0 {
+            let found = resolve(&seed.host, seed.port).await;
+            let was_failing = std::mem::replace(&mut seed.is_failing, found.is_err());
+            match found {
+                Ok(addresses) => seed.addresses = addresses,
+                Err(_) if was_failing => {}
+                Err(error) => tracing::warn!("--join {}: {error}", seed.host),
+            }
+            all.extend_from_slice(&seed.addresses);
+        }
+        all
+    }
+
+    /// Returns the address of this machine that leads to the seeds. Loopback comes last, since a seed's own
+    /// name often means that. IPv4 comes first, so that all machines choose the same family.
+    pub async fn own_address(&mut self) -> Option<SocketAddr> {
+        let route = |seed: SocketAddr| {
+            let any: IpAddr =
+                if seed.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            let socket = UdpSocket::bind((any, 0)).ok()?;
+            // This only chooses a route, and sends nothing.
+            socket.connect(seed).ok()?;
+            Some(SocketAddr::new(socket.local_addr().ok()?.ip(), DEFAULT_PORT))
+        };
+        self.resolve()
+            .await
+            .into_iter()
+            .filter_map(route)
+            .min_by_key(|own| (own.ip().is_loopback(), own.is_ipv6()))
+    }
+}

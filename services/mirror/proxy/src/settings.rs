@@ -1,0 +1,103 @@
+//! The settings of a mirror, in the syntax of the flags.
+
+use std::fmt::Display;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use crate::web::target;
+use crate::web::url::Url;
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub origins: Vec<OriginPort>,
+    pub store: Option<StorePort>,
+    /// The seeds, each as `HOST[:PORT]`.
+    pub join: Vec<String>,
+    pub secret_file: Option<PathBuf>,
+    /// By default, the address that leads to the seeds. Without seeds, no port for peers is opened.
+    pub peer_address: Option<SocketAddr>,
+    pub data_dir: PathBuf,
+    pub max_bytes: u64,
+    /// Further hosts to which an origin may redirect, each as `[*.]HOST[:PORT]`.
+    pub allow_redirect: Vec<String>,
+    /// The authorities that are trusted in the place of the system's.
+    pub origin_ca_file: Option<PathBuf>,
+}
+
+/// `[ADDRESS:]PORT=URL`: a port that stands for an origin.
+#[derive(Clone, Debug)]
+pub struct OriginPort {
+    pub(crate) address: SocketAddr,
+    /// Its path does not end with a slash, and may be empty.
+    pub(crate) url: Url,
+}
+
+/// `[ADDRESS:]PORT[,read-only]`: the port for values by name.
+#[derive(Clone, Debug)]
+pub struct StorePort {
+    pub(crate) address: SocketAddr,
+    pub(crate) is_read_only: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct StartError(pub(crate) String);
+
+impl StartError {
+    pub(crate) fn new(flag: &str, value: &dyn Display, why: &dyn Display) -> StartError {
+        StartError(format!("{flag} {value}: {why}"))
+    }
+}
+
+impl FromStr for OriginPort {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (address, url) = text.split_once('=').ok_or("expected [ADDRESS:]PORT=URL")?;
+        if url.contains(['?', '#']) {
+            return Err("an origin's URL has no query and no fragment".into());
+        }
+        let mut url = Url::parse(url)
+            .filter(|url| !target::climbs(url.path()))
+            .ok_or("expected a URL that begins with http:// or https://, without credentials or `..`")?;
+        url.target.truncate(url.target.trim_end_matches('/').len());
+        Ok(OriginPort { address: listen_address(address)?, url })
+    }
+}
+
+impl FromStr for StorePort {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (address, is_read_only) = match text.split_once(',') {
+            None => (text, false),
+            Some((address, "read-only")) => (address, true),
+            Some((_, other)) => return Err(format!("unknown option `{other}`: expected read-only")),
+        };
+        Ok(StorePort { address: listen_address(address)?, is_read_only })
+    }
+}
+
+pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    match text.parse::<u16>() {
+        Ok(port) => Ok((Ipv4Addr::LOCALHOST, port).into()),
+        Err(_) => text.parse().map_err(|_| format!("`{text}` is not [ADDRESS:]PORT, with an IP address")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_on_loopback_by_default_and_mistakes_are_refused() {
+        let port: OriginPort = "5001=https://Example.org:443/a/".parse().unwrap();
+        assert_eq!(format!("{} {}", port.address, port.url), "127.0.0.1:5001 https://example.org/a");
+        for text in ["1", "1=ftp://a", "1=http://u:p@a", "1=http://a?b", "1=http://a:70000", "x=http://a"] {
+            assert!(text.parse::<OriginPort>().is_err(), "{text}");
+        }
+        assert!("[::]:1,read-only".parse::<StorePort>().unwrap().is_read_only);
+        assert!("1,readonly".parse::<StorePort>().is_err());
+    }
+}

@@ -1,0 +1,115 @@
+//! Which headers pass the mirror, and how they change.
+
+use http::{HeaderMap, HeaderValue};
+
+use super::url::Url;
+
+pub const CONDITIONS: [&str; 5] =
+    ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "if-range"];
+
+const HOP_BY_HOP: &str = "connection keep-alive proxy-connection proxy-authenticate proxy-authorization te \
+    trailer transfer-encoding upgrade alt-svc";
+
+/// These describe a body that is not sent, or could make the origin assume another host, path or method.
+const NOT_FOR_ORIGINS: &str = "host content-length expect forwarded x-real-ip x-original-url x-rewrite-url \
+    x-http-method x-http-method-override x-method-override";
+
+pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// Returns the items of a header that is a list, in lower case and without their arguments.
+pub fn items(headers: &HeaderMap, name: &str) -> Vec<String> {
+    let mut items = Vec::new();
+    for value in headers.get_all(name) {
+        for item in String::from_utf8_lossy(value.as_bytes()).split(',') {
+            items.push(item.split_once('=').map_or(item, |(name, _)| name).trim().to_ascii_lowercase());
+        }
+    }
+    items
+}
+
+/// Sets a header. The value must consist of printable characters.
+pub fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        headers.insert(name, value);
+    }
+}
+
+pub fn filtered(headers: &HeaderMap, is_kept: &dyn Fn(&str) -> bool) -> HeaderMap {
+    let mut kept = HeaderMap::new();
+    for (name, value) in headers.iter().filter(|(name, _)| is_kept(name.as_str())) {
+        kept.append(name.clone(), value.clone());
+    }
+    kept
+}
+
+pub fn strong_etag(headers: &HeaderMap) -> Option<&str> {
+    text(headers, "etag").filter(|etag| !etag.starts_with("W/") && !etag.trim_matches('"').is_empty())
+}
+
+pub fn is_encoded(headers: &HeaderMap) -> bool {
+    items(headers, "content-encoding").iter().any(|coding| !["", "identity"].contains(&coding.as_str()))
+}
+
+pub fn end_to_end(headers: &HeaderMap) -> HeaderMap {
+    let mut named = items(headers, "connection");
+    if headers.contains_key("transfer-encoding") {
+        named.push("content-length".into());
+    }
+    filtered(headers, &|name| {
+        !HOP_BY_HOP.split(' ').chain(named.iter().map(String::as_str)).any(|hop| hop == name)
+    })
+}
+
+pub fn for_origin(request: &HeaderMap) -> HeaderMap {
+    filtered(&end_to_end(request), &|name| {
+        !name.starts_with("x-forwarded-") && !NOT_FOR_ORIGINS.split(' ').any(|dropped| dropped == name)
+    })
+}
+
+/// Keeps only what is known to be harmless, since any other header may carry a token.
+pub fn for_other_host(request: &HeaderMap) -> HeaderMap {
+    filtered(request, &|name| {
+        CONDITIONS.contains(&name) || ["accept", "accept-encoding", "range", "user-agent"].contains(&name)
+    })
+}
+
+/// Returns whether an origin's redirect may describe the file with this header. Only the origin is believed.
+pub fn describes_file(name: &str) -> bool {
+    name.starts_with("x-linked-") || ["x-repo-commit", "docker-content-digest"].contains(&name)
+}
+
+/// Rewrites the links in the answer for `url`: those into the origin lead to the mirror at `host`, and the
+/// others become absolute.
+pub fn lead_back(answer: &mut HeaderMap, url: &Url, origin: &Url, host: &str) {
+    let rewrite = |reference: &str| match url.resolve(reference) {
+        None => reference.to_string(),
+        Some(to) => {
+            let fragment = reference.find('#').map_or("", |at| &reference[at..]);
+            match to.below(origin) {
+                // Some clients follow only relative redirects by themselves.
+                Some(rest) if !reference.contains("//") && !rest.starts_with("//") => {
+                    format!("{rest}{fragment}")
+                }
+                Some(rest) => format!("http://{host}{rest}{fragment}"),
+                None => format!("{to}{fragment}"),
+            }
+        }
+    };
+    for (name, value) in answer.iter_mut() {
+        let rewritten: String = match (name.as_str(), value.to_str()) {
+            ("location" | "content-location", Ok(reference)) => rewrite(reference),
+            ("link", Ok(links)) => links
+                .split_inclusive('<')
+                .map(|part| {
+                    part.split_once('>').map_or(part.into(), |(link, rest)| rewrite(link) + ">" + rest)
+                })
+                .collect(),
+            _ => continue,
+        };
+        if let Ok(rewritten) = HeaderValue::from_str(&rewritten) {
+            *value = rewritten;
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `Range`, `If-Range` and `Content-Range` (RFC 9110, section 14).
+
+use std::ops::Range;
+
+use http::HeaderMap;
+
+use super::headers::{strong_etag, text};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Selection {
+    Whole,
+    /// The range is not empty, and lies within the file.
+    Part(Range<u64>),
+    Unsatisfiable,
+}
+
+/// Decides what a request gets of a file with these headers. Several ranges, or a malformed one, get it all.
+pub fn select(request: &HeaderMap, file: &HeaderMap, size: u64) -> Selection {
+    let is_current = request.get("if-range").is_none_or(|known| {
+        strong_etag(file).is_some_and(|etag| known == etag) || file.get("last-modified") == Some(known)
+    });
+    match text(request, "range").filter(|_| is_current).and_then(|range| parse(range, size)) {
+        None => Selection::Whole,
+        Some(range) if range.is_empty() => Selection::Unsatisfiable,
+        Some(range) => Selection::Part(range),
+    }
+}
+
+fn parse(range: &str, size: u64) -> Option<Range<u64>> {
+    let (_, range) = range.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
+    match range.trim().split_once('-')? {
+        ("", length) => Some(size.saturating_sub(number(length)?)..size),
+        (first, "") => Some(number(first)?..size),
+        (first, last) => {
+            let first = number(first)?;
+            Some(first..number(last).filter(|last| *last >= first)?.saturating_add(1).min(size))
+        }
+    }
+}
+
+/// Returns the range that a partial answer holds, and the size of its file.
+pub fn content_range(answer: &HeaderMap) -> Option<(Range<u64>, u64)> {
+    let (range, size) = text(answer, "content-range")?.strip_prefix("bytes ")?.split_once('/')?;
+    let (first, last) = range.split_once('-')?;
+    let range = number(first)?..number(last)?.checked_add(1)?;
+    let size = number(size)?;
+    (!range.is_empty() && range.end <= size).then_some((range, size))
+}
+
+/// Returns whether a request asks for the rest of a file without saying of which version.
+pub fn resumes_blindly(request: &HeaderMap) -> bool {
+    text(request, "range").is_some_and(|range| range.ends_with('-'))
+        && !request.contains_key("if-range")
+        && !request.contains_key("if-match")
+}
+
+/// Parses digits. A number that is too large counts as the largest.
+pub fn number(text: &str) -> Option<u64> {
+    (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()))
+        .then(|| text.parse().unwrap_or(u64::MAX))
+}

@@ -1,0 +1,63 @@
+//! The target of a request: which ones are refused, and what is passed on of the others.
+
+use std::net::IpAddr;
+
+use percent_encoding::percent_decode;
+
+/// How often the servers in front of an origin are assumed to decode a path at most.
+const DECODINGS: usize = 4;
+
+/// The parameters of the presigned URLs of S3, Google, CloudFront and Azure that select no content.
+const SIGNATURE_PARAMETERS: &str = "algorithm credential date expires signedheaders signature security-token \
+    awsaccesskeyid googleaccessid policy key-pair-id \
+    sig se st sp sv sr spr sip si ss srt skoid sktid skt ske sks skv";
+
+/// Returns whether some server could find a `..` segment in this path. Servers differ: some decode twice,
+/// split at backslashes, drop what follows a `;` or a NUL, or accept `%u002e` and overlong UTF-8.
+pub fn climbs(path: &str) -> bool {
+    let mut path = path.as_bytes().to_vec();
+    for _ in 0..=DECODINGS {
+        let decoded: Vec<u8> = percent_decode(&path).collect();
+        if decoded == path {
+            let is_disguised = |bytes: &[u8]| {
+                matches!(bytes, [0xc0 | 0xc1, 0x80..0xc0, ..] | [0xe0 | 0xf0, 0x80 | 0x81, ..])
+                    || matches!(bytes, [b'%', b'u' | b'U', b'0', b'0', ..])
+            };
+            let is_parent =
+                |segment: &[u8]| matches!(segment, b".." | [b'.', b'.', ..=b' ' | b';' | b'?' | b'#', ..]);
+            return (0..path.len()).any(|at| is_disguised(&path[at..]))
+                || path.split(|byte| b"/\\".contains(byte)).any(is_parent);
+        }
+        path = decoded;
+    }
+    true
+}
+
+/// Returns whether a host is this machine whatever DNS says. A web page can point any other name at loopback.
+pub fn is_local(host: &str) -> bool {
+    let is_own = |address: IpAddr| address.to_canonical().is_loopback() || address.is_unspecified();
+    host == "localhost" || host.ends_with(".localhost") || host.parse().is_ok_and(is_own)
+}
+
+/// Drops the parameter with which containerd names the registry to a mirror.
+pub fn for_origin(target: &str) -> String {
+    without_parameters(target, &|name| name == "ns" && target.starts_with("/v2/"))
+}
+
+/// Drops what differs between two presigned URLs of one file.
+pub fn unsigned(target: &str) -> String {
+    let is_among = |names: &str, name: &str| {
+        let name = name.to_ascii_lowercase();
+        let name = name.trim_start_matches("x-amz-").trim_start_matches("x-goog-");
+        names.split(' ').any(|known| known == name)
+    };
+    let is_signed = without_parameters(target, &|name| is_among("sig signature", name)) != target;
+    without_parameters(target, &|name| is_signed && is_among(SIGNATURE_PARAMETERS, name))
+}
+
+fn without_parameters(target: &str, is_dropped: &dyn Fn(&str) -> bool) -> String {
+    let Some((path, query)) = target.split_once('?') else { return target.into() };
+    let kept: Vec<_> =
+        query.split('&').filter(|pair| !pair.split('=').next().is_some_and(is_dropped)).collect();
+    if kept.is_empty() { path.into() } else { format!("{path}?{}", kept.join("&")) }
+}
