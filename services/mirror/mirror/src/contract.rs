@@ -1,0 +1,255 @@
+//! A node's interface: its configuration, the events that it takes, and the effects that it emits.
+//!
+//! The node sees names and sizes, never bytes. Its host moves the bytes, and reports how that went. Events
+//! about a request or transfer that has ended are ignored.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::ops::Range;
+
+use quorate_chord::{Id, Peer};
+
+use crate::message::Message;
+use crate::piece::{Digest, File, Piece};
+
+/// The time between two [`Event::Tick`].
+pub const TICK_MS: u64 = 100;
+
+/// The size of the largest value that the store takes.
+pub const MAX_VALUE_BYTES: u64 = 1 << 30;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    /// The node's address, and an identifier that is random at each start.
+    pub own: Peer<SocketAddr>,
+    /// The limit for cached pieces, including those that are arriving.
+    pub max_bytes: u64,
+}
+
+/// The host's id of a client's request. It is never used again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestId(pub u64);
+
+/// The node's id of one attempt to get a piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TransferId(pub u64);
+
+/// The hash of a name in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(pub [u8; 32]);
+
+/// Says which value a name has. Of two records for a name, the greater one wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Record {
+    pub name: Name,
+    /// The writer's wall clock, in microseconds since 1970.
+    pub time_us: u64,
+    pub writer: Id,
+    pub digest: Digest,
+    pub size: u64,
+}
+
+#[derive(Clone, Debug)]
+pub enum Event {
+    Tick,
+    /// The seeds' names have been resolved. The list may include this node; if it is empty, the node founds a
+    /// ring.
+    Seeds(Vec<SocketAddr>),
+    Receive {
+        from: SocketAddr,
+        message: Message,
+    },
+    /// The process is about to end.
+    Leave,
+
+    /// The host has found this piece on its disk at the start. The least recently used comes first.
+    RecoveredPiece {
+        piece: Piece,
+        bytes: u32,
+    },
+    /// The host has found this record on its disk at the start, after all pieces.
+    RecoveredRecord(Record),
+    /// A cached piece is unreadable, or has a wrong checksum. If that fails an [`Effect::Deliver`] or an
+    /// [`Effect::Verify`], `request` names it, and the node repeats the effect once it has the piece again.
+    Damaged {
+        piece: Piece,
+        request: Option<RequestId>,
+    },
+
+    /// The origin has just allowed a client to read this version of a file. `verify` means that the client
+    /// reads all of it, and that the origin has named its digest.
+    Read {
+        request: RequestId,
+        file: File,
+        pieces: Range<u32>,
+        verify: bool,
+    },
+    /// The client has taken the piece of the last [`Effect::Deliver`].
+    Delivered(RequestId),
+    /// The answer to [`Effect::Verify`]. After [`Outcome::Relay`], the host reports its own check this way.
+    Verified {
+        request: RequestId,
+        matches: bool,
+    },
+    /// The request is over, for whatever reason. The host sends this for every request.
+    Close(RequestId),
+
+    /// A transfer has received this many bytes of its piece, counted from the piece's start.
+    Progress {
+        transfer: TransferId,
+        bytes: u32,
+    },
+    /// A transfer has ended. If it went well, the piece is checked and waits for [`Effect::Keep`].
+    Finished {
+        transfer: TransferId,
+        result: Result<(), Failure>,
+    },
+    /// A peer has asked for a piece, and the host sends it. A deletion does not disturb an upload.
+    UploadBegan {
+        piece: Piece,
+        to: SocketAddr,
+    },
+    UploadEnded {
+        piece: Piece,
+        to: SocketAddr,
+    },
+
+    /// Asks for room for this many more bytes of a value that a client is sending. The node answers with
+    /// [`Effect::Reserved`] or with [`Outcome::NoRoom`].
+    Reserve {
+        request: RequestId,
+        bytes: u64,
+    },
+    /// The host has received a whole value into temporary pieces.
+    Put {
+        request: RequestId,
+        name: Name,
+        digest: Digest,
+        size: u64,
+        time_us: u64,
+    },
+    /// A client asks for a value. The node answers with [`Effect::Found`] or with [`Outcome::Missing`].
+    Get {
+        request: RequestId,
+        name: Name,
+    },
+}
+
+/// Why a transfer has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The connection has failed, or has ended early.
+    Broken,
+    /// The peer does not have the piece.
+    Absent,
+    /// The bytes do not match their checksum.
+    Corrupt,
+    /// The origin has refused the client's credentials, also after a second probe.
+    Denied,
+    /// The origin has answered with 429 or 5xx.
+    Throttled { retry_after_ms: Option<u64> },
+    /// The origin no longer has this version of the file.
+    Changed,
+    /// The piece could not be written.
+    Disk,
+}
+
+/// What the host must do. It carries out changes of the disk in the order of the effects, and before any
+/// later effect reads the same piece.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Send a datagram; it may be lost.
+    Send {
+        to: SocketAddr,
+        message: Message,
+    },
+
+    /// Get a piece from the origin into a temporary file, with the credentials of this request, and only from
+    /// the version that its probe has seen.
+    Fetch {
+        transfer: TransferId,
+        request: RequestId,
+        piece: Piece,
+        bytes: u32,
+    },
+    /// Get a piece from a peer into a temporary file. If `resumes` names a running pull of the same piece,
+    /// end that one, and continue at its offset.
+    Pull {
+        transfer: TransferId,
+        from: SocketAddr,
+        piece: Piece,
+        bytes: u32,
+        resumes: Option<TransferId>,
+    },
+    /// End a transfer, even one that has just finished, and remove its temporary file.
+    Cancel(TransferId),
+    /// Move the temporary file of a finished transfer into the cache.
+    Keep {
+        transfer: TransferId,
+        piece: Piece,
+    },
+    Delete(Piece),
+
+    /// Check a cached piece against its checksum, and send it to the client. Pieces come in order, one at a
+    /// time.
+    Deliver {
+        request: RequestId,
+        piece: Piece,
+    },
+    /// Compare the hash of the delivered pieces and of this last one with the digest. Send nothing yet.
+    Verify {
+        request: RequestId,
+        piece: Piece,
+    },
+    /// The node has nothing more to do for this request.
+    End {
+        request: RequestId,
+        outcome: Outcome,
+    },
+
+    Reserved(RequestId),
+    /// Move the temporary pieces of a put into the cache, as the pieces of this file.
+    KeepValue {
+        request: RequestId,
+        file: File,
+    },
+    /// All pieces of the value are cached, and stay so until [`Event::Close`]. The host checks them before it
+    /// answers. If it reports one as damaged for this request, the node answers the get anew.
+    Found {
+        request: RequestId,
+        record: Record,
+    },
+    /// Store a record on the disk, in the place of any other for its name.
+    SaveRecord(Record),
+    DeleteRecord(Name),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The client has all pieces, or its put may be acknowledged.
+    Complete,
+    /// The cache cannot be used. Pass the rest on from the origin, from the first piece that was not
+    /// delivered, with the same condition on the version and the same check of the digest.
+    Relay,
+    /// The origin cannot give the rest. Cut the connection.
+    Failed(Failure),
+    /// The file does not have its digest; or it recently did not, and the client asks for a range of it.
+    WrongDigest,
+    /// No whole value was found for the name.
+    Missing,
+    /// The value does not fit into the cache.
+    NoRoom,
+}
+
+/// What `quorate mirror status` shows of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    pub own: Peer<SocketAddr>,
+    pub is_member: bool,
+    pub predecessor: Option<Peer<SocketAddr>>,
+    pub successors: Vec<Peer<SocketAddr>>,
+    pub cached_bytes: u64,
+    pub cached_pieces: usize,
+    pub records: usize,
+    pub requests: usize,
+}

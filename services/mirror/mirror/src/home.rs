@@ -1,0 +1,240 @@
+//! The home of pieces: it brings waiters and holders together, and grants claims.
+//!
+//! A node serves whoever takes it for a home, so standing in for a silent one needs no protocol. The
+//! waiters' repeated wants drive all repetitions here.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use crate::link::{Link, RETRY_MS, SILENCE_MS};
+use crate::sweep::ANNOUNCE_MS;
+use crate::want::REPEAT_MS;
+use crate::{Message, Piece, Stance};
+
+const MAX_HOLDERS: usize = 16;
+const MAX_PIECES_PER_GENERATION: usize = 1 << 16;
+const MAX_DEMANDS: usize = 8192;
+const MAX_WAITERS: usize = 1 << 17;
+/// A serial that is further behind than this comes from a new process.
+const MAX_REORDERING: u64 = 1 << 32;
+
+struct Waiter {
+    serial: u64,
+    stance: Stance,
+    heard: u64,
+    /// The holder of the last offer that it was given.
+    holder: Option<SocketAddr>,
+}
+
+struct Claim {
+    owner: SocketAddr,
+    serial: u64,
+    renewed: u64,
+    granted: u64,
+    fetched: u32,
+}
+
+/// A piece that somebody waits for.
+#[derive(Default)]
+struct Demand {
+    waiters: BTreeMap<SocketAddr, Waiter>,
+    claim: Option<Claim>,
+    /// When holders were told that the piece is wanted.
+    told: BTreeMap<SocketAddr, u64>,
+    /// When the demand began, or an offer was last passed on.
+    served: u64,
+}
+
+/// The holders of pieces, the latest last. A piece that nobody announces for two generations is forgotten.
+#[derive(Default)]
+struct Directory {
+    young: BTreeMap<Piece, Vec<SocketAddr>>,
+    old: BTreeMap<Piece, Vec<SocketAddr>>,
+    born: u64,
+}
+
+impl Directory {
+    fn holders(&mut self, piece: Piece) -> Option<&mut Vec<SocketAddr>> {
+        self.young.get_mut(&piece).or(self.old.get_mut(&piece))
+    }
+
+    fn add(&mut self, piece: Piece, holder: SocketAddr, now: u64) {
+        if self.young.len() >= MAX_PIECES_PER_GENERATION || now - self.born > 2 * ANNOUNCE_MS {
+            self.old = core::mem::take(&mut self.young);
+            self.born = now;
+        }
+        let holders = self.young.entry(piece).or_insert_with(|| self.old.remove(&piece).unwrap_or_default());
+        holders.retain(|known| *known != holder);
+        if holders.len() == MAX_HOLDERS {
+            holders.remove(0);
+        }
+        holders.push(holder);
+    }
+}
+
+#[derive(Default)]
+pub struct Home {
+    directory: Directory,
+    demands: BTreeMap<Piece, Demand>,
+    /// An upper bound, which each tick makes exact.
+    waiter_count: usize,
+    claims_expire: bool,
+    grants_one_claim: bool,
+}
+
+impl Home {
+    pub fn new(claims_expire: bool, grants_one_claim: bool) -> Self {
+        Home { claims_expire, grants_one_claim, ..Home::default() }
+    }
+
+    pub fn want(
+        &mut self,
+        from: SocketAddr,
+        piece: Piece,
+        serial: u64,
+        fetched: u32,
+        stance: Stance,
+        link: &mut Link,
+    ) {
+        let now = link.now;
+        let known = self.demands.get(&piece).and_then(|demand| demand.waiters.get(&from));
+        match known {
+            Some(known) if (1..MAX_REORDERING).contains(&known.serial.wrapping_sub(serial)) => return,
+            Some(_) => {}
+            None if self.waiter_count >= MAX_WAITERS || self.demands.len() >= MAX_DEMANDS => return,
+            None => self.waiter_count += 1,
+        }
+        let holder = known.and_then(|known| known.holder);
+        let demand = self.demands.entry(piece).or_insert_with(|| Demand { served: now, ..Demand::default() });
+        demand.waiters.insert(from, Waiter { serial, stance, heard: now, holder });
+        let is_owner = demand.claim.as_ref().is_some_and(|claim| claim.owner == from);
+        if stance.is_fetching && (is_owner || demand.claim.is_none()) {
+            demand.claim = Some(Claim { owner: from, serial, renewed: now, granted: now, fetched });
+        } else if stance.can_fetch && (is_owner || !self.grants_one_claim && demand.claim.is_some()) {
+            demand.grant(piece, from, link);
+        } else if is_owner {
+            demand.claim = None;
+        }
+        link.send(
+            from,
+            Message::Wait { piece, fetched: demand.claim.as_ref().map_or(0, |claim| claim.fetched) },
+        );
+        self.serve(piece, link);
+    }
+
+    pub fn withdraw(&mut self, from: SocketAddr, piece: Piece, link: &mut Link) {
+        let Some(demand) = self.demands.get_mut(&piece) else { return };
+        demand.waiters.remove(&from);
+        demand.claim.take_if(|claim| claim.owner == from);
+        if demand.waiters.is_empty() {
+            self.demands.remove(&piece);
+        }
+        self.serve(piece, link);
+    }
+
+    pub fn have(&mut self, from: SocketAddr, piece: Piece, link: &mut Link) {
+        self.directory.add(piece, from, link.now);
+        self.withdraw(from, piece, link);
+    }
+
+    pub fn gone(&mut self, from: SocketAddr, piece: Piece, link: &mut Link) {
+        if let Some(holders) = self.directory.holders(piece) {
+            holders.retain(|holder| *holder != from);
+        }
+        if let Some(demand) = self.demands.get_mut(&piece) {
+            demand.told.remove(&from);
+        }
+        self.serve(piece, link);
+    }
+
+    pub fn offer(&mut self, piece: Piece, holder: SocketAddr, link: &mut Link) {
+        if let Some(demand) = self.demands.get_mut(&piece) {
+            let can_take = |address, waiter: &Waiter| {
+                let is_leaving_it = waiter.stance.is_pulling && waiter.holder == Some(holder);
+                waiter.stance.can_pull && address != holder && !is_leaving_it
+            };
+            if let Some(taker) = demand.choose(&can_take, link)
+                && let Some(waiter) = demand.waiters.get_mut(&taker)
+            {
+                waiter.stance = Stance::default();
+                waiter.holder = Some(holder);
+                demand.served = link.now;
+                return link.send(taker, Message::Take { piece, holder });
+            }
+            demand.told.remove(&holder);
+        }
+        link.send(holder, Message::Unwanted { piece });
+    }
+
+    /// Asks the holders for offers. If there is no holder, sees to it that somebody has the claim.
+    fn serve(&mut self, piece: Piece, link: &mut Link) {
+        let Some(demand) = self.demands.get_mut(&piece) else { return };
+        let now = link.now;
+        demand.claim.take_if(|claim| self.claims_expire && now - claim.renewed > SILENCE_MS);
+        if let Some(holders) = self.directory.holders(piece) {
+            holders.retain(|holder| !link.is_silent(*holder));
+            if !holders.is_empty() {
+                return demand.tell(piece, holders, link);
+            }
+        }
+        if let Some(claim) = &mut demand.claim {
+            // Either the grant or the owner's `Have` may have been lost. Another grant mends both.
+            if now - claim.renewed > 2 * RETRY_MS && now - claim.granted >= RETRY_MS {
+                claim.granted = now;
+                link.send(claim.owner, Message::Grant { piece, serial: claim.serial });
+            }
+            return;
+        }
+        let is_overdue = now - demand.served >= REPEAT_MS;
+        let can_fetch =
+            |_, waiter: &Waiter| waiter.stance.can_fetch && (is_overdue || !waiter.stance.is_slow);
+        if let Some(owner) = demand.choose(&can_fetch, link) {
+            demand.grant(piece, owner, link);
+        }
+    }
+
+    pub fn tick(&mut self, now: u64) {
+        self.waiter_count = 0;
+        self.demands.retain(|_, demand| {
+            demand.waiters.retain(|_, waiter| now - waiter.heard <= REPEAT_MS + SILENCE_MS);
+            self.waiter_count += demand.waiters.len();
+            !demand.waiters.is_empty()
+        });
+    }
+}
+
+impl Demand {
+    /// Picks a random waiter that was heard lately; if possible, one whose client waits for this piece.
+    fn choose(&self, suits: &dyn Fn(SocketAddr, &Waiter) -> bool, link: &mut Link) -> Option<SocketAddr> {
+        let mut urgent = Vec::new();
+        let mut others = Vec::new();
+        for (address, waiter) in &self.waiters {
+            if link.now - waiter.heard <= REPEAT_MS + RETRY_MS && suits(*address, waiter) {
+                let list = if waiter.stance.is_urgent { &mut urgent } else { &mut others };
+                list.push(*address);
+            }
+        }
+        link.choose(if urgent.is_empty() { &others } else { &urgent })
+    }
+
+    fn grant(&mut self, piece: Piece, owner: SocketAddr, link: &mut Link) {
+        let Some(&Waiter { serial, .. }) = self.waiters.get(&owner) else { return };
+        self.claim = Some(Claim { owner, serial, renewed: link.now, granted: link.now, fetched: 0 });
+        link.send(owner, Message::Grant { piece, serial });
+    }
+
+    fn tell(&mut self, piece: Piece, holders: &[SocketAddr], link: &mut Link) {
+        if !self.waiters.values().any(|waiter| waiter.stance.can_pull) {
+            return;
+        }
+        let is_scarce = holders.len() == 1 || link.now - self.served >= SILENCE_MS;
+        self.told.retain(|holder, told| link.now - *told < REPEAT_MS && holders.contains(holder));
+        for holder in holders {
+            self.told.entry(*holder).or_insert_with(|| {
+                link.ask(*holder, Message::Wanted { piece, is_scarce });
+                link.now
+            });
+        }
+    }
+}

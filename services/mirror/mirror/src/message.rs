@@ -1,0 +1,182 @@
+//! The datagrams between nodes, and their encodings.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use quorate_chord::overlay;
+use quorate_protocol::codec::{Malformed, Reader};
+use quorate_protocol::layout;
+
+use crate::{Digest, FileId, MAX_VALUE_BYTES, Name, Piece, Record, RequestId};
+
+/// No message that a node sends has a longer encoding.
+pub const MAX_MESSAGE_BYTES: usize = 1150;
+pub(crate) const PIECES_PER_MESSAGE: usize = 30;
+pub(crate) const RECORDS_PER_MESSAGE: usize = 12;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    Ring(overlay::Message),
+    Ping,
+    Pong,
+
+    /// Waiter to home. `serial` grows when the stance changes; `fetched` counts the bytes from the origin.
+    Want {
+        piece: Piece,
+        serial: u64,
+        fetched: u32,
+        stance: Stance,
+    },
+    /// Waiter to home: the piece is no longer needed.
+    Withdraw {
+        piece: Piece,
+    },
+    /// Home to waiter: the want is noted, and the claim's owner has fetched this many bytes.
+    Wait {
+        piece: Piece,
+        fetched: u32,
+    },
+    /// Home to waiter: fetch the piece from the origin, if your stance still has this serial.
+    Grant {
+        piece: Piece,
+        serial: u64,
+    },
+    /// Home to waiter: pull the piece from this holder.
+    Take {
+        piece: Piece,
+        holder: SocketAddr,
+    },
+    /// Holder to home: these pieces are cached here.
+    Have {
+        pieces: Vec<Piece>,
+    },
+    /// Former holder to home: the piece is not cached here.
+    Gone {
+        piece: Piece,
+    },
+    /// Home to holder: somebody waits. A scarce piece is one that nobody else has or offers.
+    Wanted {
+        piece: Piece,
+        is_scarce: bool,
+    },
+    /// Home to holder: nobody takes the offer.
+    Unwanted {
+        piece: Piece,
+    },
+    /// To the home: the holder has a slot for the piece. A waiter gives an offer back with this message too.
+    Offer {
+        piece: Piece,
+        holder: SocketAddr,
+    },
+    /// Reader to holder: I have left you for a faster one.
+    Slow,
+    /// Reader to holder: the file had a wrong digest, and some of it came from you.
+    Doubt {
+        file: FileId,
+    },
+
+    /// To a keeper: copy these values from me.
+    Keep {
+        records: Vec<Record>,
+        reason: Reason,
+    },
+    /// From a keeper: do not send these again. I have them, have newer ones, or have no room.
+    Settled {
+        records: Vec<Record>,
+    },
+    /// Keeper to writer: I have this many bytes of the value so far.
+    Copying {
+        name: Name,
+        bytes: u64,
+    },
+    /// To a keeper: which value has this name?
+    Ask {
+        request: RequestId,
+        name: Name,
+    },
+    /// From a keeper, which has the whole value of the record.
+    Answer {
+        request: RequestId,
+        name: Name,
+        record: Option<Record>,
+    },
+}
+
+/// What a waiter does about a piece, and what it could do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stance {
+    pub can_fetch: bool,
+    pub can_pull: bool,
+    pub is_fetching: bool,
+    pub is_pulling: bool,
+    /// A client waits for this very piece.
+    pub is_urgent: bool,
+    /// The waiter uploads slowly, so another one should get the claim.
+    pub is_slow: bool,
+}
+
+/// Why a keeper is sent a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// A client waits for its put.
+    Put,
+    /// The sender is the writer, or no longer a keeper. Perhaps no keeper has the value.
+    Handover,
+    /// The sender is another keeper. One more copy is not worth an eviction.
+    Repair,
+}
+
+layout!(struct Digest { 0 in hash });
+layout!(struct FileId { 0 in hash });
+layout!(struct Name { 0 in hash });
+layout!(struct RequestId { 0 });
+layout!(struct Piece { file, index });
+layout!(struct Record { name, time_us, writer, digest, size <- value_size });
+layout!(struct Stance { can_fetch, can_pull, is_fetching, is_pulling, is_urgent, is_slow });
+layout!(enum Reason "reason to keep a record" { 0 => Put, 1 => Handover, 2 => Repair });
+layout!(enum Message "message of a mirror" {
+    0 => Ring(message),
+    1 => Ping,
+    2 => Pong,
+    3 => Want { piece, serial, fetched, stance },
+    4 => Withdraw { piece },
+    5 => Wait { piece, fetched },
+    6 => Grant { piece, serial },
+    7 => Take { piece, holder in address },
+    8 => Have { pieces },
+    9 => Gone { piece },
+    10 => Wanted { piece, is_scarce },
+    11 => Unwanted { piece },
+    12 => Offer { piece, holder in address },
+    13 => Slow,
+    14 => Doubt { file },
+    15 => Keep { records, reason },
+    16 => Settled { records },
+    17 => Copying { name, bytes },
+    18 => Ask { request, name },
+    19 => Answer { request, name, record },
+});
+
+fn value_size(input: &mut Reader) -> Result<u64, Malformed> {
+    Some(input.u64()?).filter(|size| *size <= MAX_VALUE_BYTES).ok_or(Malformed("size of a value"))
+}
+
+mod address {
+    pub use quorate_chord::overlay::{read_address as decode, write_address as encode};
+}
+
+mod hash {
+    use quorate_protocol::codec::{Malformed, Reader, Writer};
+
+    pub fn encode(hash: &[u8; 32], out: &mut Writer) {
+        hash.iter().for_each(|byte| out.u8(*byte));
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<[u8; 32], Malformed> {
+        let mut hash = [0; 32];
+        for byte in &mut hash {
+            *byte = input.u8()?;
+        }
+        Ok(hash)
+    }
+}

@@ -1,0 +1,203 @@
+//! The state of a node apart from its ring, and the dispatch of events to its roles.
+
+use alloc::collections::BTreeMap;
+use core::net::SocketAddr;
+
+use quorate_protocol::Violation;
+
+use crate::cache::{Cache, cost};
+use crate::holder::Holder;
+use crate::home::Home;
+use crate::keeper::Incoming;
+use crate::link::{Link, Member, Work};
+use crate::reader::Read;
+use crate::routes::{Purpose, Routes};
+use crate::store::{Get, Put};
+use crate::sweep::Sweeps;
+use crate::transfer::Transfers;
+use crate::want::{User, Want};
+use crate::{Config, Event, FileId, Message, Name, Piece, Record, RequestId, Rules};
+
+/// The limit for requests of each kind.
+pub const MAX_REQUESTS: usize = 4096;
+
+/// It holds the [`Rules`] as values, so that it is compiled once for all of them.
+pub struct Node {
+    pub link: Link,
+    pub routes: Routes,
+    pub cache: Cache,
+    pub home: Home,
+    pub holder: Holder,
+    pub sweeps: Sweeps,
+    pub transfers: Transfers,
+    pub wants: BTreeMap<Piece, Want>,
+    pub is_schedule_due: bool,
+    pub reads: BTreeMap<RequestId, Read>,
+    /// The relayed reads whose digest the host will report on.
+    pub relayed: BTreeMap<RequestId, FileId>,
+    /// The files that had a wrong digest, and until when they are relayed. An entry stays after that time:
+    /// some peer may still have the wrong piece, so the file comes from the origin only.
+    pub quarantine: BTreeMap<FileId, u64>,
+    pub reservations: BTreeMap<RequestId, u64>,
+    pub puts: BTreeMap<RequestId, Put>,
+    pub gets: BTreeMap<RequestId, Get>,
+    pub copies: BTreeMap<Name, Incoming>,
+    pub last_put_us: u64,
+    pub verifies_before_last_piece: bool,
+    pub newer_record_wins: bool,
+}
+
+impl Node {
+    pub fn new<R: Rules>(config: Config, seed: u64) -> Self {
+        Node {
+            link: Link::new(config.own, seed),
+            routes: Routes::default(),
+            cache: Cache::new(config.max_bytes, R::spares_pieces_in_use()),
+            home: Home::new(R::claims_expire(), R::grants_one_claim()),
+            holder: Holder::default(),
+            sweeps: Sweeps::default(),
+            transfers: Transfers::default(),
+            wants: BTreeMap::new(),
+            is_schedule_due: false,
+            reads: BTreeMap::new(),
+            relayed: BTreeMap::new(),
+            quarantine: BTreeMap::new(),
+            reservations: BTreeMap::new(),
+            puts: BTreeMap::new(),
+            gets: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            last_put_us: 0,
+            verifies_before_last_piece: R::verifies_before_last_piece(),
+            newer_record_wins: R::newer_record_wins(),
+        }
+    }
+
+    pub fn handle(&mut self, event: Event) {
+        let Node { link, cache, holder, .. } = self;
+        match event {
+            Event::Tick => self.tick(),
+            Event::Seeds(_) | Event::Leave => {}
+            Event::Receive { from, message } => self.receive(from, message),
+            Event::RecoveredPiece { piece, bytes } => cache.recover_piece(piece, bytes, link),
+            Event::RecoveredRecord(record) => cache.recover_record(record, link),
+            Event::Damaged { piece, request } => {
+                cache.delete(piece, link);
+                if let Some(request) = request {
+                    self.read_met_damage(request);
+                    self.get_met_damage(request);
+                }
+            }
+            Event::Read { request, file, pieces, verify } => self.on_read(request, file, pieces, verify),
+            Event::Delivered(request) => self.on_delivered(request),
+            Event::Verified { request, matches } => self.on_verified(request, matches),
+            Event::Close(request) => {
+                self.close_read(request);
+                self.close_put(request);
+                self.close_get(request);
+            }
+            Event::Progress { transfer, bytes } => self.on_progress(transfer, bytes),
+            Event::Finished { transfer, result } => self.on_finished(transfer, result),
+            Event::UploadBegan { piece, to } => holder.upload_began(piece, to, cache, link),
+            Event::UploadEnded { piece, to } => holder.upload_ended(piece, to, cache, link),
+            Event::Reserve { request, bytes } => self.on_reserve(request, bytes),
+            Event::Put { request, name, digest, size, time_us } => {
+                self.on_put(request, Record { name, time_us, writer: self.link.own.id, digest, size });
+            }
+            Event::Get { request, name } => self.begin_get(request, name, 0),
+        }
+    }
+
+    fn receive(&mut self, from: SocketAddr, message: Message) {
+        let Node { link, cache, home, holder, .. } = self;
+        link.heard(from);
+        match message {
+            Message::Ring(_) | Message::Pong => {}
+            Message::Ping => link.send(from, Message::Pong),
+            Message::Want { piece, serial, fetched, stance } => {
+                home.want(from, piece, serial, fetched, stance, link)
+            }
+            Message::Withdraw { piece } => home.withdraw(from, piece, link),
+            Message::Have { pieces } => pieces.into_iter().for_each(|piece| home.have(from, piece, link)),
+            Message::Gone { piece } => home.gone(from, piece, link),
+            Message::Offer { piece, holder } => home.offer(piece, holder, link),
+            Message::Wait { piece, fetched } => self.on_wait(from, piece, fetched),
+            Message::Grant { piece, serial } => self.on_grant(from, piece, serial),
+            Message::Take { piece, holder } => self.on_take(from, piece, holder),
+            Message::Wanted { piece, is_scarce } => holder.wanted(from, piece, is_scarce, cache, link),
+            Message::Unwanted { piece } => holder.unwanted(from, piece, cache, link),
+            Message::Slow => holder.called_slow(link.now),
+            Message::Doubt { file } => cache.delete_file(file, link),
+            Message::Keep { records, reason } => self.on_keep(from, records, reason),
+            Message::Settled { records } => {
+                records.into_iter().for_each(|record| self.on_settled(from, record))
+            }
+            Message::Copying { name, bytes } => self.on_copying(from, name, bytes),
+            Message::Ask { request, name } => self.on_ask(from, request, name),
+            Message::Answer { request, name, record } => self.on_answer(from, request, name, record),
+        }
+    }
+
+    fn tick(&mut self) {
+        self.link.tick();
+        self.routes.tick(&mut self.link);
+        self.home.tick(self.link.now);
+        self.holder.tick(&self.cache, &mut self.link);
+        self.tick_transfers();
+        self.tick_reads();
+        self.tick_wants();
+        self.tick_store();
+        self.tick_sweeps();
+    }
+
+    pub fn ring_changed(&mut self, successors: &[Member]) {
+        self.routes.ring_changed(successors);
+        self.relocate_wants();
+        self.sweeps.pieces.hurry(self.link.now);
+        self.sweeps.records.hurry(self.link.now);
+    }
+
+    /// Does all the work that needs nobody else.
+    pub fn drain(&mut self) {
+        loop {
+            match self.link.work.pop_front() {
+                Some(Work::Receive(message)) => self.receive(self.link.own.node, message),
+                Some(Work::Located(purpose, nodes)) => match purpose {
+                    Purpose::Want(piece) => self.homes_located(piece, nodes),
+                    Purpose::Announce(piece) => self.announce([piece].into(), &nodes),
+                    Purpose::Put(request) => self.put_located(request, nodes),
+                    Purpose::Get(request) => self.get_located(request, nodes),
+                    Purpose::Sweep(subject) => self.sweep_located(subject, &nodes),
+                },
+                Some(Work::Wake(User::Read(request))) => self.advance_read(request),
+                Some(Work::Wake(User::Get(request))) => self.advance_get(request),
+                Some(Work::Wake(User::Copy(name))) => self.advance_copy(name),
+                None if core::mem::take(&mut self.is_schedule_due) => self.schedule(),
+                None => return,
+            }
+        }
+    }
+
+    pub fn check(&self) -> Result<(), Violation> {
+        let values = (self.puts.values().map(|put| put.record))
+            .chain(self.gets.values().filter_map(|get| get.chosen))
+            .chain(self.copies.values().map(|copy| copy.record));
+        let mut pins = BTreeMap::new();
+        for piece in
+            values.flat_map(|record| record.file().pieces()).chain(self.reads.values().flat_map(Read::pinned))
+        {
+            *pins.entry(piece).or_default() += 1;
+        }
+        let wants = self.wants.values();
+        let reserved: u64 =
+            wants.clone().map(|want| cost(want.bytes)).chain(self.reservations.values().copied()).sum();
+        let transfers = wants.filter(|want| want.transfer.is_some()).count();
+        let is_needed = |piece| !self.cache.has(piece) && pins.contains_key(&piece);
+        Violation::check_all([
+            (self.cache.is_balanced(), "the cache's sums are right and within its limit"),
+            (self.cache.reserved == reserved, "reserved room belongs to a want or a put"),
+            (self.cache.pins == pins, "a piece is pinned once for each user"),
+            (self.wants.keys().copied().all(is_needed), "a wanted piece is absent and has a user"),
+            (self.transfers.count() == transfers, "each transfer belongs to one want"),
+        ])
+    }
+}
