@@ -14,7 +14,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_client::Options;
 use quorate_ctl::Output;
 
-use crate::{dev, flags, manual, restore};
+use crate::{dev, flags, manual, mirror, restore};
 
 mod etcdctl_compat;
 
@@ -45,6 +45,7 @@ enum Command {
         flags: Vec<String>,
     },
     Dev(dev::Dev),
+    Mirror(Box<mirror::Mirror>),
     #[command(flatten)]
     Client(quorate_ctl::Command),
     Follow(Box<quorate_ctl::follow::Follow>),
@@ -120,7 +121,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 }
 
 /// The commands that are not clients of a cluster, so that the connection flags do not apply to them.
-const LOCAL: [&str; 5] = ["completions", "dev", "manual", "serve", "version"];
+const LOCAL: [&str; 6] = ["completions", "dev", "manual", "mirror", "serve", "version"];
 
 /// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
 fn with_short_help(mut command: clap::Command) -> clap::Command {
@@ -163,6 +164,7 @@ fn run(Cli { options, output, command }: Cli) -> u8 {
     match command {
         Command::Serve { flags } => serve(flags.into_iter().map(OsString::from)),
         Command::Dev(dev) => dev::main(&dev),
+        Command::Mirror(mirror) => mirror::main(*mirror, output),
         Command::Client(command) => quorate_ctl::run(command, &options, output, restore::run),
         Command::Follow(follow) => quorate_ctl::follow::main(&follow, &options),
         Command::Bench(args) => {

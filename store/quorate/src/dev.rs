@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorate_server::config::{Config, FileSettings, LogFormat, LogLevel, Url};
+use quorate_server::config::{Config, FileSettings, LogFormat, Url};
 use quorate_server::{Node, Protocol};
 
 use crate::ending::{End, ExitReasons};
 use crate::flags::LogTarget;
-use crate::logging;
+use crate::logging::{self, Level};
 use cluster::Cluster;
 use home::{Home, name};
 use tls::Certificates;
@@ -93,23 +93,9 @@ pub(crate) struct Dev {
     command: Vec<OsString>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Level {
-    Debug,
-    Info,
-    Warn,
-    Error,
-}
-
 /// Runs `quorate dev`. Returns the exit code.
 pub(crate) fn main(dev: &Dev) -> u8 {
-    let level = match dev.log_level {
-        Level::Debug => LogLevel::Debug,
-        Level::Info => LogLevel::Info,
-        Level::Warn => LogLevel::Warn,
-        Level::Error => LogLevel::Error,
-    };
-    if let Err(why) = logging::start(level, LogFormat::Console, &[LogTarget::Stderr]) {
+    if let Err(why) = logging::start(dev.log_level.into(), LogFormat::Console, &[LogTarget::Stderr]) {
         eprintln!("quorate dev: {why}");
         return 1;
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `serve` | [`serve`], with etcd's flags in [`flags`] |
 //! | `dev` | [`dev`]: a whole cluster in one process |
+//! | `mirror` | [`mirror`]: one machine's part of a mirror |
 //! | `get`, `put`, `lock`, `member` and the other client commands | [`quorate_ctl`] |
 //! | `snapshot restore` | [`restore`] |
 //! | `bench` | [`quorate_bench`] |
@@ -20,6 +21,7 @@ mod ending;
 mod flags;
 mod logging;
 mod manual;
+mod mirror;
 mod panics;
 mod restore;
 mod serve;

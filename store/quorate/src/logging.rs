@@ -30,6 +30,26 @@ pub(crate) const THREAD_NAME: &str = "log";
 /// The log outputs of this process, each behind its own queue.
 static OUTPUTS: OnceLock<Vec<Queue>> = OnceLock::new();
 
+/// The values of `--log-level` in the commands that clap parses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Level {
+    Debug,
+    Info,
+    Warn,
+    Error,
+}
+
+impl From<Level> for LogLevel {
+    fn from(level: Level) -> LogLevel {
+        match level {
+            Level::Debug => LogLevel::Debug,
+            Level::Info => LogLevel::Info,
+            Level::Warn => LogLevel::Warn,
+            Level::Error => LogLevel::Error,
+        }
+    }
+}
+
 /// Sets up the diagnostic log of this process. Call once.
 ///
 /// # Errors

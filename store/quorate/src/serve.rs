@@ -114,7 +114,7 @@ fn until_ready(node: &Node, endings: &ExitReasons) -> Option<End> {
 
 /// Notifies systemd if `NOTIFY_SOCKET` is set (sd_notify(3)), by sending one datagram to that socket. The
 /// variable holds a path or, if it begins with `@`, a name in Linux's abstract socket namespace.
-fn notify(state: &str) {
+pub(crate) fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
     if let Err(error) = send_to(&socket, state) {
         tracing::warn!("cannot tell systemd {state}: {error}");

@@ -67,6 +67,14 @@ impl Output {
         }
     }
 
+    /// Prints the result of a command of another crate, as text unless another format was asked for.
+    ///
+    /// # Errors
+    /// Fails if standard output cannot be written.
+    pub fn show_value(self, value: &serde_json::Value, text: &str) -> Result<(), ClientError> {
+        self.show(value, text)
+    }
+
     /// Prints rows as a table, unless `--write-out` selects another format. `simple` converts one row to the
     /// line that etcdctl prints for it.
     pub(super) fn show_rows(
