@@ -14,6 +14,7 @@
 //! | downtime after a crash | `crash` | Raft (extended version), §9.3 and figure 16 |
 //! | syncing while sending | `overlap` | dissertation §10.2.1; the numbers are from our own machine |
 //! | Chord: path length, load, failures, churn | `chord` | Stoica and others 2001, §6 |
+//! | Chord overlay: crowds, churn | `overlay` | the needs of the mirror |
 //! | hashing: balance, moved keys | `ring` | a published reference |
 //! | the consensus protocols compared | `compare` | |
 //!
@@ -37,6 +38,7 @@ mod election;
 mod experiment;
 mod fsync;
 mod overlap;
+mod overlay;
 mod report;
 mod ring;
 mod split;
@@ -75,13 +77,14 @@ pub fn compare(effort: Effort, progress: impl FnMut(&str)) -> Comparison {
 pub fn measure(effort: Effort, mut progress: impl FnMut(&str)) -> Report {
     let mut report = Report::default();
     type Figure = fn(Effort, &mut Report);
-    let figures: [(&str, Figure); 6] = [
+    let figures: [(&str, Figure); 7] = [
         ("split votes", split::measure),
         ("elections over a wide area", wan::measure),
         ("downtime after a crash", crash::measure),
         ("syncing while sending", overlap::measure),
         ("hashing", ring::measure),
         ("Chord", chord::measure),
+        ("Chord overlay", overlay::measure),
     ];
     for (name, figure) in figures {
         progress(name);

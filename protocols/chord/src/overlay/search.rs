@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::net::SocketAddr;
 
-use super::{Effect, Message, Overlay, Owners, Peer, send};
+use super::{Effect, Message, Overlay, Owners, Peer, SUCCESSORS, send};
 use crate::{Id, LookupId, Rules, Token};
 
 /// The maximum number of nearer nodes in an answer.
@@ -17,7 +17,7 @@ const NAMED: usize = 8;
 const CANDIDATES: usize = 32;
 /// The number of further nodes that are asked after a timeout.
 const WIDTH: usize = 3;
-/// After this many timeouts, a search settles for any successor list that reaches the key.
+/// After this many timeouts, a search settles for a successor list that reaches the key.
 const SETTLE_TIMEOUTS: u32 = 2;
 /// After this many timeouts without progress, a search fails.
 const MAX_TIMEOUTS: u32 = 7;
@@ -89,6 +89,18 @@ impl Search {
             self.asked.push(peer);
             self.awaited.push(peer);
             send(effects, peer.node, Message::Find { token, key: self.key });
+        }
+    }
+
+    /// Returns the number of timeouts at which the search ends.
+    fn patience(&self) -> u32 {
+        match &self.owners {
+            // The few nodes at the end of a list may all be dead, and a nearer node knows more.
+            Some(owners) if owners.nodes.len() < SUCCESSORS / 2 && !self.candidates.is_empty() => {
+                2 * SETTLE_TIMEOUTS
+            }
+            Some(_) => SETTLE_TIMEOUTS,
+            None => MAX_TIMEOUTS,
         }
     }
 
@@ -218,7 +230,7 @@ impl<R: Rules> Overlay<R> {
                 continue;
             }
             search.timeouts += 1;
-            if search.timeouts >= if search.owners.is_some() { SETTLE_TIMEOUTS } else { MAX_TIMEOUTS } {
+            if search.timeouts >= search.patience() {
                 ended.push(token);
                 continue;
             }

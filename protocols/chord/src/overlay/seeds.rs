@@ -124,7 +124,7 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    fn greet_soon(&mut self) {
+    pub(super) fn greet_soon(&mut self) {
         self.seeds.pause = MIN_PAUSE_TICKS;
         self.seeds.greet_at = self.seeds.greet_at.min(self.core.next_due(MIN_PAUSE_TICKS));
     }

@@ -91,6 +91,8 @@ impl<R: Rules> Overlay<R> {
             // An admitted joiner has this node as its predecessor. Any other node may know a nearer one.
             self.upkeep.is_stale |= now.successor != self.admitted();
             self.upkeep.admitted = None;
+            // The former successor may be the only seed, which knows nobody after a restart.
+            self.greet_soon();
         }
         if now.predecessor != before.predecessor {
             match before.predecessor {

@@ -11,12 +11,13 @@
 //! are not needed here: a node has one query at a time, and no answer to an earlier query can still arrive.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 
+use crate::common::subject::{Input, Kind, Sent, Subject};
 use crate::common::variants::{OriginalJoin, Unheard};
 use crate::common::{peer, wrong};
 use quorate_checker::chord_ring::{self, Node};
-use quorate_chord::{Chord, Config, Corrected, Effect, Event, Message, Phase, Rules, Token, View};
+use quorate_chord::overlay::Overlay;
+use quorate_chord::{Chord, Config, Id, Phase, Token, View};
 use quorate_protocol::NodeId;
 use quorate_search::{Bounds, SearchReport, System, search};
 
@@ -73,11 +74,15 @@ impl<K: std::hash::Hash + Eq, V> Numbered<K, V> {
     }
 }
 
-struct Rings<R: Rules> {
+/// What distinguishes the states of a node: its view, the joiner that it has admitted, and whether it is stale.
+type Key = (View, Option<Id>, bool);
+type Packet<S> = (usize, usize, <S as Subject>::Message);
+
+struct Rings<S: Subject> {
     scenario: Scenario,
     places: Vec<u64>,
-    nodes: Numbered<Option<View>, Option<(Chord<R>, View)>>,
-    messages: Numbered<(usize, usize, Message), (usize, usize, Message)>,
+    nodes: Numbered<Option<Key>, Option<(S, View)>>,
+    messages: Numbered<Packet<S>, Packet<S>>,
     /// A cache for the method `effective`. It maps a node's state and an answer to the node's state after it
     /// has received that answer, all as interned numbers.
     heard: HashMap<(u16, u16), u16>,
@@ -87,6 +92,8 @@ struct Rings<R: Rules> {
     /// A cache of steps. It maps a node's state and an input to the resulting state and the messages sent,
     /// all as interned numbers.
     steps: HashMap<(u16, u32), (u16, Vec<u16>)>,
+    /// Whether a member that had admitted one joiner has turned another away.
+    has_refused: bool,
 }
 
 /// Codes for the inputs that are not messages. In the keys of the cache `steps`, they take the place of a
@@ -94,32 +101,14 @@ struct Rings<R: Rules> {
 const STABILISES: u32 = 1 << 16;
 const TICKS: u32 = STABILISES + 1;
 
-/// Returns the message with its token (request id) set to 0.
-fn numberless(mut message: Message) -> Message {
-    if let Message::Query { token }
-    | Message::State { token, .. }
-    | Message::Busy { token }
-    | Message::Absent { token } = &mut message
-    {
-        *token = Token(0);
-    }
-    message
-}
-
-fn with_number(mut message: Message, number: Token) -> Message {
-    if let Message::State { token, .. } | Message::Busy { token } | Message::Absent { token } = &mut message {
-        *token = number;
-    }
-    message
-}
-
-impl<R: Rules + Clone + Debug> Rings<R> {
+impl<S: Subject> Rings<S> {
     fn new(scenario: Scenario) -> Self {
         let places = [scenario.members, scenario.joiners].concat();
         let (nodes, messages) = (Numbered::new(), Numbered::new());
         let (heard, verdicts) = (HashMap::new(), HashMap::new());
         let steps = HashMap::new();
-        let mut rings = Rings { scenario, places, nodes, messages, heard, verdicts, steps };
+        let mut rings =
+            Rings { scenario, places, nodes, messages, heard, verdicts, steps, has_refused: false };
         rings.nodes.number(None, None);
         rings
     }
@@ -134,16 +123,16 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         }
     }
 
-    fn number(&mut self, chord: Chord<R>) -> u16 {
+    fn number(&mut self, chord: S) -> u16 {
         let view = chord.view();
         let mut key = view.clone();
         if let Some((_, _, token)) = &mut key.asking {
             *token = Token(0);
         }
-        self.nodes.number(Some(key), Some((chord, view)))
+        self.nodes.number(Some((key, chord.admitted(), chord.is_stale())), Some((chord, view)))
     }
 
-    fn node(&self, state: &State, at: usize) -> Option<&(Chord<R>, View)> {
+    fn node(&self, state: &State, at: usize) -> Option<&(S, View)> {
         self.nodes.values[usize::from(state.nodes[at])].as_ref()
     }
 
@@ -158,7 +147,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         let mut nodes = state.nodes;
         for number in &state.flight {
             let (from, to, message) = &self.messages.values[usize::from(*number)];
-            let Message::State { .. } = message else { continue };
+            let Kind::State = S::kind(message) else { continue };
             let (from, to) = (peer(self.places[*from]).node, *to);
             let before = state.nodes[to];
             if let Some(known) = self.heard.get(&(before, *number)) {
@@ -166,8 +155,8 @@ impl<R: Rules + Clone + Debug> Rings<R> {
             } else if let Some((node, View { asking: Some((_, _, token)), .. })) =
                 &self.nodes.values[usize::from(before)]
             {
-                let (mut node, message) = (node.clone(), with_number(message.clone(), *token));
-                node.step(Event::Receive { from, message }, &mut Vec::new());
+                let (mut node, message) = (node.clone(), S::with_token(message.clone(), *token));
+                node.take(Input::Receive(from, message));
                 let after = self.number(node);
                 self.heard.insert((before, *number), after);
                 nodes[to] = after;
@@ -194,7 +183,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         state: &State,
         at: usize,
         what: u32,
-        event: impl FnOnce(&Self) -> Event,
+        event: impl FnOnce(&Self) -> Input<S::Message>,
     ) -> State {
         let key = (state.nodes[at], what);
         if !self.steps.contains_key(&key) {
@@ -210,27 +199,26 @@ impl<R: Rules + Clone + Debug> Rings<R> {
         next
     }
 
-    fn stepped(&mut self, state: &State, at: usize, event: Event) -> (u16, Vec<u16>) {
+    fn stepped(&mut self, state: &State, at: usize, event: Input<S::Message>) -> (u16, Vec<u16>) {
         let mut chord = self.node(state, at).expect("it is there").0.clone();
-        let mut effects = Vec::new();
-        chord.step(event, &mut effects);
+        let effects = chord.take(event);
+        let is_reserved = chord.admitted().is_some() && chord.view().asking.is_none();
+        self.has_refused |= is_reserved && effects.iter().any(|(_, sent)| S::kind(sent) == Kind::Absent);
         self.carried_out(at, chord, effects)
     }
 
     /// Interns a node's state after a step, and each distinct message that it sent. Returns their numbers.
-    fn carried_out(&mut self, at: usize, chord: Chord<R>, effects: Vec<Effect>) -> (u16, Vec<u16>) {
+    fn carried_out(&mut self, at: usize, chord: S, effects: Sent<S::Message>) -> (u16, Vec<u16>) {
         let mut sent = Vec::new();
-        for effect in effects {
-            if let Effect::Send { to, message } = effect {
-                let to = self.at(to);
-                let key = (at, to, numberless(message));
-                let number = self.messages.number(key.clone(), key);
-                if !sent.contains(&number) {
-                    sent.push(number);
-                }
+        for (to, message) in effects {
+            let to = self.at(to);
+            let key = (at, to, S::with_token(message, Token(0)));
+            let number = self.messages.number(key.clone(), key);
+            if !sent.contains(&number) {
+                sent.push(number);
             }
         }
-        let here = matches!(chord.phase(), Phase::Member | Phase::Joining);
+        let here = matches!(chord.view().phase, Phase::Member | Phase::Joining);
         (if here { self.number(chord) } else { 0 }, sent)
     }
 
@@ -251,23 +239,18 @@ impl<R: Rules + Clone + Debug> Rings<R> {
     /// Lets a node join. Looking up its position on the ring changes no other node, so the whole lookup runs
     /// within this one step.
     fn join(&mut self, state: &State, at: usize, through: usize) -> Option<State> {
-        let mut chord: Chord<R> = Chord::new(self.config(at), at as u64);
-        let mut effects = Vec::new();
-        chord.step(Event::Join(NodeId(self.places[through])), &mut effects);
-        while let [Effect::Send { to, message: message @ Message::Step { token, .. } }] = &effects[..] {
-            let mut answer = vec![Effect::Send { to: *to, message: Message::Absent { token: *token } }];
+        let mut chord = S::create(self.config(at), &[], at as u64);
+        let mut effects = chord.take(Input::Join(NodeId(self.places[through])));
+        while let [(to, message)] = &effects[..]
+            && S::kind(message) == Kind::Lookup
+        {
             let asked = self.at(*to);
-            if let Some((asked, _)) = self.node(state, asked) {
-                answer.clear();
-                let message = message.clone();
-                asked.clone().step(Event::Receive { from: peer(self.places[at]).node, message }, &mut answer);
-            }
-            let [Effect::Send { message, .. }] = &answer[..] else { return None };
-            let event = Event::Receive { from: *to, message: message.clone() };
-            effects = Vec::new();
-            chord.step(event, &mut effects);
+            let outsider = || S::create(self.config(asked), &[], 0);
+            let mut asked = self.node(state, asked).map_or_else(outsider, |(node, _)| node.clone());
+            let (_, answer) = asked.take(Input::Receive(NodeId(self.places[at]), message.clone())).pop()?;
+            effects = chord.take(Input::Receive(*to, answer));
         }
-        let came = matches!(chord.phase(), Phase::Member | Phase::Joining);
+        let came = matches!(chord.view().phase, Phase::Member | Phase::Joining);
         let mut next = State { come: state.come | 1 << at, ..state.clone() };
         let done = came.then(|| self.carried_out(at, chord, effects))?;
         next = self.carry_out(next, at, done);
@@ -279,7 +262,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
     fn lose(&mut self, state: &State, at: usize) -> Option<State> {
         let mut next = State { losses: state.losses + 1, ..state.clone() };
         if self.scenario.graceful {
-            let done = self.stepped(&next, at, Event::Leave);
+            let done = self.stepped(&next, at, Input::Leave);
             next = self.carry_out(next, at, done);
         } else {
             next.nodes[at] = 0;
@@ -303,7 +286,7 @@ impl<R: Rules + Clone + Debug> Rings<R> {
     }
 }
 
-impl<R: Rules + Clone + Debug> System for Rings<R> {
+impl<S: Subject> System for Rings<S> {
     type State = State;
     type Action = Action;
 
@@ -313,7 +296,7 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
         let members: Vec<_> = members.into_iter().map(peer).collect();
         let mut nodes = [0; 5];
         for (at, node) in nodes.iter_mut().enumerate().take(members.len()) {
-            *node = self.number(Chord::among(self.config(at), &members, at as u64));
+            *node = self.number(S::create(self.config(at), &members, at as u64));
         }
         vec![State { nodes, flight: Vec::new(), losses: 0, come: 0 }]
     }
@@ -325,19 +308,22 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
             let to = self.messages.values[usize::from(number)].1;
             let mut without = state.clone();
             without.flight.remove(at);
-            let next = self.step_once(&without, to, u32::from(number), |rings| {
+            let mut next = self.step_once(&without, to, u32::from(number), |rings| {
                 let (from, to, message) = rings.messages.values[usize::from(number)].clone();
                 let asking = rings.node(state, to).and_then(|(_, view)| view.asking);
-                let message = with_number(message, asking.map_or(Token(0), |(_, _, token)| token));
-                Event::Receive { from: peer(rings.places[from]).node, message }
+                let message = S::with_token(message, asking.map_or(Token(0), |(_, _, token)| token));
+                Input::Receive(peer(rings.places[from]).node, message)
             });
+            if S::IS_PROMPT && next.nodes[to] == 0 {
+                next.come &= !(1 << to);
+            }
             found.push((Action::Deliver(at), next));
         }
         for at in 0..self.places.len() {
             match self.node(state, at).map(|(_, view)| (view.phase, view.asking.is_some())) {
                 Some((Phase::Member, asking)) => {
                     if !asking && waiting < self.scenario.exchanges {
-                        let next = self.step_once(state, at, STABILISES, |_| Event::Stabilise);
+                        let next = self.step_once(state, at, STABILISES, |_| Input::Stabilise);
                         found.push((Action::Stabilise(at), next));
                     }
                     if state.losses < self.scenario.losses {
@@ -355,10 +341,14 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
                 }
                 _ => {}
             }
-            if self.in_vain(state, at) {
-                let next = self.step_once(state, at, TICKS, |_| Event::Tick);
+            let admits = |(node, view): &(S, View)| node.admitted().is_some() && view.asking.is_none();
+            if self.in_vain(state, at) || self.node(state, at).is_some_and(admits) {
+                let next = self.step_once(state, at, TICKS, |_| Input::Expire);
                 found.push((Action::Expire(at), next));
             }
+        }
+        if S::IS_PROMPT {
+            found.retain(|(_, next)| self.waiting(next) <= self.scenario.exchanges);
         }
     }
 
@@ -399,21 +389,27 @@ impl<R: Rules + Clone + Debug> System for Rings<R> {
 /// The limit on the number of states in a search. No search in this file reaches it.
 const STATES: usize = 3_000_000;
 
-fn run<R: Rules + Clone + Debug>(scenario: Scenario) -> SearchReport {
-    let outcome = search(&mut Rings::<R>::new(scenario), Bounds { states: STATES, depth: 1_000 }, |_, _| {});
+/// Returns the outcome, and whether admission has turned a joiner away.
+fn run<S: Subject>(scenario: Scenario) -> (SearchReport, bool) {
+    let mut rings = Rings::<S>::new(scenario);
+    let outcome = search(&mut rings, Bounds { states: STATES, depth: 1_000 }, |_, _| {});
     println!("{scenario:?}: {} states, {} steps, depth {}", outcome.states, outcome.steps, outcome.depth);
-    outcome
+    (outcome, rings.has_refused)
 }
 
-/// Checks that all states were visited without a violation.
+/// Checks that all states were visited without a violation, for the core alone and within an overlay.
 fn sound(scenario: Scenario) {
-    let outcome = run::<Corrected>(scenario);
-    assert!(outcome.counterexample.is_none(), "{}", outcome.counterexample.unwrap());
-    assert!(outcome.complete);
+    let (core, _) = run::<Chord>(scenario);
+    let (overlay, has_refused) = run::<Overlay>(scenario);
+    for outcome in [core, overlay] {
+        assert!(outcome.counterexample.is_none(), "{}", outcome.counterexample.unwrap());
+        assert!(outcome.complete);
+    }
+    assert!(has_refused || scenario.joiners != THREE.joiners, "two joiners compete for one gap");
 }
 
-fn found<R: Rules + Clone + Debug>(scenario: Scenario, what: &str) {
-    let story = run::<R>(scenario).counterexample.expect("it is found");
+fn found<S: Subject>(scenario: Scenario, what: &str) {
+    let story = run::<S>(scenario).0.counterexample.expect("it is found");
     println!("{story}");
     assert!(story.what.contains(what), "{story}");
 }
@@ -467,10 +463,12 @@ fn concurrent_exchanges() {
 
 #[test]
 fn the_original_join_is_found() {
-    found::<OriginalJoin>(FOUR, "no live successor");
+    found::<Chord<OriginalJoin>>(FOUR, "no live successor");
+    found::<Overlay<OriginalJoin>>(FOUR, "no live successor");
 }
 
 #[test]
 fn adopting_an_unverified_pointer_is_found() {
-    found::<Unheard>(Scenario { joiners: &[40], losses: 1, ..SINGLE }, "no live successor");
+    found::<Chord<Unheard>>(Scenario { joiners: &[40], losses: 1, ..SINGLE }, "no live successor");
+    found::<Overlay<Unheard>>(Scenario { joiners: &[40], losses: 1, ..SINGLE }, "no live successor");
 }

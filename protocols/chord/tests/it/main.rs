@@ -3,4 +3,5 @@
 mod common;
 mod directed;
 mod exhaustive;
+mod overlay;
 mod storms;

@@ -1,6 +1,7 @@
 //! Helpers shared by the tests. They create peers, and pass each node's view of its neighbours to
 //! `quorate-checker`, which checks Zave's invariant of the Chord ring.
 
+pub mod subject;
 pub mod variants;
 pub mod world;
 
