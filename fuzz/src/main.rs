@@ -6,6 +6,7 @@
 #![no_main]
 
 mod memory;
+mod mirror_messages;
 mod options;
 
 use std::path::Path;
@@ -22,6 +23,10 @@ mod quorate {
 }
 
 const OPTIONS: Target = Target { name: "options", run: options::run, seeds: options::seeds };
+const MIRROR: Target =
+    Target { name: "mirror", run: quorate_proxy::fuzzing::run, seeds: quorate_proxy::fuzzing::seeds };
+const MIRROR_MESSAGES: Target =
+    Target { name: "mirror_messages", run: mirror_messages::run, seeds: mirror_messages::seeds };
 
 static TARGET: OnceLock<&Target> = OnceLock::new();
 
@@ -33,7 +38,9 @@ libfuzzer_sys::fuzz_target!(init: select(), |data: &[u8]| {
 
 fn select() {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
-    let Some(target) = TARGETS.iter().chain([&OPTIONS]).find(|target| target.name == name) else {
+    let Some(target) =
+        TARGETS.iter().chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES]).find(|target| target.name == name)
+    else {
         eprintln!("FUZZ_TARGET=\"{name}\": there is no such target");
         std::process::exit(2);
     };

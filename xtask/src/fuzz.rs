@@ -14,8 +14,8 @@ use crate::tree::root;
 /// The folder of the fuzz targets. Each Rust file in it is one target, except `tests.rs`.
 const TARGETS: &str = "store/server/src/fuzzing";
 
-/// The name of the only fuzz target outside [`TARGETS`]. Its code is in `fuzz/src/options.rs`.
-const OPTIONS: &str = "options";
+/// The fuzz targets outside [`TARGETS`], which `fuzz/src/main.rs` adds.
+const OTHERS: [&str; 3] = ["mirror", "mirror_messages", "options"];
 
 const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
                                -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
@@ -49,7 +49,7 @@ fn known() -> Result<Vec<String>, String> {
         fs::read_dir(root().join(TARGETS)).map_err(|error| format!("cannot read {TARGETS}: {error}"))?;
     let names =
         files.filter_map(|file| file.ok()?.file_name().to_str()?.strip_suffix(".rs").map(str::to_owned));
-    let mut names: Vec<String> = names.filter(|name| name != "tests").chain([OPTIONS.to_owned()]).collect();
+    let mut names: Vec<_> = names.filter(|name| name != "tests").chain(OTHERS.map(String::from)).collect();
     names.sort();
     Ok(names)
 }

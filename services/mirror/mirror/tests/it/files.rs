@@ -1,0 +1,159 @@
+//! Reads of files.
+
+use quorate_mirror::{Event, Failure, File, Outcome, PIECE_BYTES, TICK_MS};
+
+use crate::ring::Ring;
+
+const LARGE: u64 = 1 << 30;
+
+fn file(pieces: u64) -> File {
+    File::identified_by(&[], pieces * PIECE_BYTES - 1)
+}
+
+#[test]
+fn each_piece_leaves_the_origin_once_and_nobody_waits_for_a_tick() {
+    for nodes in [1, 2, 8] {
+        let mut ring = Ring::new(nodes, LARGE);
+        ring.download(0..nodes, file(36));
+        assert!(ring.fetches == 36 && ring.now < TICK_MS, "{nodes}: {} in {} ms", ring.fetches, ring.now);
+    }
+}
+
+#[test]
+fn long_queues_cause_no_second_fetch() {
+    let mut ring = Ring::new(6, LARGE);
+    ring.fetch_ms = 130_000;
+    ring.hosts.iter_mut().for_each(|host| host.upload_ms = 12_000);
+    ring.download(0..6, file(8));
+    assert_eq!(ring.fetches, 8);
+}
+
+#[test]
+fn lost_and_repeated_datagrams_cost_few_fetches() {
+    let mut ring = Ring::new(8, LARGE);
+    ring.fault_percent = 10;
+    ring.fetch_ms = 500;
+    ring.download(0..8, file(40));
+    assert!(ring.fetches <= 46, "{}", ring.fetches);
+}
+
+#[test]
+fn the_death_of_half_of_the_nodes_costs_seconds() {
+    for seed in 0..6 {
+        let mut ring = Ring::with_seed(32, LARGE, seed);
+        ring.fetch_ms = 300;
+        ring.hosts.iter_mut().for_each(|host| host.upload_ms = 100);
+        let reads = ring.read(0..32, file(16));
+        ring.run(seed * 120);
+        ring.hosts[16..].iter_mut().for_each(|host| host.side = None);
+        ring.complete(&reads[..16]);
+        assert!(ring.now < 8000 && ring.fetches <= 36, "{seed}: {} in {} ms", ring.fetches, ring.now);
+    }
+}
+
+#[test]
+fn a_read_ends_if_no_pull_works() {
+    let mut ring = Ring::new(3, LARGE);
+    ring.pull_failure = Some(Failure::Corrupt);
+    ring.download(0..3, file(5));
+    assert_eq!(ring.fetches, 15);
+}
+
+#[test]
+fn a_slow_holder_is_left() {
+    let mut ring = Ring::new(3, LARGE);
+    ring.download(0..2, file(20));
+    ring.hosts[0].upload_ms = 60_000;
+    ring.download(2..3, file(20));
+    assert!(ring.resumed > 0 && ring.now < 3000 && ring.fetches == 20, "{} ms", ring.now);
+}
+
+#[test]
+fn large_files_share_a_small_cache_with_a_stalled_client() {
+    let mut ring = Ring::new(1, 6 * PIECE_BYTES);
+    let stalled = ring.read(0..1, file(59));
+    ring.stalled.extend(stalled);
+    ring.run(10);
+    let reads: Vec<_> = (60..65).flat_map(|pieces| ring.read(0..1, file(pieces))).collect();
+    ring.complete(&reads);
+    assert!(ring.hosts[0].pieces.contains(&file(59).piece(0)));
+}
+
+#[test]
+fn a_read_is_relayed_without_room_or_disk() {
+    for max_bytes in [1000, LARGE] {
+        let mut ring = Ring::new(1, max_bytes);
+        let read = ring.read(0..1, file(9))[0];
+        ring.fetch_failures.insert(read, Failure::Disk);
+        assert_eq!(ring.outcome(read), Outcome::Relay);
+    }
+}
+
+#[test]
+fn a_refused_client_costs_others_nothing() {
+    for failure in [Failure::Denied, Failure::Throttled { retry_after_ms: Some(5000) }] {
+        let mut ring = Ring::new(2, LARGE);
+        let refused = ring.read(0..1, file(9))[0];
+        ring.fetch_failures.insert(refused, failure);
+        ring.download(0..2, file(9));
+        assert!(ring.now < TICK_MS);
+    }
+}
+
+#[test]
+fn a_throttled_read_backs_off_and_ends() {
+    let mut ring = Ring::new(1, LARGE);
+    let read = ring.read(0..1, file(1))[0];
+    let failure = Failure::Throttled { retry_after_ms: Some(30_000) };
+    ring.fetch_failures.insert(read, failure);
+    ring.run(29_000);
+    assert_eq!(ring.fetches, 1);
+    assert_eq!(ring.outcome(read), Outcome::Failed(failure));
+}
+
+#[test]
+fn a_damaged_piece_is_fetched_again() {
+    let mut ring = Ring::new(2, LARGE);
+    let read = ring.read(0..1, file(2))[0];
+    ring.stalled.insert(read);
+    ring.run(20);
+    ring.stalled.clear();
+    ring.after(0, 0, Event::Damaged { piece: file(2).piece(0), request: Some(read) });
+    ring.complete(&[read]);
+    assert_eq!(ring.delivered[&read], [0, 0, 1]);
+    assert!(ring.fetches == 3 && ring.now < TICK_MS);
+}
+
+#[test]
+fn a_file_with_a_wrong_digest_does_not_come_back_from_peers() {
+    let mut ring = Ring::new(2, LARGE);
+    ring.download(1..2, file(3));
+    ring.has_wrong_digest = true;
+    let read = ring.read(0..1, file(3))[0];
+    assert_eq!(ring.outcome(read), Outcome::WrongDigest);
+    assert_eq!(ring.delivered[&read], [0, 1]);
+    let whole = ring.read(0..1, file(3))[0];
+    assert_eq!(ring.outcome(whole), Outcome::Relay);
+    let range =
+        ring.request(0, &|request| Event::Read { request, file: file(3), pieces: 2..3, verify: false });
+    assert_eq!(ring.outcome(range), Outcome::WrongDigest);
+    assert!(ring.hosts.iter().all(|host| host.pieces.is_empty()));
+
+    ring.has_wrong_digest = false;
+    ring.download(1..2, file(3));
+    ring.run(600_000);
+    ring.download(0..1, file(3));
+    assert_eq!(ring.pulls, 3);
+}
+
+#[test]
+fn recovered_pieces_are_announced() {
+    let mut ring = Ring::new(3, LARGE);
+    for piece in file(150).pieces() {
+        ring.hosts[0].pieces.insert(piece);
+        ring.after(0, 0, Event::RecoveredPiece { piece, bytes: file(150).piece_bytes(piece.index) });
+    }
+    ring.run(1000);
+    ring.download(1..2, file(150));
+    assert_eq!(ring.fetches, 0);
+}

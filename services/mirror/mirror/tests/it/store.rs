@@ -1,0 +1,89 @@
+//! Puts and gets.
+
+use quorate_mirror::{Event, Outcome, PIECE_BYTES, TICK_MS};
+
+use crate::ring::Ring;
+
+const LARGE: u64 = 1 << 30;
+
+fn fill(ring: &mut Ring, values: u64) {
+    for key in 0..values {
+        assert_eq!(ring.put(key as usize % ring.hosts.len(), key, key, 1), Outcome::Complete);
+    }
+}
+
+#[test]
+fn a_later_put_wins_against_the_clock_and_nobody_waits_for_a_tick() {
+    for nodes in [1, 2, 6] {
+        let mut ring = Ring::new(nodes, LARGE);
+        assert!(ring.get(0, 0..1).is_empty());
+        for (size, time_us) in [(20 * PIECE_BYTES, 900), (1000, 500), (0, 100)] {
+            assert_eq!(ring.put(0, 0, size, time_us), Outcome::Complete);
+            assert_eq!(ring.get(nodes - 1, 0..1), [size]);
+        }
+        assert!(ring.now < TICK_MS);
+    }
+}
+
+#[test]
+fn all_values_are_found_right_after_two_neighbours_die() {
+    let mut ring = Ring::new(16, LARGE);
+    fill(&mut ring, 10_000);
+    for dead in &ring.hosts[0].mirror.status().successors[5..7] {
+        ring.hosts[usize::from(dead.node.port() - 1)].side = None;
+    }
+    for first in (0..10_000).step_by(100) {
+        assert_eq!(ring.get(0, first..first + 100), Vec::from_iter(first..first + 100));
+    }
+}
+
+#[test]
+fn both_sides_of_a_partition_take_puts_and_agree_afterwards() {
+    for split_ms in [0, 60_000] {
+        let mut ring = Ring::new(10, LARGE);
+        ring.hosts.iter_mut().step_by(2).for_each(|host| host.side = Some(1));
+        ring.run(split_ms);
+        for key in 0..20 {
+            assert_eq!(ring.put(2, key, 7, 2000), Outcome::Complete);
+            assert_eq!(ring.put(3, key, 8, 1000), Outcome::Complete);
+        }
+        ring.hosts.iter_mut().for_each(|host| host.side = Some(0));
+        ring.run(120_000);
+        (0..10).for_each(|node| assert_eq!(ring.get(node, 0..20), [7; 20]));
+    }
+}
+
+#[test]
+fn values_survive_a_restart_with_new_identifiers() {
+    let mut before = Ring::new(12, LARGE);
+    fill(&mut before, 200);
+    let mut ring = Ring::with_seed(12, LARGE, 2);
+    for (node, host) in before.hosts.into_iter().enumerate() {
+        host.pieces.iter().for_each(|&piece| ring.after(0, node, Event::RecoveredPiece { piece, bytes: 1 }));
+        host.records.values().for_each(|record| ring.after(0, node, Event::RecoveredRecord(*record)));
+        ring.hosts[node].pieces = host.pieces;
+    }
+    ring.run(2000);
+    assert_eq!(ring.get(0, 0..200), Vec::from_iter(0..200));
+}
+
+#[test]
+fn full_caches_come_to_rest() {
+    let mut ring = Ring::new(6, 20 * 8192);
+    fill(&mut ring, 300);
+    ring.run(90_000);
+    ring.records_sent = 0;
+    ring.run(90_000);
+    assert_eq!(ring.records_sent, 0);
+    assert_eq!(ring.get(0, 295..300).len(), 5);
+}
+
+#[test]
+fn empty_values_take_room_and_large_ones_evict_nothing_in_vain() {
+    let mut ring = Ring::new(1, 5 * 4096);
+    (0..20).for_each(|key| assert_eq!(ring.put(0, key, 0, 1), Outcome::Complete));
+    assert_eq!(ring.put(0, 0, 5 * 4096, 1), Outcome::NoRoom);
+    let request = ring.request(0, &|request| Event::Reserve { request, bytes: u64::MAX });
+    assert_eq!(ring.outcome(request), Outcome::NoRoom);
+    assert_eq!(ring.get(0, 0..20).len(), 5);
+}
