@@ -1,4 +1,4 @@
-//! The keeper of values: it copies them from whoever sends their records.
+//! The keeper of values: it copies them from the node that sends their records.
 //!
 //! A keeper adopts a record only when it has the whole value. A writer that dies early therefore cannot hide
 //! an older value behind one that nobody has.

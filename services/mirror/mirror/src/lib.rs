@@ -13,11 +13,11 @@
 //!
 //! A value of the store is a file without an origin. Its [`Record`] and its pieces lie with the writer and
 //! with the *keepers*, the first three successors of its name that answer. Values need no homes, because
-//! whoever shows a record has the whole value.
+//! a node that shows a record has the whole value.
 //!
 //! # Faults
 //!
-//! Datagrams are lost, duplicated and reordered. Whoever needs something therefore repeats its whole
+//! Datagrams are lost, duplicated and reordered. A node that needs something therefore repeats its whole
 //! request, and the others forget what is not repeated. Ticks repeat and expire; without faults, no request
 //! waits for one. Disagreement about a home costs a second fetch, never a wrong byte.
 //!
