@@ -60,13 +60,17 @@ def pip(verb: str, *words: str) -> None:
     run([sys.executable, "-m", "pip", verb, "--quiet", f"--constraint={SOURCES}/constraints.txt", *words])
 
 
+def debian(*packages: str) -> None:
+    # CI's function keeps the packages from starting services.
+    function = run(["sed", "-n", "/^debian() {/,/^}/p", f"{ROOT}/.ci/run"])
+    run(["bash", "-c", f'{function} debian "$@"', "bash", *packages])
+
+
 def install(kit: str) -> None:
     folder = INSTALLED / kit
     shutil.rmtree(folder, ignore_errors=True)
     if kit in DEBIAN:
-        # CI's function keeps the packages from starting services.
-        function = run(["sed", "-n", "/^debian() {/,/^}/p", f"{ROOT}/.ci/run"])
-        run(["bash", "-c", f'{function} debian "$@"', "bash", *DEBIAN[kit]])
+        debian(*DEBIAN[kit])
     elif kit in PYPI:
         pip("install", "--no-compile", f"--target={folder}", *PYPI[kit])
     elif kit == "node":
