@@ -18,16 +18,13 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crc_fast::CrcAlgorithm;
 use quorate_mirror::{Event, FileId, Name, PIECE_BYTES, Piece, Record};
 use quorate_protocol::codec::{Reader, Writer};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::counters::Counter;
+use crate::crc::{CRC_BYTES, Crc};
 use crate::web::identity::{from_hex, to_hex};
-
-pub const CRC: CrcAlgorithm = CrcAlgorithm::Crc64Nvme;
-pub const CRC_BYTES: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -97,7 +94,7 @@ impl Disk {
 
     pub fn save_record(self: &Arc<Self>, record: &Record) {
         let mut bytes = Writer::whole(record).to_vec();
-        bytes.extend(crc_fast::checksum(CRC, &bytes).to_le_bytes());
+        bytes.extend(Crc::default().and(&bytes).to_bytes());
         let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
         let path = self.record_path(record.name);
         self.change(move || {
@@ -177,7 +174,7 @@ fn parse_piece(name: &str) -> Option<Piece> {
 fn read_record(path: &Path) -> Option<Record> {
     let content = fs::read(path).ok()?;
     let (bytes, crc) = content.split_last_chunk()?;
-    Reader::whole(bytes.to_vec().into()).ok().filter(|_| crc_fast::checksum(CRC, bytes).to_le_bytes() == *crc)
+    Reader::whole(bytes.to_vec().into()).ok().filter(|_| Crc::default().and(bytes).to_bytes() == *crc)
 }
 
 fn scan(root: &Path) -> io::Result<Vec<Event>> {

@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 mod counters;
+mod crc;
 mod disk;
 mod front;
 mod net;

@@ -1,7 +1,7 @@
 //! Steps the mirror, and carries out its effects.
 //!
-//! Whichever task has an event takes a lock and steps the mirror, so events need no queue. Nothing waits under
-//! that lock: an effect sends a datagram, starts or ends a task, or is passed on to a request or to the disk.
+//! Whichever task has an event takes a lock and steps the mirror, so events need no queue. Nothing waits
+//! under that lock: an effect sends a datagram, starts or ends a task, or goes to a request or to the disk.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use crc_fast::Digest as Crc;
 use quorate_mirror::Piece;
 use sha2::{Digest as _, Sha256};
 
-use crate::disk::{self, CRC, CRC_BYTES, Disk, Temporary};
+use crate::crc::{CRC_BYTES, Crc};
+use crate::disk::{self, Disk, Temporary};
 use crate::net::blocking;
 
 pub const CHUNK_BYTES: u32 = 256 << 10;
@@ -23,10 +23,8 @@ const WRITE_SLICES: usize = 64;
 
 pub type Checksum = [u8; CRC_BYTES];
 
-pub fn checksum(mut of_bytes: Crc, piece: Piece) -> Checksum {
-    of_bytes.update(&piece.file.0);
-    of_bytes.update(&piece.index.to_le_bytes());
-    of_bytes.finalize().to_le_bytes()
+pub fn checksum(of_bytes: Crc, piece: Piece) -> Checksum {
+    of_bytes.and(&piece.file.0).and(&piece.index.to_le_bytes()).to_bytes()
 }
 
 /// A piece that is being received. If a call is cancelled, another task can continue at `received`.
@@ -41,11 +39,11 @@ pub struct Arriving {
 impl Arriving {
     pub async fn create(disk: &Arc<Disk>) -> io::Result<Arriving> {
         let temporary = disk.create().await?;
-        Ok(Arriving { temporary, crc: Crc::new(CRC), unwritten: Vec::new(), written: 0, received: 0 })
+        Ok(Arriving { temporary, crc: Crc::default(), unwritten: Vec::new(), written: 0, received: 0 })
     }
 
     pub async fn append(&mut self, bytes: Bytes) -> io::Result<()> {
-        self.crc.update(&bytes);
+        self.crc = self.crc.and(&bytes);
         self.received += bytes.len() as u32;
         self.unwritten.push(bytes);
         if self.received - self.written >= WRITE_BYTES || self.unwritten.len() >= WRITE_SLICES {
@@ -153,11 +151,11 @@ impl Checked {
         let mut extended = hash.clone();
         let (checked, extended) = blocking(move || {
             let stored = Stored::of(file)?;
-            let mut crc = Crc::new(CRC);
+            let mut crc = Crc::default();
             let mut states = vec![crc];
             for index in 0..stored.bytes.div_ceil(CHUNK_BYTES) {
                 let chunk = stored.read(index)?;
-                crc.update(&chunk);
+                crc = crc.and(&chunk);
                 states.push(crc);
                 if let Some(hash) = &mut extended {
                     hash.update(&chunk);
@@ -176,13 +174,8 @@ impl Checked {
     /// Fails if the chunk is no longer the one that was checked.
     pub async fn chunk(&self, index: u32) -> io::Result<Bytes> {
         let chunk = self.stored.chunk(index).await?;
-        let mut crc = self.states[index as usize];
-        crc.update(&chunk);
-        if crc.finalize() == self.states[index as usize + 1].finalize() {
-            Ok(chunk)
-        } else {
-            Err(wrong_checksum())
-        }
+        let crc = self.states[index as usize].and(&chunk);
+        if crc == self.states[index as usize + 1] { Ok(chunk) } else { Err(wrong_checksum()) }
     }
 }
 

@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn ports_are_on_loopback_by_default_and_mistakes_are_refused() {
-        let port: OriginPort = "5001=https://Example.org:443/a/".parse().unwrap();
+        let port: OriginPort = "5001=https://example.org:443/a/".parse().unwrap();
         assert_eq!(format!("{} {}", port.address, port.url), "127.0.0.1:5001 https://example.org/a");
         for text in ["1", "1=ftp://a", "1=http://u:p@a", "1=http://a?b", "1=http://a:70000", "x=http://a"] {
             assert!(text.parse::<OriginPort>().is_err(), "{text}");

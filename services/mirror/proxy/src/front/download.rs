@@ -88,6 +88,9 @@ impl Downloads {
         if first_bytes.len() as u64 != given.end {
             return Err(Refusal::of_origin(ErrorKind::UnexpectedEof.into()));
         }
+        if headers::fails_if_match(&asked.headers, &answer.headers) {
+            return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, "the file has another ETag"));
+        }
         let path = asked.url.path();
         reply.headers = headers::filtered(&answer.headers, &|name| {
             !["content-range", "content-md5", "content-digest"].contains(&name)
@@ -131,7 +134,9 @@ impl Downloads {
         let is_whole = answer.status == StatusCode::OK
             || is_partial
                 && range::content_range(&answer.headers).is_some_and(|(given, size)| given == (0..size));
-        if is_partial && !is_whole {
+        // A client that gets more than it has asked for may skip what it has.
+        let skips = headers::text(&asked.headers, "range").is_some_and(|range| range != "bytes=0-");
+        if skips && answer.status.is_success() {
             self.suspects.allow_part(path, &asked.headers)?;
         }
         self.node.counters.relayed.add(answer.status.is_success().into());

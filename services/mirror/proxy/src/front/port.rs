@@ -77,7 +77,7 @@ impl Port {
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_BYTES);
         _ = builder.serve_connection(stream, service).await;
-        // Closing with unread bytes resets the connection, and a client that still sends would miss a refusal.
+        // Closing with unread bytes resets the connection, and a sending client would miss a refusal.
         _ = socket.shutdown().await;
         _ = within(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
     }

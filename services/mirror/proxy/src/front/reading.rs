@@ -16,7 +16,7 @@ use crate::source::Source;
 
 /// How long the head of the answer waits for the first piece. Clients are more patient with a body.
 const HEAD_DELAY: Duration = Duration::from_secs(2);
-/// How often in a row a piece may be damaged, or the origin may fail a relay.
+/// How often in a row the origin may fail a relay.
 const ATTEMPTS: u32 = 4;
 const RETRY_MS: u64 = 250;
 const MAX_RETRY_MS: u64 = 30_000;
@@ -71,8 +71,7 @@ impl<'a> Reading<'a> {
         let pieces = (self.unsent.start / PIECE_BYTES) as u32..self.unsent.end.div_ceil(PIECE_BYTES) as u32;
         self.node.step(Event::Read { request, file: self.file, pieces, verify: self.digest.is_some() });
         let mut verified = None;
-        let mut damages = 0;
-        while damages < ATTEMPTS {
+        loop {
             let Ok(effect) = tokio::time::timeout(HEAD_DELAY, self.session.effects.recv()).await else {
                 reply.send_head();
                 continue;
@@ -80,21 +79,16 @@ impl<'a> Reading<'a> {
             match effect {
                 Some(Effect::Verify { piece, .. }) => {
                     verified = self.check(piece).await;
-                    match &verified {
-                        Some((_, hash)) => self.verify(hash)?,
-                        None => damages += 1,
+                    if let Some((_, hash)) = &verified {
+                        self.verify(hash)?;
                     }
                 }
                 Some(Effect::Deliver { piece, .. }) => {
                     let checked = if verified.is_some() { verified.take() } else { self.check(piece).await };
-                    let Some((checked, hash)) = checked else {
-                        damages += 1;
-                        continue;
-                    };
+                    let Some((checked, hash)) = checked else { continue };
                     reply.send_piece(&checked, &self.unsent).await.map_err(Stop::Refused)?;
                     self.unsent.start = self.unsent.end.min((u64::from(piece.index) + 1) * PIECE_BYTES);
                     self.hash = hash;
-                    damages = 0;
                     self.node.step(Event::Delivered(request));
                 }
                 Some(Effect::End { outcome, .. }) => match outcome {

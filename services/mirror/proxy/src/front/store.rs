@@ -22,9 +22,6 @@ use crate::web::headers::{self, CONDITIONS};
 use crate::web::identity::{from_hex, to_hex};
 use crate::web::range::{self, Selection};
 
-/// After so many damaged pieces, a value counts as missing.
-const MAX_DAMAGES: usize = 16;
-
 pub async fn serve(
     node: &Arc<Node>,
     is_read_only: bool,
@@ -90,8 +87,7 @@ async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> R
 
 async fn find(node: &Arc<Node>, session: &mut Session, name: Name) -> Option<(Record, Vec<Checked>)> {
     node.step(Event::Get { request: session.id, name });
-    'answers: for _ in 0..MAX_DAMAGES {
-        let Effect::Found { record, .. } = session.effects.recv().await? else { break };
+    'answers: while let Some(Effect::Found { record, .. }) = session.effects.recv().await {
         let file = File::of_value(record.digest, record.size);
         let mut pieces = Vec::new();
         for index in 0..file.piece_count() {

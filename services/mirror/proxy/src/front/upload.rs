@@ -8,7 +8,7 @@ use quorate_mirror::Event;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::disk::CRC;
+use crate::crc::Crc;
 use crate::net::{POOL_IDLE, Stream, within};
 use crate::node::Node;
 use crate::peers::link::{Pull, STALL};
@@ -67,10 +67,10 @@ impl<'a> Upload<'a> {
             return stream.write_u32_le(0).await;
         };
         stream.write_u32_le(stored.bytes).await?;
-        let mut crc = crc_fast::Digest::new(CRC);
+        let mut crc = Crc::default();
         for index in 0..stored.bytes.div_ceil(CHUNK_BYTES) {
             let chunk = stored.chunk(index).await.inspect_err(damaged)?;
-            crc.update(&chunk);
+            crc = crc.and(&chunk);
             let wanted = chunk.get(offset.saturating_sub(index * CHUNK_BYTES) as usize..).unwrap_or_default();
             stream.write_all(wanted).await?;
             self.node.counters.to_peers.add(wanted.len());

@@ -48,6 +48,14 @@ pub fn strong_etag(headers: &HeaderMap) -> Option<&str> {
     text(headers, "etag").filter(|etag| !etag.starts_with("W/") && !etag.trim_matches('"').is_empty())
 }
 
+/// Returns whether the origin should have answered with 412. Some ignore the condition.
+pub fn fails_if_match(request: &HeaderMap, answer: &HeaderMap) -> bool {
+    let etag = strong_etag(answer).map(|etag| etag.trim_matches('"'));
+    let mut tags = request.get_all("if-match").iter().flat_map(|tags| tags.to_str().unwrap_or("").split(','));
+    request.contains_key("if-match")
+        && !tags.any(|tag| tag == "*" || Some(tag.trim().trim_matches('"')) == etag)
+}
+
 pub fn is_encoded(headers: &HeaderMap) -> bool {
     items(headers, "content-encoding").iter().any(|coding| !["", "identity"].contains(&coding.as_str()))
 }

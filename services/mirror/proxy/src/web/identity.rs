@@ -1,8 +1,8 @@
 //! Decides from a probe whether a file may be cached, and which other requests share its pieces.
 //!
-//! Sharing is a matter of access: whoever gets an identity reads its pieces, and may supply them. So two
-//! paths share a file only if the origin has named the digest in a header. A digest in a path is the word of
-//! whoever chose the path: the bytes are checked against it, but the path stays a part of the identity.
+//! Sharing is a matter of access: a request with an identity reads its pieces, and may supply them. So two
+//! paths share a file only if the origin has named the digest in a header. A digest in a path may be any
+//! uploader's choice: the bytes are checked against it, but the path stays a part of the identity.
 
 use http::HeaderMap;
 use quorate_mirror::{Digest, File, PIECE_BYTES};
