@@ -55,6 +55,10 @@ tests:
       - {series: 'quorate_cache_damaged{cache="jobs"}', values: 0x40}
       - {series: 'quorate_cache_loading{cache="jobs"}', values: 0x40}
       - {series: 'quorate_cache_listening{cache="jobs"}', values: 1x40}
+      - {series: 'quorate_mirror_ring_successors{job="fleet",instance="a"}', values: 1x40}
+      - {series: 'quorate_mirror_ring_successors{job="fleet",instance="b"}', values: 1x40}
+      - {series: 'quorate_mirror_ring_successors{job="single"}', values: 0x40}
+      - {series: 'quorate_mirror_wrong_digests_total', values: 2x40}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
   - name: past every limit
@@ -105,6 +109,10 @@ tests:
       - {series: 'quorate_cache_damaged{cache="jobs"}', values: 1x40}
       - {series: 'quorate_cache_loading{cache="jobs"}', values: 1x40}
       - {series: 'quorate_cache_listening{cache="jobs"}', values: 0x40}
+      - {series: 'quorate_mirror_ring_successors{job="fleet",instance="a"}', values: 0x40}
+      - {series: 'quorate_mirror_ring_successors{job="fleet",instance="b"}', values: 1x40}
+      - {series: 'quorate_mirror_ring_successors{job="single"}', values: 0x40}
+      - {series: 'quorate_mirror_wrong_digests_total', values: 0x20 1x19}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -138,3 +146,5 @@ tests:
           - {labels: '{alertname="QuorateCacheDamaged"}', value: 1}
           - {labels: '{alertname="QuorateCacheLoading"}', value: 1}
           - {labels: '{alertname="QuorateCachePortClosed"}', value: 1}
+          - {labels: '{alertname="QuorateMirrorAlone"}', value: 1}
+          - {labels: '{alertname="QuorateMirrorWrongDigest"}', value: 1}

@@ -43,7 +43,8 @@ set -x
 dpkg --install /quorate.deb
 [ "$(stat --format %U:%a /var/lib/quorate)" = quorate:700 ]
 [ "$(dpkg-query --show --showformat '${Status}' quorate)" = 'install ok installed' ]
-verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service quorate-backup.timer 2>&1)
+verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service quorate-backup.timer \
+    quorate-mirror.service 2>&1)
 [ -z "$verdict" ] || fail "$verdict"
 
 # The service as systemd starts it: its variables, its user, its command.
@@ -81,6 +82,7 @@ printf '#!/bin/sh\necho "$*" >>/calls\n' >/usr/local/bin/systemctl
 chmod +x /usr/local/bin/systemctl
 dpkg --install /quorate.deb
 grep '^--quiet --system restart quorate.service' /calls
+grep '^--quiet --system restart quorate-mirror.service' /calls
 
 # A removal keeps settings and data. A purge keeps only the data.
 dpkg --remove quorate

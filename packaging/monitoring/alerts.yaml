@@ -184,3 +184,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot open the port of the cache {{ $labels.cache }}."
+      - alert: QuorateMirrorAlone
+        # Give each ring a job of its own.
+        expr: quorate_mirror_ring_successors == 0 and on (job) count by (job) (quorate_mirror_ring_successors) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.instance }} reaches no other one, and fetches everything from the origins."
+      - alert: QuorateMirrorWrongDigest
+        expr: increase(quorate_mirror_wrong_digests_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.instance }} has cut a download whose bytes did not have their digest."

@@ -25,14 +25,16 @@ const OUTPUT: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The files to install from `packaging/`, each as source, destination, and whether it is executable.
-const FILES: [(&str, &str, bool); 12] = [
+const FILES: [(&str, &str, bool); 14] = [
     ("packaging/backup", "lib/quorate/backup", true),
     ("packaging/quorate.service", "lib/systemd/system/quorate.service", false),
     ("packaging/quorate-backup.service", "lib/systemd/system/quorate-backup.service", false),
     ("packaging/quorate-backup.timer", "lib/systemd/system/quorate-backup.timer", false),
+    ("packaging/quorate-mirror.service", "lib/systemd/system/quorate-mirror.service", false),
     ("packaging/debian/default", "share/doc/quorate/examples/default", false),
     ("packaging/Dockerfile", "share/doc/quorate/examples/Dockerfile", false),
     ("packaging/kubernetes/quorate.yaml", "share/doc/quorate/examples/kubernetes.yaml", false),
+    ("packaging/kubernetes/mirror.yaml", "share/doc/quorate/examples/kubernetes-mirror.yaml", false),
     ("packaging/monitoring/alerts.yaml", "share/doc/quorate/examples/prometheus-alerts.yaml", false),
     ("packaging/monitoring/dashboard.json", "share/doc/quorate/examples/grafana-dashboard.json", false),
     ("README.md", "share/doc/quorate/README.md", false),
@@ -111,7 +113,7 @@ fn copy_pages(source: &Path, destination: &Path) -> Result<(), String> {
 /// where the archive will be unpacked.
 fn archive(output: &Path, name: &str) -> Result<(), String> {
     let units = output.join(name).join("lib/systemd/system");
-    for unit in ["quorate.service", "quorate-backup.service"] {
+    for unit in ["quorate.service", "quorate-backup.service", "quorate-mirror.service"] {
         let text =
             fs::read_to_string(units.join(unit)).map_err(|error| format!("cannot read {unit}: {error}"))?;
         write(&units.join(unit), &text.replace("ExecStart=/usr/", "ExecStart=/usr/local/"))?;
