@@ -224,6 +224,11 @@ impl Client {
         self.begin(request)?.1.map_err(Failure::Lost)
     }
 
+    /// Returns the path and query of a presigned URL for GET, which is valid for this many seconds.
+    pub fn presign(&mut self, path: &str, seconds: u32) -> String {
+        self.signer.presign(path, &format!("127.0.0.1:{}", self.port), seconds, SystemTime::now())
+    }
+
     fn begin(&mut self, request: &Request) -> Result<(Connection, io::Result<()>), Failure> {
         let mut connection = match self.connection.take().filter(Connection::is_idle) {
             Some(connection) => connection,

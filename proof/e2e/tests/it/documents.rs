@@ -12,12 +12,13 @@ use std::process::{Command, Stdio};
 use crate::common::program;
 
 /// A wrapper script that is installed as `quorate` on the `PATH`. Some commands never exit: `serve`, `watch`,
-/// and `dev` unless a command follows `--`. The script runs these in the background, as if in another
-/// terminal, and waits until a server is ready. It also answers password prompts.
+/// `mirror`, and `dev` unless a command follows `--`. The script runs these in the background, as if in
+/// another terminal, and waits until a server is ready. It also answers password prompts.
 const TERMINAL: &str = r#"#!/bin/bash
 case "$*" in
-    dev*' -- '*) exec "$QUORATE" "$@" ;;
+    dev*' -- '* | 'mirror status'*) exec "$QUORATE" "$@" ;;
     dev* | serve*) ready='Ctrl-C ends it|ready to serve client requests' ;;
+    mirror*) ready='^ready$' ;;
     watch*) "$QUORATE" "$@" & exit ;;
     txn* | *--password-stdin) exec "$QUORATE" "$@" ;;
     *--user*) export ETCDCTL_PASSWORD=secret ;;&
@@ -83,7 +84,7 @@ fn blocks(page: &str) -> Vec<Block> {
 
 /// Returns a command that runs its arguments in new network and PID namespaces. If the system does not allow
 /// that, prints the reason and returns `None`.
-fn isolated() -> Option<Command> {
+pub fn isolated() -> Option<Command> {
     let unshare = |flags: &[&str]| {
         // `timeout` runs outside the new PID namespace. The first process in that namespace must be the
         // shell, which reaps orphans.
@@ -120,7 +121,7 @@ fn read_along(script: &str) -> Option<String> {
     let others = std::env::var("PATH").unwrap_or_default();
     command.arg("bash").arg(&file).current_dir(path).stdin(Stdio::null());
     command.env("PATH", format!("{}:{others}", programs.display())).env("HOME", path);
-    command.env("QUORATE", program()).env("ETCDCTL_API", "3");
+    command.env("QUORATE", program()).env("ETCDCTL_API", "3").env_remove("XDG_CACHE_HOME");
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().expect("bash runs");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let said = String::from_utf8_lossy(&output.stderr);
@@ -130,7 +131,7 @@ fn read_along(script: &str) -> Option<String> {
 
 /// Runs all shell commands of a page. Each entry of `meanwhile` is a text to look for, and extra commands to
 /// run before the code block that contains this text.
-fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
+pub fn run_page(page: &str, meanwhile: &[(&str, &str)]) {
     run_pages(&[page], meanwhile);
 }
 
@@ -253,6 +254,7 @@ fn runbook() {
         quorate dev
         quorate keyspace create tenant-7
         quorate files bucket create backups
+        quorate mirror --store 5001
         quorate put greeting hello
     ";
     run_page("docs/operate/runbook.md", &[("export ETCDCTL_ENDPOINTS", before)]);
@@ -327,7 +329,7 @@ fn keyspaces() {
 }
 
 /// Returns true if a command succeeds, which shows that a program or library is installed.
-fn has(words: &[&str]) -> bool {
+pub fn has(words: &[&str]) -> bool {
     Command::new(words[0]).args(&words[1..]).output().is_ok_and(|it| it.status.success())
 }
 

@@ -41,6 +41,7 @@ mod logs;
 mod members;
 mod members_genuine;
 mod metrics;
+mod mirror;
 mod moving;
 mod open_streams;
 mod packaging;

@@ -16,7 +16,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging")
 }
 
-fn read(file: &str) -> String {
+pub fn read(file: &str) -> String {
     fs::read_to_string(folder().join(file)).expect(file)
 }
 
@@ -27,6 +27,9 @@ pub const TOPIC_METRICS: &str = "quorate_streams_";
 
 /// The same for caches, and `caches::monitoring`.
 pub const CACHE_METRICS: &str = "quorate_cache_";
+
+/// The same for mirrors, and `mirror::packaging`.
+pub const MIRROR_METRICS: &str = "quorate_mirror_";
 
 /// Returns the names of all metrics that occur in a file.
 pub fn named_metrics(file: &str) -> BTreeSet<String> {
@@ -57,7 +60,8 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     for file in MONITORING {
         let named = named_metrics(file);
         assert!(named.len() > 10, "{file}: {named:?}");
-        let needs_service = |name: &str| name.starts_with(TOPIC_METRICS) || name.starts_with(CACHE_METRICS);
+        let needs_service =
+            |name: &str| [TOPIC_METRICS, CACHE_METRICS, MIRROR_METRICS].iter().any(|it| name.starts_with(it));
         let is_missing = |name: &&String| !known.contains(name.as_str()) && !needs_service(name);
         let missing: Vec<&String> = named.iter().filter(is_missing).collect();
         assert!(missing.is_empty(), "{file}: no metric is called {missing:?}");

@@ -1,4 +1,4 @@
-//! AWS Signature Version 4, in the `Authorization` header. Every header of a request is signed.
+//! AWS Signature Version 4, in the `Authorization` header or in a URL. Every header of a request is signed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -42,14 +42,33 @@ impl Signer {
             headers.iter().find(|(name, _)| name == "x-amz-content-sha256").map_or("", |(_, value)| value);
         let (method, path, query) = (request.method, &request.path, request.query_string());
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}");
-        let scope = format!("{}/us-east-1/s3/aws4_request", &time[..8]);
-        let text =
-            format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex(digest(&SHA256, canonical.as_bytes()).as_ref()));
-        let signature = hex(hmac::sign(self.key(&scope), text.as_bytes()).as_ref());
+        let scope = scope(&time);
+        let signature = self.signature(&canonical, &time);
         let credential = format!("Credential={}/{scope}", self.key_id);
         let authorization = format!("{ALGORITHM} {credential}, SignedHeaders={names}, Signature={signature}");
         headers.push(("authorization".into(), authorization));
         headers
+    }
+
+    /// Returns the path and query of a URL with which anybody may GET an object for this many seconds.
+    pub(super) fn presign(&mut self, path: &str, host: &str, seconds: u32, now: SystemTime) -> String {
+        let time = timestamp(now);
+        let request = Request::new("GET", path)
+            .query("X-Amz-Algorithm", ALGORITHM)
+            .query("X-Amz-Credential", &format!("{}/{}", self.key_id, scope(&time)))
+            .query("X-Amz-Date", &time)
+            .query("X-Amz-Expires", &seconds.to_string())
+            .query("X-Amz-SignedHeaders", "host");
+        let query = request.query_string();
+        let canonical = format!("GET\n{}\n{query}\nhost:{host}\n\nhost\n{PAYLOAD}", request.path);
+        format!("{}?{query}&X-Amz-Signature={}", request.path, self.signature(&canonical, &time))
+    }
+
+    fn signature(&mut self, canonical: &str, time: &str) -> String {
+        let scope = scope(time);
+        let text =
+            format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex(digest(&SHA256, canonical.as_bytes()).as_ref()));
+        hex(hmac::sign(self.key(&scope), text.as_bytes()).as_ref())
     }
 
     fn key(&mut self, scope: &str) -> &Key {
@@ -62,6 +81,10 @@ impl Signer {
         };
         &self.derived.get_or_insert_with(derive).1
     }
+}
+
+fn scope(time: &str) -> String {
+    format!("{}/us-east-1/s3/aws4_request", &time[..8])
 }
 
 fn hex(bytes: &[u8]) -> String {

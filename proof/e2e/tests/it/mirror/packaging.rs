@@ -1,0 +1,46 @@
+//! The mirror has the flags, paths and metrics that the files in `packaging/` use.
+
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::node::{Node, await_ring};
+use super::origin::Origin;
+use super::rings::share;
+use super::{SMALL, content};
+use crate::common::free_ports;
+use crate::packaging::{MIRROR_METRICS, MONITORING, named_metrics, read};
+
+/// Only names, addresses and paths are replaced by local ones. Every pod is a seed, as in Kubernetes.
+#[test]
+fn the_pods_of_the_daemon_set_form_a_ring() {
+    let documents = YamlLoader::load_from_str(&read("kubernetes/mirror.yaml")).expect("YAML");
+    let set =
+        documents.iter().find(|document| document["kind"].as_str() == Some("DaemonSet")).expect("a set");
+    let container = &set["spec"]["template"]["spec"]["containers"][0];
+    let args = container["args"].as_vec().expect("arguments").iter().filter_map(Yaml::as_str);
+    let line = Vec::from_iter(args.skip(1)).join(" ");
+    let file = content(1, SMALL);
+    let origin = Origin::of(&file);
+    let first = free_ports(1);
+    let peers = [0, 1, 2].map(|at| format!("127.0.0.1:{}", first + at));
+    let nodes = peers.each_ref().map(|peer| {
+        let line = line
+            .replace("$(NODE_IP):2370", peer)
+            .replace("127.0.0.1:5001=https://registry.example.com", &format!("0={}", origin.url))
+            .replace("$(NODE_IP):5002=https://models.example.com", &format!("0={}/models", origin.url))
+            .replace(documents[0]["metadata"]["name"].as_str().expect("a service"), &peers.join(","))
+            .replace("/etc/quorate/", "")
+            .replace("/var/cache/", "");
+        assert!(!line.contains("example.com") && !line.contains("=/"), "{line}");
+        Node::start(&Vec::from_iter(line.split(' ')))
+    });
+    await_ring(&nodes);
+    share(&nodes, &origin, &file, &[]);
+    for probe in ["readinessProbe", "livenessProbe"] {
+        assert_eq!(nodes[0].get(container[probe]["httpGet"]["path"].as_str().expect("a path")).status, 200);
+    }
+    assert_eq!(nodes[0].metric("ring_successors"), 2);
+    let named: Vec<String> = MONITORING.into_iter().flat_map(named_metrics).collect();
+    for name in named.iter().filter_map(|name| name.strip_prefix(MIRROR_METRICS)) {
+        nodes[0].metric(name);
+    }
+}
