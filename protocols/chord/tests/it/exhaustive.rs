@@ -74,7 +74,7 @@ impl<K: std::hash::Hash + Eq, V> Numbered<K, V> {
     }
 }
 
-/// What distinguishes the states of a node: its view, the joiner that it has admitted, and whether it is stale.
+/// What distinguishes the states of a node: its view, its admitted joiner, and whether it is stale.
 type Key = (View, Option<Id>, bool);
 type Packet<S> = (usize, usize, <S as Subject>::Message);
 

@@ -123,7 +123,7 @@ impl<R: Rules + Clone> Subject for Overlay<R> {
                 receive(own, Message::Welcome { own, standing: Standing::Together, founder: None })
             }
             (Input::Stabilise, _) => receive(self.own(), Message::Changed),
-            // The core treats `Absent` like the last timeout. Ticks would start greetings and lookups as well.
+            // The core treats `Absent` like the last timeout. Ticks would start greetings and lookups.
             (Input::Expire, Some((_, asked, token))) => receive(asked, Message::Absent { token }),
             (Input::Expire, None) => {
                 (0..10).for_each(|_| self.step(Event::Tick, &mut Vec::new()));
