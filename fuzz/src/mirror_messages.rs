@@ -73,6 +73,7 @@ pub fn samples() -> Vec<Message> {
         Message::Copying { name, bytes: 8 },
         Message::Ask { request, name },
         Message::Answer { request, name, record: Some(RECORD) },
+        Message::Strained { piece },
     ]
 }
 

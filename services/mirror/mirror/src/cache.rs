@@ -3,9 +3,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::keeper::KEEPERS;
 use crate::link::Link;
 use crate::{Effect, File, FileId, Id, Name, Piece, Record};
+
+/// The number of successors of a name that keep its value.
+pub const KEEPERS: usize = 3;
 
 /// What a record costs, and the least that a piece costs. Each is a file, which takes a block of the disk.
 pub const BLOCK_BYTES: u64 = 4096;

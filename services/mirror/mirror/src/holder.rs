@@ -45,8 +45,13 @@ impl Holder {
         now < self.slow_until
     }
 
-    pub fn called_slow(&mut self, now: u64) {
-        self.slow_until = now + SLOW_MS;
+    pub fn called_slow(&mut self, link: &mut Link) {
+        if !self.is_slow(link.now) {
+            for (&(piece, home), _) in self.wanted.iter().filter(|(_, call)| call.is_scarce) {
+                link.send(home, Message::Strained { piece });
+            }
+        }
+        self.slow_until = link.now + SLOW_MS;
     }
 
     pub fn wanted(
@@ -61,6 +66,9 @@ impl Holder {
             return link.send(home, Message::Gone { piece });
         }
         cache.touch(piece);
+        if is_scarce && self.is_slow(link.now) {
+            link.send(home, Message::Strained { piece });
+        }
         if self.wanted.len() < MAX_WANTED {
             self.wanted.insert((piece, home), Call { heard: link.now, is_scarce });
         }

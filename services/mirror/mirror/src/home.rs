@@ -1,15 +1,13 @@
 //! The home of pieces: it brings waiters and holders together, and grants claims.
 //!
-//! A node serves whoever takes it for a home, so standing in for a silent one needs no protocol. The
+//! A node serves any peer that takes it for a home, so standing in for one needs no protocol. The
 //! waiters' repeated wants drive all repetitions here.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::link::{Link, RETRY_MS, SILENCE_MS};
-use crate::sweep::ANNOUNCE_MS;
-use crate::want::REPEAT_MS;
+use crate::link::{ANNOUNCE_MS, Link, REPEAT_MS, RETRY_MS, SILENCE_MS};
 use crate::{Message, Piece, Stance};
 
 const MAX_HOLDERS: usize = 16;
@@ -44,6 +42,8 @@ struct Demand {
     told: BTreeMap<SocketAddr, u64>,
     /// When the demand began, or an offer was last passed on.
     served: u64,
+    /// The holder that has last said that it uploads slowly.
+    strained: Option<SocketAddr>,
 }
 
 /// The holders of pieces, the latest last. A piece that nobody announces for two generations is forgotten.
@@ -148,6 +148,11 @@ impl Home {
         self.serve(piece, link);
     }
 
+    pub fn strained(&mut self, from: SocketAddr, piece: Piece, link: &mut Link) {
+        self.demands.entry(piece).and_modify(|demand| demand.strained = Some(from));
+        self.serve(piece, link);
+    }
+
     pub fn offer(&mut self, piece: Piece, holder: SocketAddr, link: &mut Link) {
         if let Some(demand) = self.demands.get_mut(&piece) {
             let can_take = |address, waiter: &Waiter| {
@@ -168,25 +173,31 @@ impl Home {
     }
 
     /// Asks the holders for offers. If there is no holder, sees to it that somebody has the claim.
+    ///
+    /// One slow holder counts as none. It has its own pieces before all others, so it would stay ahead of
+    /// them, get every claim, and set their pace. The price is a second fetch of the piece.
     fn serve(&mut self, piece: Piece, link: &mut Link) {
         let Some(demand) = self.demands.get_mut(&piece) else { return };
         let now = link.now;
         demand.claim.take_if(|claim| self.claims_expire && now - claim.renewed > SILENCE_MS);
+        let mut is_held = false;
         if let Some(holders) = self.directory.holders(piece) {
             holders.retain(|holder| !link.is_silent(*holder));
-            if !holders.is_empty() {
-                return demand.tell(piece, holders, link);
+            is_held = !holders.is_empty();
+            demand.tell(piece, holders, link);
+            if holders.iter().any(|holder| Some(*holder) != demand.strained) {
+                return;
             }
         }
         if let Some(claim) = &mut demand.claim {
-            // Either the grant or the owner's `Have` may have been lost. Another grant mends both.
+            // Either the grant or the owner's `Have` may have been lost. Another grant fixes both.
             if now - claim.renewed > 2 * RETRY_MS && now - claim.granted >= RETRY_MS {
                 claim.granted = now;
                 link.send(claim.owner, Message::Grant { piece, serial: claim.serial });
             }
             return;
         }
-        let is_overdue = now - demand.served >= REPEAT_MS;
+        let is_overdue = !is_held && now - demand.served >= REPEAT_MS;
         let can_fetch =
             |_, waiter: &Waiter| waiter.stance.can_fetch && (is_overdue || !waiter.stance.is_slow);
         if let Some(owner) = demand.choose(&can_fetch, link) {

@@ -6,18 +6,45 @@ use core::net::SocketAddr;
 
 use quorate_protocol::Random;
 
-use crate::routes::Purpose;
-use crate::want::User;
-use crate::{Effect, Message, Outcome, Peer, RequestId};
+use crate::{Effect, Message, Name, Outcome, Peer, Piece, RequestId};
 
 /// An unanswered question is repeated after this time.
 pub const RETRY_MS: u64 = 300;
-/// A peer that answers nothing for this time is passed over, until it is heard again.
+/// A peer that answers nothing for this time is passed over, until it answers again.
 pub const SILENCE_MS: u64 = 2000;
+/// A want that the home has answered is repeated after this time.
+pub const REPEAT_MS: u64 = 1000;
+/// A holder announces its pieces again after this time.
+pub const ANNOUNCE_MS: u64 = 300_000;
 const FORGET_MS: u64 = 60_000;
 const MAX_WATCHED: usize = 4096;
 
 pub type Member = Peer<SocketAddr>;
+
+/// Who needs a piece.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum User {
+    Read(RequestId),
+    Get(RequestId),
+    Copy(Name),
+}
+
+/// Why a key is looked up.
+#[derive(Clone, Copy)]
+pub enum Purpose {
+    Want(Piece),
+    Announce(Piece),
+    Put(RequestId),
+    Get(RequestId),
+    Sweep(Subject),
+}
+
+/// What a sweep walks through.
+#[derive(Clone, Copy)]
+pub enum Subject {
+    Pieces,
+    Records,
+}
 
 /// Work for later in the same step. The queue keeps the roles from calling each other in circles.
 pub enum Work {
@@ -95,8 +122,14 @@ impl Link {
         }
     }
 
-    pub fn heard(&mut self, peer: SocketAddr) {
-        self.watched.remove(&peer);
+    /// Only an answer is a sign of life, because a link may work in one direction only. Any other message
+    /// from a silent peer brings the next ping forward.
+    pub fn heard(&mut self, peer: SocketAddr, is_answer: bool) {
+        if is_answer {
+            self.watched.remove(&peer);
+        } else if self.is_silent(peer) {
+            self.watched.entry(peer).and_modify(|watch| watch.ping_at = self.now);
+        }
     }
 
     /// Returns for how long a sign of life has been expected.

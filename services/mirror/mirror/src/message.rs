@@ -68,8 +68,12 @@ pub enum Message {
         piece: Piece,
         holder: SocketAddr,
     },
-    /// Reader to holder: I have left you for a faster one.
+    /// Reader to holder: you are much slower than the others.
     Slow,
+    /// Holder to home: I upload slowly, so the origin may be the better source of this piece.
+    Strained {
+        piece: Piece,
+    },
     /// Reader to holder: the file had a wrong digest, and some of it came from you.
     Doubt {
         file: FileId,
@@ -100,6 +104,17 @@ pub enum Message {
         name: Name,
         record: Option<Record>,
     },
+}
+
+impl Message {
+    /// Returns true if the message shows that its sender has lately heard its receiver.
+    pub(crate) fn is_answer(&self) -> bool {
+        use Message::{Answer, Copying, Gone, Offer, Pong, Settled, Wait};
+        matches!(
+            self,
+            Pong | Wait { .. } | Offer { .. } | Gone { .. } | Settled { .. } | Copying { .. } | Answer { .. }
+        )
+    }
 }
 
 /// What a waiter does about a piece, and what it could do.
@@ -155,6 +170,7 @@ layout!(enum Message "message of a mirror" {
     17 => Copying { name, bytes },
     18 => Ask { request, name },
     19 => Answer { request, name, record },
+    20 => Strained { piece },
 });
 
 fn value_size(input: &mut Reader) -> Result<u64, Malformed> {

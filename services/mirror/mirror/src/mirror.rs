@@ -47,7 +47,7 @@ impl<R: Rules> Mirror<R> {
             Event::Seeds(seeds) => self.step_ring(overlay::Event::Seeds(seeds)),
             Event::Leave => self.step_ring(overlay::Event::Leave),
             Event::Receive { from, message: Message::Ring(message) } => {
-                self.node.link.heard(from);
+                self.node.link.heard(from, false);
                 self.step_ring(overlay::Event::Receive { from, message });
             }
             Event::Tick => {

@@ -1,5 +1,12 @@
 //! The state of a node apart from its ring, and the dispatch of events to its roles.
 
+mod keeper;
+mod reader;
+mod store;
+mod sweep;
+mod transfer;
+mod want;
+
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
 
@@ -8,15 +15,15 @@ use quorate_protocol::Violation;
 use crate::cache::{Cache, cost};
 use crate::holder::Holder;
 use crate::home::Home;
-use crate::keeper::Incoming;
-use crate::link::{Link, Member, Work};
-use crate::reader::Read;
-use crate::routes::{Purpose, Routes};
-use crate::store::{Get, Put};
-use crate::sweep::Sweeps;
-use crate::transfer::Transfers;
-use crate::want::{User, Want};
+use crate::link::{Link, Member, Purpose, User, Work};
+use crate::routes::Routes;
 use crate::{Config, Event, FileId, Message, Name, Piece, Record, RequestId, Rules};
+use keeper::Incoming;
+use reader::Read;
+use store::{Get, Put};
+use sweep::Sweeps;
+use transfer::Transfers;
+use want::Want;
 
 /// The limit for requests of each kind.
 pub const MAX_REQUESTS: usize = 4096;
@@ -109,7 +116,7 @@ impl Node {
 
     fn receive(&mut self, from: SocketAddr, message: Message) {
         let Node { link, cache, home, holder, .. } = self;
-        link.heard(from);
+        link.heard(from, message.is_answer());
         match message {
             Message::Ring(_) | Message::Pong => {}
             Message::Ping => link.send(from, Message::Pong),
@@ -125,7 +132,8 @@ impl Node {
             Message::Take { piece, holder } => self.on_take(from, piece, holder),
             Message::Wanted { piece, is_scarce } => holder.wanted(from, piece, is_scarce, cache, link),
             Message::Unwanted { piece } => holder.unwanted(from, piece, cache, link),
-            Message::Slow => holder.called_slow(link.now),
+            Message::Slow => holder.called_slow(link),
+            Message::Strained { piece } => home.strained(from, piece, link),
             Message::Doubt { file } => cache.delete_file(file, link),
             Message::Keep { records, reason } => self.on_keep(from, records, reason),
             Message::Settled { records } => {

@@ -4,9 +4,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::link::{Link, Member, Work};
-use crate::sweep::Subject;
-use crate::{Id, Piece, RequestId};
+use crate::Id;
+use crate::link::{Link, Member, Purpose, Work};
 
 const FRESH_MS: u64 = 2000;
 /// A lookup that takes this long is answered from older knowledge, if there is any.
@@ -14,15 +13,6 @@ const GUESS_MS: u64 = 1500;
 const GIVE_UP_MS: u64 = 4000;
 const MAX_ARCS: usize = 1024;
 const MAX_LOOKUPS: usize = 8192;
-
-#[derive(Clone, Copy)]
-pub enum Purpose {
-    Want(Piece),
-    Announce(Piece),
-    Put(RequestId),
-    Get(RequestId),
-    Sweep(Subject),
-}
 
 struct Route {
     after: Id,

@@ -157,3 +157,17 @@ fn recovered_pieces_are_announced() {
     ring.download(1..2, file(150));
     assert_eq!(ring.fetches, 0);
 }
+
+#[test]
+fn a_holder_that_sends_but_does_not_receive_is_passed_over() {
+    let mut ring = Ring::new(2, 1 << 30);
+    let file = File::identified_by(&[], 16 * PIECE_BYTES);
+    ring.download(1..2, file);
+    let from = ring.hosts[1].mirror.status().own.node;
+    ring.hosts[1].side = None;
+    for second in 0..200 {
+        ring.after(1000 * second, 0, Event::Receive { from, message: quorate_mirror::Message::Ping });
+    }
+    ring.download(0..1, file);
+    assert!(ring.now < 10_000, "{} ms", ring.now);
+}

@@ -68,6 +68,19 @@ fn values_survive_a_restart_with_new_identifiers() {
 }
 
 #[test]
+fn a_get_at_the_writer_restores_what_all_keepers_have_lost() {
+    let mut ring = Ring::new(8, LARGE);
+    assert_eq!(ring.put(0, 0, 7, 1), Outcome::Complete);
+    ring.run(10_000);
+    let piece = *ring.hosts[0].pieces.first().unwrap();
+    (1..8).for_each(|node| ring.after(0, node, Event::Damaged { piece, request: None }));
+    assert!(ring.get(1, 0..1).is_empty(), "the writer is no keeper");
+    assert_eq!(ring.get(0, 0..1), [7]);
+    ring.run(TICK_MS);
+    assert_eq!(ring.get(1, 0..1), [7]);
+}
+
+#[test]
 fn full_caches_come_to_rest() {
     let mut ring = Ring::new(6, 20 * 8192);
     fill(&mut ring, 300);

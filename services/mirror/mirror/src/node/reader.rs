@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 
+use super::{MAX_REQUESTS, Node};
 use crate::cache::cost;
-use crate::node::{MAX_REQUESTS, Node};
-use crate::want::User;
+use crate::link::User;
 use crate::{Effect, Failure, File, FileId, Message, Outcome, PIECE_BYTES, Piece, RequestId};
 
 const MAX_WINDOW: u64 = 32;

@@ -4,8 +4,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::Node;
 use crate::link::RETRY_MS;
-use crate::node::Node;
 use crate::{Effect, Failure, Message, Outcome, PIECE_BYTES, Piece, RequestId, TransferId};
 
 const FETCH_SLOTS: usize = 4;
@@ -51,6 +51,8 @@ pub struct Transfers {
     last_id: u64,
     /// The durations of the latest pulls of full pieces.
     durations: VecDeque<u64>,
+    /// When the latest of those pulls ended.
+    sampled_at: u64,
 }
 
 impl Transfers {
@@ -189,6 +191,7 @@ impl Node {
         if is_full && transfer.holder().is_some() && !transfer.is_resumed {
             self.transfers.durations.push_front(self.link.now - transfer.began);
             self.transfers.durations.truncate(SAMPLES);
+            self.transfers.sampled_at = self.link.now;
         }
         self.link.emit(Effect::Keep { transfer: id, piece });
         self.arrived(piece, transfer.holder());
@@ -255,6 +258,12 @@ impl Node {
                 // A pull that has no bytes yet is left to the timeouts; otherwise it could move for ever.
                 if transfer.bytes > 0 && age > median && expected_ms > SLOW_FACTOR * median.max(100) {
                     transfer.is_slow = true;
+                    // If no other pull has ended meanwhile, this node may be the slow one.
+                    if let Some(holder) =
+                        transfer.holder().filter(|_| self.transfers.sampled_at > transfer.began)
+                    {
+                        self.link.send(holder, Message::Slow);
+                    }
                     self.tell_home(piece);
                 }
             }

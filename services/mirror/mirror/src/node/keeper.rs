@@ -6,14 +6,12 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::{MAX_REQUESTS, Node};
 use crate::cache::{BLOCK_BYTES, cost};
-use crate::link::Work;
+use crate::link::{User, Work};
 use crate::message::RECORDS_PER_MESSAGE;
-use crate::node::{MAX_REQUESTS, Node};
-use crate::want::User;
 use crate::{Effect, File, Id, Message, Name, Reason, Record, RequestId};
 
-pub const KEEPERS: usize = 3;
 /// With this many wants, copies that no client waits for are left to the sender's next sweep.
 const MAX_WANTS_FOR_SWEEPS: usize = 512;
 const MAX_SOURCES: usize = 8;

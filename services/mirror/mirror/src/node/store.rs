@@ -4,13 +4,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::cache::{BLOCK_BYTES, cost};
-use crate::keeper::KEEPERS;
-use crate::link::{Link, Member, RETRY_MS};
-use crate::node::{MAX_REQUESTS, Node};
-use crate::reader::MAX_DAMAGES;
-use crate::routes::Purpose;
-use crate::want::User;
+use super::reader::MAX_DAMAGES;
+use super::{MAX_REQUESTS, Node};
+use crate::cache::{BLOCK_BYTES, KEEPERS, cost};
+use crate::link::{Link, Member, Purpose, RETRY_MS, User};
 use crate::{Effect, MAX_VALUE_BYTES, Message, Name, Outcome, Reason, Record, RequestId};
 
 /// A put is acknowledged when no keeper has reported on its copy for this time.
@@ -37,6 +34,14 @@ impl Poll {
 
     fn includes(&self, node: SocketAddr) -> bool {
         self.nodes.iter().flatten().any(|peer| peer.node == node)
+    }
+
+    /// Gives the keepers this node's record if all have lost it. Otherwise only this node would return it.
+    fn repair(&self, own: Option<Record>, link: &mut Link) {
+        if let Some(record) = own.filter(|_| self.answers.values().all(|answer| *answer < own)) {
+            let message = Message::Keep { records: [record].into(), reason: Reason::Handover };
+            self.answers.keys().for_each(|keeper| link.send(*keeper, message.clone()));
+        }
     }
 
     /// Asks the keepers that have not answered, if that is due. Returns their number, once it is known.
@@ -196,7 +201,9 @@ impl Node {
             let Some(open) = get.poll.ask(&Message::Ask { request, name }, &mut self.link) else { return };
             let limit = if get.poll.answers.values().any(Option::is_some) { 2 * RETRY_MS } else { GET_MS };
             if open == 0 || self.link.now - get.poll.began >= limit {
-                get.poll.answers.insert(self.link.own.node, self.cache.whole_record(name));
+                let own = self.cache.whole_record(name);
+                get.poll.repair(own, &mut self.link);
+                get.poll.answers.insert(self.link.own.node, own);
                 self.choose_record(request);
             }
             return;

@@ -7,26 +7,16 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::Node;
+use super::transfer::Transfer;
 use crate::cache::cost;
-use crate::link::{Member, RETRY_MS, Work};
-use crate::node::Node;
-use crate::routes::Purpose;
-use crate::transfer::Transfer;
-use crate::{File, Message, Name, Piece, RequestId, Stance};
+use crate::link::{Member, Purpose, REPEAT_MS, RETRY_MS, User, Work};
+use crate::{File, Message, Piece, RequestId, Stance};
 
-/// A want that the home has answered is repeated after this time.
-pub const REPEAT_MS: u64 = 1000;
 /// If no home answers for this time, the piece comes from the origin.
 const HOMELESS_MS: u64 = 5000;
 const RELOCATE_MS: u64 = 5000;
 const MAX_WANTS: usize = 16_384;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum User {
-    Read(RequestId),
-    Get(RequestId),
-    Copy(Name),
-}
 
 #[derive(Default)]
 pub struct Want {

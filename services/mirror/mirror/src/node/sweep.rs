@@ -8,26 +8,18 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use crate::keeper::KEEPERS;
-use crate::link::Member;
+use super::Node;
+use crate::cache::KEEPERS;
+use crate::link::{ANNOUNCE_MS, Member, Purpose, Subject};
 use crate::message::{PIECES_PER_MESSAGE, RECORDS_PER_MESSAGE};
-use crate::node::Node;
-use crate::routes::Purpose;
 use crate::{Id, Message, Name, Piece, Reason, Record};
 
-pub const ANNOUNCE_MS: u64 = 300_000;
 const PASS_ON_MS: u64 = 30_000;
 /// A walk is repeated after this time if it has left something open, or if the ring has just changed.
 const AGAIN_MS: u64 = 3000;
 const STEPS_PER_TICK: u32 = 4;
 const RECORDS_PER_STEP: usize = 512;
 const MAX_KNOWN_KEEPERS: usize = 16_384;
-
-#[derive(Clone, Copy)]
-pub enum Subject {
-    Pieces,
-    Records,
-}
 
 #[derive(Default)]
 pub struct Pace {
