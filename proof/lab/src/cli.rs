@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::{compare, doubt, figures, lookups, search, sim};
+use crate::{compare, doubt, download, figures, lookups, search, sim};
 
 /// Simulate, search, measure and break Quorate
 #[derive(Debug, Parser)]
@@ -31,6 +31,7 @@ enum Verb {
         words: Vec<std::ffi::OsString>,
     },
     Doubt(doubt::Doubt),
+    Download(download::Download),
     /// Measure the lookups per second of each key placement function (such as consistent hashing), and
     /// compare with public Rust crates
     Lookups,
@@ -52,6 +53,7 @@ fn run(verb: &Verb) -> u8 {
         #[cfg(not(feature = "faults"))]
         Verb::Faults { words } => run_with_faults(words),
         Verb::Doubt(doubt) => doubt.run(),
+        Verb::Download(download) => download.run(),
         Verb::Lookups => lookups::main(),
     }
 }
@@ -94,6 +96,7 @@ mod tests {
             #[cfg(feature = "faults")]
             "quorate-lab faults outage --protocol zab --kills 3",
             "quorate-lab doubt --seeds 40",
+            "quorate-lab download --nodes 64 --slow-percent 5",
             "quorate-lab lookups",
         ] {
             assert!(parse(line).is_ok(), "{line}");

@@ -8,6 +8,7 @@
 //! | `compare` | [`compare`]: the protocols side by side |
 //! | `faults` | [`faults`]: kills, full disks, flipped bits and lost disks against real processes |
 //! | `doubt` | [`doubt`]: how long atomic commit leaves a site in doubt, that is, waiting for the decision |
+//! | `download` | [`download`]: how long many simulated mirrors need for one file |
 //! | `lookups` | [`lookups`]: the speed of the placement functions |
 //!
 //! Results go to standard output, progress to standard error. The exit code is 0 if everything holds, 1 if a
@@ -18,6 +19,7 @@ mod beside;
 mod cli;
 mod compare;
 mod doubt;
+mod download;
 #[cfg(feature = "faults")]
 mod faults;
 mod figures;

@@ -240,6 +240,8 @@ mod tests {
             ("sim --protocol two-phase --groups chain", 2),
             ("sim --protocol two-phase --nodes 1", 2),
             ("sim --nodes 10", 2),
+            ("sim --protocol mirror --seed 1 --nodes 20", 0),
+            ("sim --protocol mirror --groups zab", 2),
             ("sim --protocol files --seed 1 --nodes 9 --faults none --groups zab --set files.volumes=2", 0),
             ("sim --protocol files --seeds 20 --plant garbage-kept --shrink 0", 1),
             ("sim --protocol files --plant ack-before-fsync", 2),
@@ -265,7 +267,7 @@ mod tests {
         let unknown = mistake("sim --protocol chain");
         assert_eq!(
             unknown,
-            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, topics, caches, consensus, or all"
+            "no world runs the protocol \"chain\": choose one of raft, paxos, zab, two-phase, three-phase, chord, files, topics, caches, mirror, consensus, or all"
         );
         let foreign = mistake("sim --protocol zab --plant largest-value");
         assert_eq!(foreign, "the bug largest-value is one of paxos, not of zab: add --protocol paxos");
@@ -278,7 +280,18 @@ mod tests {
             let worlds = args(line).worlds().expect(line);
             worlds.iter().map(|options| options.protocol.name()).collect::<Vec<_>>()
         };
-        let all = ["raft", "paxos", "zab", "two-phase", "three-phase", "chord", "files", "topics", "caches"];
+        let all = [
+            "raft",
+            "paxos",
+            "zab",
+            "two-phase",
+            "three-phase",
+            "chord",
+            "files",
+            "topics",
+            "caches",
+            "mirror",
+        ];
         assert_eq!(protocols("sim --protocol all"), all);
         assert_eq!(protocols("sim --protocol consensus"), all[..3]);
         assert_eq!(protocols("sim --protocol all --plant yes-forgotten"), all[3..5]);

@@ -16,6 +16,7 @@
 //!
 //! The function of an action is a method of [`Base`](crate::base::Base) if the row says `any`, and of
 //! `Cluster` if it says `replica`. If the row says `files`, `quorate-sim-files` is notified instead.
+//! The rows that say `mirror` are drawn and injected only in the world of `quorate-sim-mirror`.
 //!
 //! Each run draws the levels from its seed; a class that the run does not have gets level 0. The order of the
 //! rows is the order of these draws, so adding or reordering rows changes the run that every seed produces.
@@ -61,6 +62,10 @@ macro_rules! with_fault_classes {
                     "replies to clients are lost" [LostAnswer "replies lost"];
                 Stall "stall" Files (0, 0, 100)
                     "a client stops for several sweeps in the middle of a transfer" [Stall "transfers stalled"];
+                SmallCache "small-cache" Mirror (0, 0, 100)
+                    "the cache of a mirror holds only a few pieces" [SmallCache "small caches"];
+                Vanish "vanish" Mirror (0, 0, 100)
+                    "a client of a mirror goes away in the middle of its request" [Vanish "clients vanished"];
             }
             // Columns: class, name, group (part of the system), (percentage of runs that have the class,
             // highest weight drawn), the kind of node that it applies to, the function that injects it,
@@ -171,6 +176,21 @@ macro_rules! with_fault_classes {
                 Sweep "sweep" Files (0, 0) files notify
                     "an operator sweeps, repairs or scrubs"
                     [Sweep "sweeps asked for"];
+                SlowUpload "slow-upload" Mirror (0, 0) mirror inject
+                    "a mirror uploads at a twentieth of its rate for a while"
+                    [SlowUpload "slow uploaders"];
+                Replace "replace" Mirror (0, 0) mirror inject
+                    "the origin replaces a file with a new version"
+                    [NewVersion "files replaced"];
+                Throttle "throttle" Mirror (0, 0) mirror inject
+                    "the origin answers with 429 or breaks connections for a while"
+                    [Throttle "origins throttling"];
+                Revoke "revoke" Mirror (0, 0) mirror inject
+                    "the origin refuses the token of a client for a while"
+                    [Revoke "tokens revoked"];
+                WrongBytes "wrong-bytes" Mirror (0, 0) mirror inject
+                    "the origin sends wrong bytes for digests for a while"
+                    [WrongBytes "origins wrong"];
             }
             // Columns: class, name, group (part of the system), (setting = its value when the class is off),
             // description, [counters].
@@ -200,11 +220,20 @@ pub enum Group {
     Operator,
     /// The object store. Only the simulation of the object store (`--protocol files`) has these classes.
     Files,
+    /// Mirrors, their origin and their clients. Only `--protocol mirror` has these classes.
+    Mirror,
 }
 
 impl Group {
-    pub const ALL: [Group; 6] =
-        [Group::Network, Group::Process, Group::Disk, Group::Time, Group::Operator, Group::Files];
+    pub const ALL: [Group; 7] = [
+        Group::Network,
+        Group::Process,
+        Group::Disk,
+        Group::Time,
+        Group::Operator,
+        Group::Files,
+        Group::Mirror,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -214,6 +243,7 @@ impl Group {
             Group::Time => "time",
             Group::Operator => "operator",
             Group::Files => "files",
+            Group::Mirror => "mirror",
         }
     }
 }

@@ -18,6 +18,7 @@
 //! | the object store | the host in `quorate-sim-files` |
 //! | topics | `shard`, and the hosts in `quorate-sim-files` |
 //! | caches | the rules in `quorate-sim-caches` |
+//! | mirrors | the rules and the host in `quorate-sim-mirror` |
 //!
 //! # Mistakes that are not planted
 //!
@@ -111,6 +112,29 @@ pub use shard::forget_sequences;
 pub use store::{begin_checkpoint, outdated_image, persists_image};
 pub use table::Plant;
 pub use watch::{resume_from, serve_from};
+
+impl Plant {
+    /// Returns true if the core's own invariants would detect the bug at once. The invariants are not checked
+    /// for such a bug, to show that the other checks find it too.
+    pub fn violates_core_invariant(self) -> bool {
+        matches!(
+            self,
+            Plant::RangeUnlocked | Plant::LocksReleasedEarly | Plant::BelowClosed | Plant::AttemptJoinedLate
+        )
+    }
+
+    /// Returns true if the bug can occur only in a world where a simulated operator gives random commands.
+    /// These bugs must stay adjacent in the table.
+    pub fn needs_operations(self) -> bool {
+        (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
+    }
+
+    /// Returns true if the bug can occur only in a world with keyspaces. These bugs must stay adjacent in the
+    /// table.
+    pub fn needs_keyspaces(self) -> bool {
+        (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
+    }
+}
 
 /// Returns the state that a node recovers from its log. This is `found`, unless the planted bug makes the
 /// node forget its vote or its promise.

@@ -23,10 +23,12 @@ pub enum Protocol {
     Topics,
     /// A cache with Redis's protocol, whose journal uses one of the consensus protocols.
     Caches,
+    /// Mirrors on a Chord ring, which share downloads and store values by name.
+    Mirror,
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 9] = [
+    pub const ALL: [Protocol; 10] = [
         Protocol::Raft,
         Protocol::Paxos,
         Protocol::Zab,
@@ -36,6 +38,7 @@ impl Protocol {
         Protocol::Files,
         Protocol::Topics,
         Protocol::Caches,
+        Protocol::Mirror,
     ];
 
     pub const CONSENSUS: [Protocol; 3] = [Protocol::Raft, Protocol::Paxos, Protocol::Zab];
@@ -53,6 +56,7 @@ impl Protocol {
             Protocol::Files => "files",
             Protocol::Topics => "topics",
             Protocol::Caches => "caches",
+            Protocol::Mirror => "mirror",
         }
     }
 
@@ -66,10 +70,10 @@ impl Protocol {
         matches!(self, Protocol::Files | Protocol::Topics)
     }
 
-    /// Returns true if the world runs a service on top of consensus. Such a world cannot be run
+    /// Returns true if the world runs a service on top of a protocol. Such a world cannot be run
     /// interactively, and is not a part of the lab in the browser.
     pub fn is_service(self) -> bool {
-        self.has_files() || self == Protocol::Caches
+        self.has_files() || matches!(self, Protocol::Caches | Protocol::Mirror)
     }
 
     /// Returns true if the size of write quorums can be configured.

@@ -15,6 +15,7 @@ pub mod file_faults;
 pub mod files;
 mod keyspaces;
 pub mod knobs;
+mod mirror;
 pub mod options;
 pub mod plan;
 pub mod swarm;

@@ -30,9 +30,12 @@ pub fn reader(protocol: Protocol) -> Reader {
         Protocol::Paxos => |bytes| of_packet(paxos::read, bytes),
         Protocol::Zab => |bytes| of_packet(zab::read, bytes),
         Protocol::Chord => |bytes| of_packet(chord::read, bytes),
-        Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics | Protocol::Caches => {
-            |bytes| of_packet(|_| None, bytes)
-        }
+        Protocol::TwoPhase
+        | Protocol::ThreePhase
+        | Protocol::Files
+        | Protocol::Topics
+        | Protocol::Caches
+        | Protocol::Mirror => |bytes| of_packet(|_| None, bytes),
     }
 }
 

@@ -11,11 +11,12 @@
 //! that happened. So a failure is reported by its seed and repeated by one command. FoundationDB and
 //! TigerBeetle are tested in the same way.
 //!
-//! The simulator consists of four crates. Each may only use the ones below it in this table:
+//! The simulator consists of these crates. Each may only use the ones below it in this table:
 //!
 //! | crate | subject |
 //! |---|---|
 //! | `quorate-sim` | one run, many runs, shrinking a failed run; interactive worlds for the lab |
+//! | `quorate-sim-mirror` | mirrors on a ring, with their origin and their clients |
 //! | `quorate-sim-caches` | a cache on a cluster of replicas |
 //! | `quorate-sim-files` | the object store on a cluster of replicas |
 //! | `quorate-sim-nodes` | nodes with replicas, and Chord nodes, with their operators, clients and worlds |

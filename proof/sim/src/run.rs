@@ -28,6 +28,10 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
             Some(plant) => plant::with(plant, || run_chord::<plant::chord::Broken>(options, sink)),
             None => run_chord::<plant::chord::Corrected>(options, sink),
         },
+        #[cfg(not(target_arch = "wasm32"))]
+        Protocol::Mirror => quorate_sim_mirror::run(options, sink),
+        #[cfg(target_arch = "wasm32")]
+        Protocol::Mirror => unreachable!("the lab in the browser has no services"),
         Protocol::TwoPhase | Protocol::ThreePhase | Protocol::Files | Protocol::Topics | Protocol::Caches => {
             unreachable!("their groups use consensus")
         }

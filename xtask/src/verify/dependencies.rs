@@ -20,6 +20,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("ring", &["protocol"]),
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
+    ("mirror", &["protocol", "chord"]),
     ("directory", &["protocol"]),
     ("kv", &["protocol", "directory"]),
     ("volumes", &["protocol", "directory", "kv", "group"]),
@@ -49,6 +50,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "volumes", "wire",
         ],
     ),
+    ("proxy", &["budget", "chord", "mirror", "protocol", "tls"]),
     ("resp", &[]),
     ("table", &["protocol"]),
     ("rdb", &["table"]),
@@ -162,6 +164,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "wal",
         ],
     ),
+    ("sim-mirror", &["chord", "mirror", "protocol", "sim-base"]),
     (
         "sim",
         &[
@@ -175,6 +178,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "sim-nodes",
             "sim-files",
             "sim-caches",
+            "sim-mirror",
         ],
     ),
     ("web", &["sim"]),
@@ -183,13 +187,13 @@ const EDGES: &[(&str, &[&str])] = &[
     ("bench", &["api", "client", "tls"]),
     ("transfer", &["api", "cache", "client", "rdb", "resp", "table", "tls"]),
     ("ctl", &["api", "client", "resp", "transfer"]),
-    ("quorate", &["api", "bench", "client", "ctl", "server", "tls"]),
+    ("quorate", &["api", "bench", "client", "ctl", "proxy", "server", "tls"]),
     ("e2e", &["quorate"]),
-    ("lab", &["protocol", "ring", "sim", "figures", "search", "harness"]),
+    ("lab", &["protocol", "ring", "sim", "sim-mirror", "figures", "search", "harness"]),
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 21] = [
+const PURE: [&str; 22] = [
     "protocol",
     "synod",
     "raft",
@@ -211,6 +215,7 @@ const PURE: [&str; 21] = [
     "algorithms",
     "commands",
     "cache",
+    "mirror",
 ];
 
 /// The crate that exports functions to JavaScript. Exporting needs an attribute that counts as unsafe code,

@@ -58,7 +58,7 @@ impl Default for Faults {
 }
 
 fn draw(class: FaultClass, random: &mut Random) -> u64 {
-    let chance = class.chance().filter(|_| class.group() != Group::Files);
+    let chance = class.chance().filter(|_| !matches!(class.group(), Group::Files | Group::Mirror));
     chance.map_or(0, |Chance { percent, most }| intensity(random, percent, most))
 }
 

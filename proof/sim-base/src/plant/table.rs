@@ -34,6 +34,7 @@ const CHORD: &[Protocol] = &[Protocol::Chord];
 const FILES: &[Protocol] = &[Protocol::Files];
 const TOPICS: &[Protocol] = &[Protocol::Topics];
 const CACHES: &[Protocol] = &[Protocol::Caches];
+const MIRROR: &[Protocol] = &[Protocol::Mirror];
 /// The protocols that store promises separately from accepted entries.
 const PROMISING: &[Protocol] = &[Protocol::Paxos, Protocol::Zab];
 
@@ -438,30 +439,27 @@ bugs! {
         "a leader that steps down keeps its uncommitted mutations";
     RenameNotCopied: "rename-not-copied", CACHES, "the property TablesEqual",
         "a rewrite misses a key that is renamed during its scan";
+    ClaimNeverExpires: "claim-never-expires", MIRROR, "the property ReadAdvances",
+        "the readers of a piece wait for a node that has died with its claim";
+    ClaimForEveryWaiter: "claim-for-every-waiter", MIRROR, "the property FetchedOnce",
+        "every node that waits for a piece fetches it from the origin";
+    FetchWithoutIfMatch: "fetch-without-if-match", MIRROR, "the property OneVersion",
+        "a piece of a newer version is cached as one of the older version";
+    PieceUnchecked: "piece-unchecked", MIRROR, "the property OneVersion",
+        "a piece is sent to a client although its checksum is wrong";
+    LastPieceBeforeDigest: "last-piece-before-digest", MIRROR, "the property DigestHolds",
+        "a client has the whole file before its digest is checked";
+    CachedWithoutProbe: "cached-without-probe", MIRROR, "the property OriginDecides",
+        "a cached file is served without asking the origin";
+    PieceInUseEvicted: "piece-in-use-evicted", MIRROR, "the property PieceKept",
+        "eviction deletes a piece that a client is about to get";
+    RingsNeverMeet: "rings-never-meet", MIRROR, "the property OneRing",
+        "the rings that a partition has left stay apart";
+    OlderRecordWins: "older-record-wins", MIRROR, "the property NewestWins",
+        "the record that arrives last replaces a newer one";
 }
 
 impl Plant {
-    /// Returns true if the core's own invariants would detect the bug at once. The invariants are not checked
-    /// for such a bug, to show that the other checks find it too.
-    pub fn violates_core_invariant(self) -> bool {
-        matches!(
-            self,
-            Plant::RangeUnlocked | Plant::LocksReleasedEarly | Plant::BelowClosed | Plant::AttemptJoinedLate
-        )
-    }
-
-    /// Returns true if the bug can occur only in a world where a simulated operator gives random commands.
-    /// These bugs must stay adjacent in the table.
-    pub fn needs_operations(self) -> bool {
-        (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
-    }
-
-    /// Returns true if the bug can occur only in a world with keyspaces. These bugs must stay adjacent in the
-    /// table.
-    pub fn needs_keyspaces(self) -> bool {
-        (Plant::LockOvertaken..=Plant::RestsThroughCampaign).contains(&self)
-    }
-
     /// Returns the bug's name in `--plant`.
     pub fn name(self) -> &'static str {
         self.row().0

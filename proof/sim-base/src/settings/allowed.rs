@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(parse("none").to_string(), "none");
         assert_eq!(parse("skew,loss").to_string(), "loss,skew");
         assert_eq!(parse("all").count(), FaultClass::ALL.len());
-        assert_eq!(parse("network,process,disk,time,operator,files"), parse("all"));
+        assert_eq!(parse("network,process,disk,time,operator,files,mirror"), parse("all"));
         assert_eq!(parse(&parse("network").to_string()), parse("network"));
         assert_eq!(Allowed::parse("loss,gremlins"), Err("gremlins".into()));
     }
@@ -123,6 +123,7 @@ mod tests {
             let had = Allowed::of(&drawn);
             drawn_by_some.extend(had.names());
             drawn_by_some.extend(Allowed::of(&Swarm::with_files(Random::new(seed), None)).names());
+            drawn_by_some.extend(Allowed::of(&Swarm::with_mirrors(Random::new(seed), None)).names());
             let mut swarm = drawn.clone();
             Allowed::parse("loss,skew").expect("classes").apply(&mut swarm);
             assert_eq!(swarm.faults.level(FaultClass::Loss), drawn.faults.level(FaultClass::Loss));

@@ -55,7 +55,11 @@ impl Options {
             swarm.restrict_to_files();
             return swarm;
         }
-        let draw = if self.protocol == Protocol::Caches { Swarm::with_cache } else { Swarm::draw };
+        let draw = match self.protocol {
+            Protocol::Caches => Swarm::with_cache,
+            Protocol::Mirror => Swarm::with_mirrors,
+            _ => Swarm::draw,
+        };
         let mut swarm = draw(Random::new(self.seed).fork(), self.nodes);
         if self.protocol == Protocol::Chord {
             super::chord::adapt(&mut swarm, Random::new(!self.seed), self.nodes);

@@ -44,13 +44,10 @@ pub fn max_damaged(membership: &Membership, removals: usize) -> usize {
 }
 
 macro_rules! on_replica {
-    (any $call:expr) => {
-        ()
-    };
     (replica $call:expr) => {
         $call
     };
-    (files $call:expr) => {
+    ($other:ident $call:expr) => {
         ()
     };
 }

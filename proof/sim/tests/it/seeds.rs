@@ -14,8 +14,9 @@ fn no_property_is_violated_and_every_fault_occurs() {
     });
     assert!(failures.is_empty(), "{}", failures[0]);
     assert_eq!(stats.runs, SEEDS);
-    // The fault classes in `Group::Files` occur only in the simulated object store, which has its own test.
-    let classes = FaultClass::ALL.iter().filter(|class| class.group() != Group::Files);
+    // The fault classes of the object store and of mirrors occur only in their worlds, and are tested there.
+    let classes =
+        FaultClass::ALL.iter().filter(|class| !matches!(class.group(), Group::Files | Group::Mirror));
     for fault in classes.flat_map(|class| class.counters()) {
         assert!(stats.faults[*fault as usize] > 0, "no run had {}", fault.name());
     }

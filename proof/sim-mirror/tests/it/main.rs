@@ -1,0 +1,4 @@
+//! Tests of mirrors in the simulator.
+
+mod crowd;
+mod seeds;
