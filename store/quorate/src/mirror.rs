@@ -55,14 +55,14 @@ pub(crate) struct Mirror {
     store: Option<StorePort>,
     /// Some machines of the ring, separated by commas. The list may include this one, and a name may have
     /// many addresses [default port: 2370]
-    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],…")]
+    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],…", value_parser = Settings::parse_seed)]
     join: Vec<String>,
     /// File with the ring's secret, of at least 32 bytes. Required for a ring, unless it is on loopback
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// Where the other machines reach this one, by UDP and TCP [default: the address that leads to --join,
     /// with port 2370]
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "ADDRESS[:PORT]", value_parser = Settings::parse_peer_address)]
     peer_address: Option<SocketAddr>,
     /// Directory of the cache [default: quorate-mirror in $XDG_CACHE_HOME, or in ~/.cache]
     #[arg(long, value_name = "DIR")]
@@ -72,7 +72,7 @@ pub(crate) struct Mirror {
     max_bytes: u64,
     /// Further hosts to which an origin may redirect, such as *.cdn.example.com. Other redirects go back to
     /// the client
-    #[arg(long, value_delimiter = ',', value_name = "HOST,…")]
+    #[arg(long, value_delimiter = ',', value_name = "HOST,…", value_parser = Settings::parse_redirect_host)]
     allow_redirect: Vec<String>,
     /// File with the certificates of the authorities that sign for the origins [default: the system's]
     #[arg(long, value_name = "FILE")]
@@ -147,7 +147,9 @@ impl Mirror {
 }
 
 fn parse_cache_size(text: &str) -> Result<u64, String> {
-    match parse_memory(text)? {
+    // Kubernetes writes 10Gi.
+    let suffix = if text.ends_with('i') { "B" } else { "" };
+    match parse_memory(&format!("{text}{suffix}"))? {
         ..MIN_CACHE_BYTES => Err("write at least 4MiB, with a unit".into()),
         bytes => Ok(bytes),
     }

@@ -108,6 +108,7 @@ impl Origins {
                 let counters = self.counters.clone();
                 return Ok(Answer { status: head.status, headers, reached: question, body, counters });
             };
+            headers::inherit_audience(&mut description, &head.headers);
             if next.server != origin.server {
                 has_left = true;
                 question.headers = headers::for_other_host(&question.headers);

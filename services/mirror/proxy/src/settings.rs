@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::web::target;
-use crate::web::url::Url;
+use crate::web::url::{HostPattern, Url, host_and_port};
+
+pub(crate) const PEER_PORT: u16 = 2370;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -23,6 +25,23 @@ pub struct Settings {
     pub allow_redirect: Vec<String>,
     /// The authorities that are trusted in the place of the system's.
     pub origin_ca_file: Option<PathBuf>,
+}
+
+/// Parsers for the command line, so that a mistake is found before the start.
+impl Settings {
+    pub fn parse_seed(text: &str) -> Result<String, String> {
+        split_seed(text).map(|_| text.into())
+    }
+
+    pub fn parse_redirect_host(text: &str) -> Result<String, String> {
+        HostPattern::parse(text).map(|_| text.into()).ok_or("expected [*.]HOST[:PORT]".into())
+    }
+
+    pub fn parse_peer_address(text: &str) -> Result<SocketAddr, String> {
+        let address =
+            split_seed(text).ok().and_then(|(host, port)| Some(SocketAddr::new(host.parse().ok()?, port)));
+        address.ok_or("expected ADDRESS[:PORT], with an IP address".into())
+    }
 }
 
 /// `[ADDRESS:]PORT=URL`: a port that stands for an origin.
@@ -55,6 +74,9 @@ impl FromStr for OriginPort {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (address, url) = text.split_once('=').ok_or("expected [ADDRESS:]PORT=URL")?;
+        if url.split_once(',').is_some_and(|(_, rest)| rest.contains("://")) {
+            return Err("repeat the flag for each origin".into());
+        }
         if url.contains(['?', '#']) {
             return Err("an origin's URL has no query and no fragment".into());
         }
@@ -79,8 +101,14 @@ impl FromStr for StorePort {
     }
 }
 
+pub(crate) fn split_seed(text: &str) -> Result<(String, u16), String> {
+    let (host, port) =
+        host_and_port(text).or_else(|| host_and_port(&format!("[{text}]"))).ok_or("expected HOST[:PORT]")?;
+    Ok((host, port.unwrap_or(PEER_PORT)))
+}
+
 pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, String> {
-    match text.parse::<u16>() {
+    match text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>() {
         Ok(port) => Ok((Ipv4Addr::LOCALHOST, port).into()),
         Err(_) => text.parse().map_err(|_| format!("`{text}` is not [ADDRESS:]PORT, with an IP address")),
     }
@@ -98,6 +126,7 @@ mod tests {
             assert!(text.parse::<OriginPort>().is_err(), "{text}");
         }
         assert!("[::]:1,read-only".parse::<StorePort>().unwrap().is_read_only);
+        assert_eq!(Settings::parse_peer_address("::1").unwrap().to_string(), "[::1]:2370");
         assert!("1,readonly".parse::<StorePort>().is_err());
     }
 }

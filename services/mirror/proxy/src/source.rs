@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use http::Method;
@@ -26,11 +27,13 @@ pub struct Source {
     size: u64,
 }
 
-/// The bytes of one range.
+/// The bytes of one range. They take several answers if the origin limits the length of ranges.
 pub struct Part {
+    source: Arc<Source>,
+    wanted: Range<u64>,
     answer: Answer,
-    to_skip: u64,
-    remaining: u64,
+    /// What the answer has yet to give. It may begin before what is wanted.
+    given: Range<u64>,
 }
 
 impl Source {
@@ -48,18 +51,24 @@ impl Source {
         }
     }
 
-    /// The range must not be empty.
-    pub async fn read(&self, range: Range<u64>) -> Result<Part, Failure> {
+    /// Reads a piece. This fails if the origin ignores the range: each piece would cost all before it.
+    pub async fn read(self: &Arc<Self>, range: Range<u64>) -> Result<Part, Failure> {
+        let part = self.read_skipping(range).await?;
+        if part.given.start == part.wanted.start { Ok(part) } else { Err(Failure::Denied) }
+    }
+
+    /// Reads a range, which must not be empty, and skips whatever the origin sends before it.
+    pub async fn read_skipping(self: &Arc<Self>, wanted: Range<u64>) -> Result<Part, Failure> {
         let reached = self.reached.lock().clone();
-        let is_direct = reached.url == self.asked.url;
-        let mut answer = self.ask(&reached, &range, true).await?;
-        if matches!(answer.status.as_u16(), 400..=404 | 410) {
-            // The ETag is that of the last server, so one that redirects must not compare it with its own.
-            answer = self.ask(&self.asked, &range, is_direct).await?;
+        let mut answer = self.ask(&reached, &wanted, true).await?;
+        if matches!(answer.status.as_u16(), 400..=404 | 410 | 412) {
+            // The ETag is that of the last server. One that redirects, or that names a digest, may have
+            // another for the same bytes.
+            answer = self.ask(&self.asked, &wanted, false).await?;
         }
-        let start = self.check(&answer, &range)?;
+        let given = self.check(&answer, wanted.start)?;
         *self.reached.lock() = answer.reached.clone();
-        Ok(Part { answer, to_skip: range.start - start, remaining: range.end - range.start })
+        Ok(Part { source: self.clone(), wanted, answer, given })
     }
 
     async fn ask(&self, question: &Question, range: &Range<u64>, with_etag: bool) -> Result<Answer, Failure> {
@@ -73,42 +82,43 @@ impl Source {
         self.origins.ask(&self.origin, Method::GET, question).await.map_err(|_| Failure::Broken)
     }
 
-    /// Returns the offset in the file at which the answer begins.
-    fn check(&self, answer: &Answer, wanted: &Range<u64>) -> Result<u64, Failure> {
-        let number = |name| text(&answer.headers, name).and_then(range::number);
+    /// Returns the range of the file that the answer holds, which must include the byte at `first`.
+    fn check(&self, answer: &Answer, first: u64) -> Result<Range<u64>, Failure> {
+        let length = range::content_length(&answer.headers);
         let (given, size) = match answer.status.as_u16() {
             206 => range::content_range(&answer.headers).ok_or(Failure::Broken)?,
-            200 => number("content-length").map(|size| (0..size, size)).ok_or(Failure::Broken)?,
+            200 => length.map(|size| (0..size, size)).ok_or(Failure::Broken)?,
             404 | 410 | 412 | 416 => return Err(Failure::Changed),
             408 | 429 | 500.. => {
-                let retry_after_ms = number("retry-after").map(|seconds| seconds.min(3600) * 1000);
+                let retry_after_ms = headers::retry_after_ms(&answer.headers, SystemTime::now());
                 return Err(Failure::Throttled { retry_after_ms });
             }
             _ => return Err(Failure::Denied),
         };
-        let digests = self.named_digest.zip(identity::named_digest(&answer.headers));
-        if size != self.size
-            || self.etag.as_deref().is_some_and(|etag| text(&answer.headers, "etag") != Some(etag))
-            || digests.is_some_and(|(before, now)| before != now)
-            || headers::is_encoded(&answer.headers)
-        {
+        let is_same = match self.named_digest.zip(identity::named_digest(&answer.headers)) {
+            Some((before, now)) => before == now,
+            None => self.etag.as_deref().is_none_or(|etag| text(&answer.headers, "etag") == Some(etag)),
+        };
+        if !is_same || size != self.size || headers::is_encoded(&answer.headers) {
             return Err(Failure::Changed);
         }
-        let is_consistent = number("content-length").is_none_or(|length| length == given.end - given.start);
-        let covers = given.start <= wanted.start && wanted.end <= given.end;
-        if is_consistent && covers { Ok(given.start) } else { Err(Failure::Broken) }
+        let is_consistent = length.is_none_or(|length| length == given.end - given.start);
+        if is_consistent && given.contains(&first) { Ok(given) } else { Err(Failure::Broken) }
     }
 }
 
 impl Part {
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Failure> {
-        while self.remaining > 0 {
+        while !self.wanted.is_empty() {
+            if self.given.is_empty() {
+                *self = self.source.read_skipping(self.wanted.clone()).await?;
+            }
             let mut chunk = self.answer.chunk().await.ok().flatten().ok_or(Failure::Broken)?;
-            let skipped = self.to_skip.min(chunk.len() as u64);
-            self.to_skip -= skipped;
-            chunk.advance(skipped as usize);
-            chunk.truncate(self.remaining.min(chunk.len() as u64) as usize);
-            self.remaining -= chunk.len() as u64;
+            let length = (self.given.end.min(self.wanted.end) - self.given.start).min(chunk.len() as u64);
+            chunk.truncate(length as usize);
+            chunk.advance((self.wanted.start - self.given.start).min(length) as usize);
+            self.given.start += length;
+            self.wanted.start += chunk.len() as u64;
             if !chunk.is_empty() {
                 return Ok(Some(chunk));
             }

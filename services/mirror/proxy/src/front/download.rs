@@ -1,7 +1,8 @@
 //! A request on an origin's port: the probe, and the answers that need no cache.
 //!
 //! The probe carries the client's credentials and conditions, so the origin judges both. Only `Range` and
-//! `If-Range` are judged here.
+//! `If-Range` are judged here. If the origin does not give the ranges that the cache needs, it gets the
+//! client's own request.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -9,10 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, StatusCode};
+use quorate_mirror::{Digest, Failure};
 use sha2::{Digest as _, Sha256};
 
 use super::reading::{Reading, Stop};
-use super::reply::{Refusal, Reply};
+use super::reply::{Prefix, Refusal, Reply};
 use super::suspects::{Fault, Suspects};
 use crate::node::Node;
 use crate::origin::{Answer, Origins, Question};
@@ -40,19 +42,29 @@ impl Downloads {
         asked.url.target += &target::for_origin(&head.uri.to_string());
         // Ranges, sizes and digests must all mean the same bytes.
         headers::set(&mut asked.headers, "accept-encoding", "identity");
-        if head.method == Method::HEAD {
+        let is_head = head.method == Method::HEAD;
+        if is_head {
             let answer = self.ask(Method::HEAD, &asked, host).await?;
-            reply.status = answer.status;
-            reply.headers = answer.headers;
-            return Ok(());
+            // A redirect may lead to a URL that is signed for GET only.
+            if answer.status != StatusCode::FORBIDDEN || answer.reached.url == asked.url {
+                reply.status = answer.status;
+                reply.headers = answer.headers;
+                return Ok(());
+            }
         }
         let mut probe = asked.clone();
         probe.headers.remove("if-range");
         headers::set(&mut probe.headers, "range", &format!("bytes=0-{}", PROBE_BYTES - 1));
         let answer = self.ask(Method::GET, &probe, host).await?;
+        if is_moved_page(&asked.url, &answer) {
+            headers::set(&mut reply.headers, "location", &answer.reached.url.to_string());
+            headers::lead_back(&mut reply.headers, &asked.url, &self.origin, host);
+            reply.set_empty(StatusCode::FOUND);
+            return Ok(());
+        }
         match answer.status {
             StatusCode::PARTIAL_CONTENT => {
-                if self.serve_probed(&asked, probe, answer, reply).await? {
+                if self.serve_probed(&asked, probe, answer, is_head, reply).await? {
                     return Ok(());
                 }
             }
@@ -78,6 +90,7 @@ impl Downloads {
         asked: &Question,
         probe: Question,
         mut answer: Answer,
+        is_head: bool,
         reply: &mut Reply,
     ) -> Result<bool, Refusal> {
         let given = range::content_range(&answer.headers);
@@ -88,23 +101,23 @@ impl Downloads {
         if first_bytes.len() as u64 != given.end {
             return Err(Refusal::of_origin(ErrorKind::UnexpectedEof.into()));
         }
-        if headers::fails_if_match(&asked.headers, &answer.headers) {
-            return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, "the file has another ETag"));
-        }
-        let path = asked.url.path();
+        check_if_match(asked, &answer)?;
         reply.headers = headers::filtered(&answer.headers, &|name| {
             !["content-range", "content-md5", "content-digest"].contains(&name)
         });
         let range = reply.select(range::select(&asked.headers, &answer.headers, size), size)?;
+        if is_head {
+            return Ok(true);
+        }
         let is_whole = range == (0..size);
         if !is_whole {
-            self.suspects.allow_part(path, &asked.headers)?;
+            self.suspects.allow_part(&asked.url, &asked.headers, size)?;
         }
-        let digest = identity::digest(path, &answer.headers);
+        let digest = identity::digest(asked.url.path(), &answer.headers);
         if range.end <= given.end {
             if size == given.end && digest.is_some_and(|digest| Sha256::digest(&first_bytes)[..] != digest.0)
             {
-                return Err(self.suspect(path, Fault::WrongDigest));
+                return Err(self.suspect(asked, Fault::WrongDigest));
             }
             reply.send(Bytes::from(first_bytes).slice(range.start as usize..range.end as usize)).await;
             return Ok(true);
@@ -118,36 +131,101 @@ impl Downloads {
             first_bytes: &first_bytes,
             size,
         });
-        let Some(file) = file else { return Ok(false) };
+        // If the ETag differs among the origin's servers, the next range would be cut as well.
+        let is_unsteady = !is_whole && self.suspects.has(&asked.url, Fault::Changed);
+        let Some(file) = file.filter(|_| !is_unsteady) else { return Ok(false) };
         let source = Source::new(self.origins.clone(), self.origin.clone(), probe, &answer, size);
         match Reading::new(&self.node, source, file, range, digest.filter(|_| is_whole)).run(reply).await {
             Ok(()) => Ok(true),
-            Err(Stop::Faulty(fault)) => Err(self.suspect(path, fault)),
+            Err(Stop::Failed(failure)) => self.recover(asked, failure, size, digest, reply).await,
+            Err(Stop::WrongDigest) => Err(self.suspect(asked, Fault::WrongDigest)),
             Err(Stop::Refused(refusal)) => Err(refusal),
         }
     }
 
-    /// Passes an answer on. If it has a digest, its last chunk waits for the check.
-    async fn relay(&self, asked: &Question, mut answer: Answer, reply: &mut Reply) -> Result<(), Refusal> {
-        let path = asked.url.path();
-        let is_partial = answer.status == StatusCode::PARTIAL_CONTENT;
-        let is_whole = answer.status == StatusCode::OK
-            || is_partial
-                && range::content_range(&answer.headers).is_some_and(|(given, size)| given == (0..size));
-        // A client that gets more than it has asked for may skip what it has.
-        let skips = headers::text(&asked.headers, "range").is_some_and(|range| range != "bytes=0-");
-        if skips && answer.status.is_success() {
-            self.suspects.allow_part(path, &asked.headers)?;
+    /// Completes an answer without ranges. Returns false if it has not begun, and can simply be relayed.
+    async fn recover(
+        &self,
+        asked: &Question,
+        failure: Failure,
+        size: u64,
+        digest: Option<Digest>,
+        reply: &mut Reply,
+    ) -> Result<bool, Refusal> {
+        if let Failure::Throttled { retry_after_ms: Some(ms) } = failure {
+            let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the origin answers with 429 or 5xx");
+            return Err(refusal.with("retry-after", &(ms / 1000).to_string()));
         }
-        self.node.counters.relayed.add(answer.status.is_success().into());
-        let digest = identity::digest(path, &answer.headers).filter(|_| is_whole);
+        if reply.sent().is_none() {
+            return Ok(false);
+        }
+        // A range could continue in another version than that of the client's other ranges.
+        if reply.status == StatusCode::OK
+            && let Ok(answer) = self.origins.ask(&self.origin, Method::GET, asked.clone()).await
+            && answer.status == StatusCode::OK
+            && range::content_length(&answer.headers) == Some(size)
+            && identity::digest(asked.url.path(), &answer.headers) == digest
+            && check_if_match(asked, &answer).is_ok()
+        {
+            match self.pass_on(asked, answer, digest, reply).await {
+                Err(_) if failure == Failure::Changed => {}
+                result => return result.map(|()| true),
+            }
+        }
+        Err(match failure {
+            Failure::Changed => self.suspect(asked, Fault::Changed),
+            Failure::Denied => {
+                Refusal::new(StatusCode::BAD_GATEWAY, "the origin no longer accepts the credentials")
+            }
+            _ => Refusal::new(StatusCode::BAD_GATEWAY, "the origin does not send the rest of the file"),
+        })
+    }
+
+    async fn relay(&self, asked: &Question, mut answer: Answer, reply: &mut Reply) -> Result<(), Refusal> {
+        let part =
+            range::content_range(&answer.headers).filter(|_| answer.status == StatusCode::PARTIAL_CONTENT);
+        let is_whole = answer.status == StatusCode::OK
+            || part.as_ref().is_some_and(|(given, size)| *given == (0..*size));
+        if answer.status.is_success() {
+            check_if_match(asked, &answer)?;
+            // A client that gets more than it has asked for may skip what it has.
+            if headers::text(&asked.headers, "range").is_some_and(|range| range != "bytes=0-") {
+                let size = part.map(|(_, size)| size).or(range::content_length(&answer.headers));
+                self.suspects.allow_part(&asked.url, &asked.headers, size.unwrap_or(u64::MAX))?;
+            }
+            self.node.counters.relayed.add(1);
+        }
+        let digest = identity::digest(asked.url.path(), &answer.headers).filter(|_| is_whole);
         reply.status = answer.status;
         reply.headers = std::mem::take(&mut answer.headers);
+        self.pass_on(asked, answer, digest, reply).await
+    }
+
+    /// Passes a body on, which must begin with what the client already has. So the client ends with exactly
+    /// this body, whatever the ETags say. If there is a digest, the last chunk waits for the check.
+    async fn pass_on(
+        &self,
+        asked: &Question,
+        mut answer: Answer,
+        digest: Option<Digest>,
+        reply: &mut Reply,
+    ) -> Result<(), Refusal> {
+        let sent = reply.sent().unwrap_or_default();
+        let mut skipped = Prefix::default();
         let mut hash = Sha256::new();
         let mut held = Bytes::new();
         while let Some(mut chunk) = answer.chunk().await.map_err(Refusal::of_origin)? {
-            if digest.is_some() && !chunk.is_empty() {
+            if digest.is_some() {
                 hash.update(&chunk);
+            }
+            if skipped.bytes < sent.bytes {
+                skipped
+                    .extend(&chunk.split_to((sent.bytes - skipped.bytes).min(chunk.len() as u64) as usize));
+                if skipped.bytes == sent.bytes && skipped != sent {
+                    return Err(self.suspect(asked, Fault::Changed));
+                }
+            }
+            if digest.is_some() && !chunk.is_empty() {
                 std::mem::swap(&mut chunk, &mut held);
             }
             if !chunk.is_empty() {
@@ -155,14 +233,30 @@ impl Downloads {
             }
         }
         if digest.is_some_and(|digest| hash.finalize()[..] != digest.0) {
-            return Err(self.suspect(path, Fault::WrongDigest));
+            return Err(self.suspect(asked, Fault::WrongDigest));
         }
         reply.send(held).await;
         Ok(())
     }
 
-    fn suspect(&self, path: &str, fault: Fault) -> Refusal {
+    fn suspect(&self, asked: &Question, fault: Fault) -> Refusal {
         self.node.counters.wrong_digests.add((fault == Fault::WrongDigest).into());
-        self.suspects.add(path, fault)
+        self.suspects.add(&asked.url, fault)
     }
+}
+
+/// Returns whether redirects have led to a page. The client must learn its URL, for the relative links.
+fn is_moved_page(asked: &Url, answer: &Answer) -> bool {
+    let reached = &answer.reached.url;
+    answer.status.is_success()
+        && (reached.server != asked.server || reached.path() != asked.path())
+        && headers::text(&answer.headers, "content-type").is_some_and(|kind| kind.contains("html"))
+        && identity::digest(asked.path(), &answer.headers).is_none()
+}
+
+fn check_if_match(asked: &Question, answer: &Answer) -> Result<(), Refusal> {
+    if headers::fails_if_match(&asked.headers, &answer.headers) {
+        return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, "the file has another ETag"));
+    }
+    Ok(())
 }

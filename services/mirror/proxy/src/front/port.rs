@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_budget::{Client, Connections, Paced, Standing};
+use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -19,7 +20,7 @@ use super::reply::{Refusal, Reply, respond};
 use super::{status, store};
 use crate::net::{Work, within};
 use crate::node::Node;
-use crate::web::{headers, target, url};
+use crate::web::{headers, identity, target, url};
 
 /// How long a connection may be without the whole head of a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,9 +87,14 @@ impl Port {
         let (head, body) = request.into_parts();
         let result = self.route(&head, body, &client, &mut reply).await;
         if let Some(refusal) = result.as_ref().err().filter(|refusal| refusal.status.is_server_error()) {
-            // Some origins take tokens in the path, so the log has only its last segment.
-            let name = head.uri.path().rsplit('/').next().unwrap_or_default();
-            tracing::warn!("{} of {name:?} on {}: {}", head.method, self.address, refusal.why);
+            // Some origins take tokens in the path.
+            let hash = identity::to_hex(&Sha256::digest(head.uri.path())[..6]);
+            tracing::warn!(
+                "{} of the path with hash {hash} on {}: {}",
+                head.method,
+                self.address,
+                refusal.why
+            );
         }
         reply.finish(result).await;
     }

@@ -1,10 +1,9 @@
-//! Sends a range of a file to a client: piece by piece as the node directs, or past a cache that has failed.
+//! Sends a range of a file to a client: piece by piece as the node directs, or else in one stream.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::StatusCode;
 use quorate_mirror::{Digest, Effect, Event, Failure, File, Outcome, PIECE_BYTES, Piece};
 use sha2::{Digest as _, Sha256};
 
@@ -22,24 +21,10 @@ const RETRY_MS: u64 = 250;
 const MAX_RETRY_MS: u64 = 30_000;
 
 pub enum Stop {
-    /// The client must not complete what it has got.
-    Faulty(Fault),
+    /// The origin gives no ranges of the rest.
+    Failed(Failure),
+    WrongDigest,
     Refused(Refusal),
-}
-
-impl From<Failure> for Stop {
-    fn from(failure: Failure) -> Stop {
-        Stop::Refused(match failure {
-            Failure::Changed => return Stop::Faulty(Fault::Changed),
-            Failure::Denied => {
-                Refusal::new(StatusCode::BAD_GATEWAY, "the origin no longer accepts the credentials")
-            }
-            Failure::Throttled { .. } => {
-                Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the origin answers with 429 or 5xx")
-            }
-            _ => Refusal::new(StatusCode::BAD_GATEWAY, "the origin does not send the rest of the file"),
-        })
-    }
 }
 
 pub struct Reading<'a> {
@@ -93,9 +78,12 @@ impl<'a> Reading<'a> {
                 }
                 Some(Effect::End { outcome, .. }) => match outcome {
                     Outcome::Complete => return Ok(()),
-                    Outcome::Failed(failure) => return Err(failure.into()),
+                    Outcome::Failed(failure @ Failure::Throttled { retry_after_ms: Some(_) }) => {
+                        return Err(Stop::Failed(failure));
+                    }
                     Outcome::WrongDigest => return Err(Stop::Refused(Fault::WrongDigest.refusal())),
-                    Outcome::Relay | Outcome::NoRoom | Outcome::Missing => break,
+                    // An origin that refuses several requests at once may still serve one.
+                    Outcome::Failed(_) | Outcome::Relay | Outcome::NoRoom | Outcome::Missing => break,
                 },
                 _ => return Err(Stop::Refused(Refusal::stopping())),
             }
@@ -118,7 +106,7 @@ impl<'a> Reading<'a> {
         let Some((hash, digest)) = hash.clone().zip(self.digest) else { return Ok(()) };
         let matches = hash.finalize()[..] == digest.0;
         self.node.step(Event::Verified { request: self.session.id, matches });
-        if matches { Ok(()) } else { Err(Stop::Faulty(Fault::WrongDigest)) }
+        if matches { Ok(()) } else { Err(Stop::WrongDigest) }
     }
 
     async fn relay(&mut self, reply: &mut Reply) -> Result<(), Stop> {
@@ -129,10 +117,11 @@ impl<'a> Reading<'a> {
             let Some(failure) = self.relay_once(reply).await? else { break };
             failures = if self.unsent.start > start { 1 } else { failures + 1 };
             let pause_ms = match failure {
-                _ if failures == ATTEMPTS => return Err(failure.into()),
+                _ if failures == ATTEMPTS => return Err(Stop::Failed(failure)),
                 Failure::Throttled { retry_after_ms: Some(pause_ms) } => pause_ms.min(MAX_RETRY_MS),
                 Failure::Throttled { .. } | Failure::Broken => RETRY_MS << failures,
-                _ => return Err(failure.into()),
+                // The origin may still count cancelled fetches, or another of its servers may have the ETag.
+                _ => RETRY_MS,
             };
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
@@ -141,7 +130,7 @@ impl<'a> Reading<'a> {
 
     /// Returns the origin's failure, if it has not sent all.
     async fn relay_once(&mut self, reply: &mut Reply) -> Result<Option<Failure>, Stop> {
-        let mut part = match self.source.read(self.unsent.clone()).await {
+        let mut part = match self.source.read_skipping(self.unsent.clone()).await {
             Ok(part) => part,
             Err(failure) => return Ok(Some(failure)),
         };

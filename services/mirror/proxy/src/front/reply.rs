@@ -18,6 +18,7 @@ use quorate_mirror::PIECE_BYTES;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::counters::Counters;
+use crate::crc::Crc;
 use crate::net::{Task, Work};
 use crate::pieces::{CHUNK_BYTES, Checked};
 use crate::web::headers::set;
@@ -54,12 +55,27 @@ impl Refusal {
     }
 }
 
+/// The length and the checksum of a body's beginning.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Prefix {
+    pub bytes: u64,
+    crc: Crc,
+}
+
+impl Prefix {
+    pub fn extend(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.crc = self.crc.and(bytes);
+    }
+}
+
 pub struct Reply {
     pub status: StatusCode,
     pub headers: HeaderMap,
     head: Option<oneshot::Sender<(StatusCode, HeaderMap)>>,
     /// `None` ends the body. If the channel closes without it, the connection is cut.
     chunks: mpsc::Sender<Option<Bytes>>,
+    sent: Prefix,
     began: SystemTime,
     counters: Arc<Counters>,
 }
@@ -83,6 +99,7 @@ pub async fn respond(
         headers: HeaderMap::new(),
         head: Some(head_sender),
         chunks: sender,
+        sent: Prefix::default(),
         began: SystemTime::now(),
         counters,
     }));
@@ -116,6 +133,11 @@ impl Reply {
         Ok(range)
     }
 
+    /// Returns what was sent of the body, or `None` while the head can still be changed.
+    pub fn sent(&self) -> Option<Prefix> {
+        self.head.is_none().then_some(self.sent)
+    }
+
     pub fn send_head(&mut self) {
         if let Some(head) = self.head.take() {
             _ = head.send((self.status, std::mem::take(&mut self.headers)));
@@ -124,6 +146,7 @@ impl Reply {
 
     pub async fn send(&mut self, bytes: Bytes) {
         self.counters.to_clients.add(bytes.len());
+        self.sent.extend(&bytes);
         self.push(Some(bytes)).await;
     }
 

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use super::reply::Refusal;
-use crate::web::range;
+use crate::web::url::Url;
+use crate::web::{range, target};
 
 const MEMORY: Duration = Duration::from_secs(600);
 const MAX_PATHS: usize = 4096;
@@ -23,6 +24,14 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// A query may select another file, but hardly one with a digest.
+    fn key(self, url: &Url) -> [u8; 32] {
+        match self {
+            Fault::WrongDigest => Sha256::digest(url.path()).into(),
+            Fault::Changed => Sha256::digest(target::unsigned(&url.target)).into(),
+        }
+    }
+
     pub fn refusal(self) -> Refusal {
         let why = match self {
             Fault::WrongDigest => "the file did not match its digest: download it from its start",
@@ -32,30 +41,35 @@ impl Fault {
     }
 }
 
-/// Hashes of paths, the oldest first.
+/// The oldest comes first.
 #[derive(Default)]
 pub struct Suspects(Mutex<VecDeque<([u8; 32], Fault, Instant)>>);
 
 impl Suspects {
-    pub fn add(&self, path: &str, fault: Fault) -> Refusal {
-        let path: [u8; 32] = Sha256::digest(path).into();
+    pub fn add(&self, url: &Url, fault: Fault) -> Refusal {
+        let key = fault.key(url);
         let mut suspects = self.0.lock();
-        suspects.retain(|known| (known.0, known.1) != (path, fault));
+        suspects.retain(|known| (known.0, known.1) != (key, fault));
         if suspects.len() == MAX_PATHS {
             suspects.pop_front();
         }
-        suspects.push_back((path, fault, Instant::now()));
+        suspects.push_back((key, fault, Instant::now()));
         fault.refusal()
     }
 
-    /// Decides whether a request may get less than the whole file.
-    pub fn allow_part(&self, path: &str, request: &HeaderMap) -> Result<(), Refusal> {
-        let path: [u8; 32] = Sha256::digest(path).into();
-        for (_, fault, since) in self.0.lock().iter().filter(|(known, ..)| *known == path) {
-            if since.elapsed() < MEMORY && (*fault == Fault::WrongDigest || range::resumes_blindly(request)) {
-                return Err(fault.refusal());
-            }
+    pub fn has(&self, url: &Url, fault: Fault) -> bool {
+        let key = fault.key(url);
+        self.0.lock().iter().any(|known| (known.0, known.1) == (key, fault) && known.2.elapsed() < MEMORY)
+    }
+
+    /// Decides whether a request may get less than the whole of a file of this size.
+    pub fn allow_part(&self, url: &Url, request: &HeaderMap, size: u64) -> Result<(), Refusal> {
+        if self.has(url, Fault::WrongDigest) {
+            Err(Fault::WrongDigest.refusal())
+        } else if range::resumes_blindly(request, size) && self.has(url, Fault::Changed) {
+            Err(Fault::Changed.refusal())
+        } else {
+            Ok(())
         }
-        Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! Which headers pass the mirror, and how they change.
 
+use std::time::SystemTime;
+
 use http::{HeaderMap, HeaderValue};
 
 use super::url::Url;
@@ -86,6 +88,26 @@ pub fn for_other_host(request: &HeaderMap) -> HeaderMap {
 /// Returns whether an origin's redirect may describe the file with this header. Only the origin is believed.
 pub fn describes_file(name: &str) -> bool {
     name.starts_with("x-linked-") || ["x-repo-commit", "docker-content-digest"].contains(&name)
+}
+
+/// An answer takes the place of the redirects before it, so it may be shared no more widely than they may.
+pub fn inherit_audience(answer: &mut HeaderMap, redirect: &HeaderMap) {
+    for names in redirect.get_all("vary") {
+        answer.append("vary", names.clone());
+    }
+    if items(redirect, "cache-control").iter().any(|directive| directive == "private") {
+        answer.append("cache-control", HeaderValue::from_static("private"));
+    }
+}
+
+/// Returns the wait that `Retry-After` asks for, up to an hour. A date counts from the origin's own clock.
+pub fn retry_after_ms(answer: &HeaderMap, now: SystemTime) -> Option<u64> {
+    let date = |name| httpdate::parse_http_date(text(answer, name)?).ok();
+    let seconds = match date("retry-after") {
+        Some(until) => until.duration_since(date("date").unwrap_or(now)).ok()?.as_secs(),
+        None => text(answer, "retry-after")?.parse().ok()?,
+    };
+    Some(seconds.min(3600) * 1000)
 }
 
 /// Rewrites the links in the answer for `url`: those into the origin lead to the mirror at `host`, and the

@@ -5,6 +5,7 @@
 //! uploader's choice: the bytes are checked against it, but the path stays a part of the identity.
 
 use http::HeaderMap;
+use percent_encoding::percent_decode;
 use quorate_mirror::{Digest, File, PIECE_BYTES};
 
 use super::headers::{is_encoded, items, strong_etag, text};
@@ -49,16 +50,29 @@ pub fn named_digest(answer: &HeaderMap) -> Option<Digest> {
     from_hex(of_registry.or(text(answer, "x-linked-etag"))?.trim_matches('"')).map(Digest)
 }
 
+/// Returns whether a signature covers `Range`. Then the probe does not show that the rest may be read.
+fn signs_range(probe: Probe) -> bool {
+    let authorizations = probe.request.get_all("authorization").iter().map(|value| value.as_bytes());
+    authorizations.chain([probe.asked, probe.reached].map(|url| url.target.as_bytes())).any(|credentials| {
+        let credentials = percent_decode(credentials).decode_utf8_lossy().to_ascii_lowercase();
+        let mut lists = credentials.split("signedheaders=").skip(1);
+        // Azure's shared keys always sign it.
+        credentials.starts_with("sharedkey ")
+            || lists.any(|list| list.split([';', '&', ',', ' ']).any(|name| name == "range"))
+    })
+}
+
 /// Returns `None` if the file must be relayed.
 pub fn identify(probe: Probe) -> Option<File> {
     let Probe { request, answer, size, .. } = probe;
     let directives = items(answer, "cache-control");
     let says = |directive: &str| directives.iter().any(|said| said == directive);
-    if says("no-store") || is_encoded(answer) || size / PIECE_BYTES >= u32::MAX.into() {
+    if says("no-store") || is_encoded(answer) || signs_range(probe) || size / PIECE_BYTES >= u32::MAX.into() {
         return None;
     }
     let origin = probe.origin.to_string();
     let target = target::unsigned(&probe.asked.target);
+    let reached = target::unsigned(&probe.reached.to_string());
     let varying = items(answer, "vary");
     let digest = digest(probe.asked.path(), answer);
     let mut fields = vec![origin.as_bytes(), probe.first_bytes];
@@ -67,7 +81,7 @@ pub fn identify(probe: Probe) -> Option<File> {
         Some(_) => fields.extend(["path", &target, strong_etag(answer).unwrap_or("")].map(str::as_bytes)),
         None if says("private") => return None,
         None => {
-            fields.extend(["etag", &target, probe.reached.path(), strong_etag(answer)?].map(str::as_bytes));
+            fields.extend(["etag", &target, &reached, strong_etag(answer)?].map(str::as_bytes));
             for name in varying.iter().map(String::as_str) {
                 if name == "*" || (["authorization", "cookie"].contains(&name) && request.contains_key(name))
                 {

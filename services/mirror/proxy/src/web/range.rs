@@ -47,9 +47,14 @@ pub fn content_range(answer: &HeaderMap) -> Option<(Range<u64>, u64)> {
     (!range.is_empty() && range.end <= size).then_some((range, size))
 }
 
+pub fn content_length(answer: &HeaderMap) -> Option<u64> {
+    text(answer, "content-length").and_then(number)
+}
+
 /// Returns whether a request asks for the rest of a file without saying of which version.
-pub fn resumes_blindly(request: &HeaderMap) -> bool {
-    text(request, "range").is_some_and(|range| range.ends_with('-'))
+pub fn resumes_blindly(request: &HeaderMap, size: u64) -> bool {
+    let from_offset = text(request, "range").filter(|range| !range.contains("=-"));
+    from_offset.and_then(|range| parse(range, size)).is_some_and(|range| range.end == size)
         && !request.contains_key("if-range")
         && !request.contains_key("if-match")
 }

@@ -9,7 +9,7 @@ const DECODINGS: usize = 4;
 
 /// The parameters of the presigned URLs of S3, Google, CloudFront and Azure that select no content.
 const SIGNATURE_PARAMETERS: &str = "algorithm credential date expires signedheaders signature security-token \
-    awsaccesskeyid googleaccessid policy key-pair-id \
+    awsaccesskeyid googleaccessid policy key-pair-id jwt \
     sig se st sp sv sr spr sip si ss srt skoid sktid skt ske sks skv";
 
 /// Returns whether some server could find a `..` segment in this path. Servers differ: some decode twice,

@@ -160,6 +160,24 @@ fn a_file_that_cannot_be_shared_has_no_identity() {
 }
 
 #[test]
+fn a_signed_range_opens_no_cached_file() {
+    let of = |target, request| file(target, request, "etag: \"a\"");
+    assert_eq!(of("/a?X-Amz-SignedHeaders=host%3Brange&X-Amz-Signature=1", ""), None);
+    assert_eq!(of("/a", "authorization: AWS4-HMAC-SHA256 SignedHeaders=host;range, Signature=1"), None);
+    assert!(of("/range?X-Amz-SignedHeaders=host&range=1", "").is_some());
+}
+
+#[test]
+fn retry_after_is_seconds_or_a_date() {
+    let wait =
+        |text| headers::retry_after_ms(&header_map(&format!("retry-after: {text}")), std::time::UNIX_EPOCH);
+    assert_eq!(wait("7"), Some(7000));
+    assert_eq!(wait("Thu, 01 Jan 1970 00:02:00 GMT"), Some(120_000));
+    assert_eq!(wait("Thu, 01 Jan 1970 00:02:00 GMT\ndate: Thu, 01 Jan 1970 00:01:30 GMT"), Some(30_000));
+    assert_eq!(wait("soon"), None);
+}
+
+#[test]
 fn mutated_inputs_pass_the_checks_of_the_fuzzer() {
     let mut random = Random::new(1);
     for mut input in fuzzing::seeds().into_iter().cycle().take(1000) {
