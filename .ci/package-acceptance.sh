@@ -42,6 +42,7 @@ fail() { printf '%s\n' "$@" >&2; exit 1; }
 set -x
 dpkg --install /quorate.deb
 [ "$(stat --format %U:%a /var/lib/quorate)" = quorate:700 ]
+id quorate-mirror
 [ "$(dpkg-query --show --showformat '${Status}' quorate)" = 'install ok installed' ]
 verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service quorate-backup.timer \
     quorate-mirror.service 2>&1)
@@ -98,7 +99,7 @@ rm -r /var/lib/quorate /var/backups/quorate
 dpkg --install /quorate.deb
 dpkg --purge quorate
 [ ! -e /var/lib/quorate ]
-[ -z "$(getent passwd quorate)" ]
+[ -z "$(getent passwd quorate quorate-mirror)" ]
 END
 
 # shellcheck disable=SC2016

@@ -21,7 +21,7 @@ fn run(home: &Path, line: &str, code: i32) -> String {
 
 #[test]
 fn a_refusal_names_the_flag() {
-    let running = Node::start(&["--store=0"]);
+    let running = Node::start(&["--store=localhost:0", "--max-bytes=1Gi"]);
     let home = tempfile::tempdir().expect("a directory");
     std::fs::write(home.path().join("short"), "secret").expect("a file");
     for (line, code, flag) in [
@@ -34,7 +34,9 @@ fn a_refusal_names_the_flag() {
         ("--store 0,readonly", 2, "--store"),
         ("--store 0 --max-bytes much", 2, "--max-bytes"),
         ("--store 0 --max-bytes 10", 2, "--max-bytes"),
-        ("--store 0 --join 127.0.0.1:port --peer-address 127.0.0.1:0", 1, "--join"),
+        ("--store 0 --join 127.0.0.1:port --peer-address 127.0.0.1:0", 2, "--join"),
+        ("--store 0 --allow-redirect https://localhost", 2, "--allow-redirect"),
+        ("--origin 0=http://127.0.0.1/a,0=http://127.0.0.1/b", 2, "--origin"),
         ("--store 0 --peer-address 0.0.0.0:0", 1, "--peer-address"),
         ("--store 0 --peer-address 127.0.0.1:0 --secret-file short", 1, "--secret-file"),
         ("--store 0 --peer-address 127.0.0.1:0 --secret-file none", 1, "--secret-file"),
