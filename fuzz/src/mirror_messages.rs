@@ -1,8 +1,6 @@
 //! The messages between mirrors. A node with a read, a put and a get in progress takes each one that decodes,
 //! and must keep its invariants. The tests of `quorate-mirror` include this file.
 
-use std::net::SocketAddr;
-
 use quorate_mirror::{
     Config, Digest, Effect, Event, File, Id, MAX_MESSAGE_BYTES, Message, Mirror, Name, PIECE_BYTES, Peer,
     Reason, Record, RequestId, Stance, TICK_MS,
@@ -12,7 +10,7 @@ use quorate_protocol::codec::{Decode, Reader, Writer};
 pub const RECORD: Record =
     Record { name: Name([1; 32]), time_us: 2, writer: Id(3), digest: Digest([4; 32]), size: 5 };
 
-fn peer(number: u8) -> Peer<SocketAddr> {
+fn peer(number: u8) -> Peer {
     Peer { id: Id(u64::from(number) << 62), node: ([127, 0, 0, 1 + number], 2370).into() }
 }
 

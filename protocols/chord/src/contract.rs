@@ -13,8 +13,8 @@ use crate::message::Message;
 
 /// The configuration of a node. The host defines the length of a tick.
 #[derive(Clone, Copy, Debug)]
-pub struct Config<A = NodeId> {
-    pub own: Peer<A>,
+pub struct Config {
+    pub own: Peer,
     /// The length r of the successor list. For n expected nodes, 2 log₂ n is ample (the journal version of
     /// the Chord paper proves in §V.A.3 that O(log n) suffices).
     pub successors: usize,
@@ -33,10 +33,10 @@ pub struct Config<A = NodeId> {
     pub max_lookups: usize,
 }
 
-impl<A: Copy + Ord> Config<A> {
+impl Config {
     /// Returns the default settings for ten ticks a second: stabilise every three seconds, refresh a finger
     /// every second, and consider a node dead after three unanswered tries of one second each.
-    pub fn new(own: Peer<A>, successors: usize) -> Self {
+    pub fn new(own: Peer, successors: usize) -> Self {
         Config {
             own,
             successors,
@@ -65,16 +65,16 @@ pub enum Manner {
 }
 
 #[derive(Clone, Debug)]
-pub enum Event<A = NodeId> {
+pub enum Event {
     Tick,
     /// A message has arrived.
     Receive {
         /// The sender according to the transport.
-        from: A,
-        message: Message<A>,
+        from: NodeId,
+        message: Message,
     },
     /// Join the ring through this member.
-    Join(A),
+    Join(NodeId),
     /// Start a round of stabilisation now, if none is running.
     Stabilise,
     /// Find the node responsible for a key.
@@ -101,15 +101,15 @@ pub enum Refusal {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect<A = NodeId> {
+pub enum Effect {
     /// Send a message; it may be lost.
     Send {
-        to: A,
-        message: Message<A>,
+        to: NodeId,
+        message: Message,
     },
     Found {
         lookup: LookupId,
-        owner: Peer<A>,
+        owner: Peer,
         /// The number of hops from this node to the key's predecessor on the ring; 0 if this node is
         /// that predecessor.
         hops: u32,
@@ -129,13 +129,13 @@ pub enum Effect<A = NodeId> {
     Gained {
         from: Id,
         upto: Id,
-        at: Option<Peer<A>>,
+        at: Option<Peer>,
     },
     /// `to` is now responsible for the keys after `from`, up to and including `upto`: hand them over.
     Given {
         from: Id,
         upto: Id,
-        to: Peer<A>,
+        to: Peer,
     },
     /// No successor is left: this node is no longer a member of the ring, and should join again.
     Lost,
@@ -143,4 +143,4 @@ pub enum Effect<A = NodeId> {
     Left,
 }
 
-pub type Effects<A = NodeId> = Vec<Effect<A>>;
+pub type Effects = Vec<Effect>;

@@ -25,39 +25,39 @@ pub enum Phase {
 
 /// A node's state, without timers and lookups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct View<A = NodeId> {
-    pub own: Peer<A>,
+pub struct View {
+    pub own: Peer,
     pub phase: Phase,
     /// True if the node is the only member of the ring, and so its own successor.
     pub alone: bool,
-    pub predecessor: Option<Peer<A>>,
-    pub successors: Vec<Peer<A>>,
+    pub predecessor: Option<Peer>,
+    pub successors: Vec<Peer>,
     /// The pending query for another node's predecessor and successors: its reason, the node queried, and its
     /// token.
-    pub asking: Option<(Reason<A>, Peer<A>, Token)>,
+    pub asking: Option<(Reason, Peer, Token)>,
     /// A node whose `Notify` arrived while the query in `asking` was pending. The `Notify` is handled once
     /// that query has ended.
-    pub notified: Option<Peer<A>>,
+    pub notified: Option<Peer>,
     /// A neighbour that has announced its departure: late messages from it are ignored.
-    pub departed: Option<Peer<A>>,
+    pub departed: Option<Peer>,
 }
 
-/// A node of a ring. `A` is the type of addresses.
+/// A node of a ring.
 #[derive(Clone, Debug)]
-pub struct Chord<R = Corrected, A = NodeId> {
-    pub(crate) config: Config<A>,
+pub struct Chord<R = Corrected> {
+    pub(crate) config: Config,
     pub(crate) random: Random,
     pub(crate) phase: Phase,
     pub(crate) alone: bool,
-    pub(crate) predecessor: Option<Peer<A>>,
-    pub(crate) successors: Vec<Peer<A>>,
-    pub(crate) fingers: Fingers<A>,
+    pub(crate) predecessor: Option<Peer>,
+    pub(crate) successors: Vec<Peer>,
+    pub(crate) fingers: Fingers,
     /// The pending query whose answer may change this node's predecessor or successors. A node has at most
     /// one such query at a time.
-    pub(crate) exchange: Option<Exchange<A>>,
-    pub(crate) notified: Option<Peer<A>>,
-    pub(crate) departed: Option<Peer<A>>,
-    pub(crate) lookups: BTreeMap<Token, Lookup<A>>,
+    pub(crate) exchange: Option<Exchange>,
+    pub(crate) notified: Option<Peer>,
+    pub(crate) departed: Option<Peer>,
+    pub(crate) lookups: BTreeMap<Token, Lookup>,
     token: Token,
     pub(crate) now: u64,
     stabilise_at: u64,
@@ -65,9 +65,9 @@ pub struct Chord<R = Corrected, A = NodeId> {
     rules: PhantomData<R>,
 }
 
-impl<R: Rules, A: Copy + Ord> Chord<R, A> {
+impl<R: Rules> Chord<R> {
     /// Creates a node outside any ring. The seed must differ between nodes, and between restarts of a node.
-    pub fn new(config: Config<A>, seed: u64) -> Self {
+    pub fn new(config: Config, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let token = Token(random.next_u64());
         let mut chord = Chord {
@@ -95,13 +95,13 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Creates the first and only member of a ring. The ring tolerates failures only once it has r + 1 other
     /// permanent members, where r is [`Config::successors`].
-    pub fn alone(config: Config<A>, seed: u64) -> Self {
+    pub fn alone(config: Config, seed: u64) -> Self {
         Chord { phase: Phase::Member, alone: true, ..Chord::new(config, seed) }
     }
 
     /// Creates a member of an initial ring in which all nodes know each other. `members` must be sorted by
     /// identifier, without duplicates, and include this node.
-    pub fn among(config: Config<A>, members: &[Peer<A>], seed: u64) -> Self {
+    pub fn among(config: Config, members: &[Peer], seed: u64) -> Self {
         let own = config.own;
         let at = members.partition_point(|peer| peer.id < own.id);
         let after = |from: usize| members[from.min(members.len())..].iter().chain(members).copied();
@@ -114,7 +114,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         chord
     }
 
-    pub fn view(&self) -> View<A> {
+    pub fn view(&self) -> View {
         View {
             own: self.config.own,
             phase: self.phase,
@@ -128,11 +128,11 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Returns the fingers: the i-th is the successor of the node's own identifier plus 2^i, as far as known.
-    pub fn fingers(&self) -> impl Iterator<Item = Option<Peer<A>>> {
+    pub fn fingers(&self) -> impl Iterator<Item = Option<Peer>> {
         self.fingers.iter()
     }
 
-    pub fn own(&self) -> Peer<A> {
+    pub fn own(&self) -> Peer {
         self.config.own
     }
 
@@ -140,7 +140,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         self.phase
     }
 
-    pub fn step(&mut self, event: Event<A>, effects: &mut Effects<A>) {
+    pub fn step(&mut self, event: Event, effects: &mut Effects) {
         match event {
             Event::Tick => self.tick(effects),
             Event::Receive { from, message } => self.receive(from, message, effects),
@@ -151,7 +151,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    fn tick(&mut self, effects: &mut Effects<A>) {
+    fn tick(&mut self, effects: &mut Effects) {
         self.now += 1;
         self.expire_exchange(effects);
         self.expire_lookups(effects);
@@ -181,7 +181,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         self.now + self.random.between(ticks.div_ceil(2), ticks + ticks / 2 + 1).max(1)
     }
 
-    fn receive(&mut self, from: A, message: Message<A>, effects: &mut Effects<A>) {
+    fn receive(&mut self, from: NodeId, message: Message, effects: &mut Effects) {
         let member = self.phase == Phase::Member;
         match message {
             Message::Query { token } => send(effects, from, self.pointers(from, token)),
@@ -215,7 +215,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     /// After a restart, one of this node's pointers may still lead to its earlier incarnation, which had the
     /// same address. The node then receives its own query. It answers `Absent`, because that incarnation is
     /// gone.
-    fn pointers(&self, from: A, token: Token) -> Message<A> {
+    fn pointers(&self, from: NodeId, token: Token) -> Message {
         if self.phase != Phase::Member || from == self.config.own.node {
             return Message::Absent { token };
         }
@@ -234,7 +234,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Takes this node out of the ring: clears its predecessor and successors, and abandons everything in
     /// progress.
-    pub(crate) fn end_membership(&mut self, phase: Phase, effects: &mut Effects<A>) {
+    pub(crate) fn end_membership(&mut self, phase: Phase, effects: &mut Effects) {
         self.phase = phase;
         self.alone = false;
         (self.exchange, self.notified, self.departed, self.predecessor) = (None, None, None, None);
@@ -248,6 +248,6 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 }
 
-pub(crate) fn send<A>(effects: &mut Effects<A>, to: A, message: Message<A>) {
+pub(crate) fn send(effects: &mut Effects, to: NodeId, message: Message) {
     effects.push(Effect::Send { to, message });
 }

@@ -14,20 +14,14 @@ pub(crate) const FINGERS: u8 = 64;
 ///
 /// Invariant: each finger points to a node other than this one. `fix_finger` refreshes the fingers
 /// periodically.
-#[derive(Clone, Debug)]
-pub(crate) struct Fingers<A> {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fingers {
     /// The fingers, run-length encoded. A run consists of consecutive fingers that point to the same node.
     /// Each item holds the number of a run's first finger, and that node. With N nodes there are about log₂ N
     /// runs.
-    runs: Vec<(u8, Option<Peer<A>>)>,
+    runs: Vec<(u8, Option<Peer>)>,
     /// The number of the finger to refresh next.
     next: u8,
-}
-
-impl<A> Default for Fingers<A> {
-    fn default() -> Self {
-        Fingers { runs: Vec::new(), next: 0 }
-    }
 }
 
 /// Returns the *start* of finger `number`: `own` plus 2^`number`. The finger points to the start's successor.
@@ -35,9 +29,9 @@ pub(crate) fn start(own: Id, number: u8) -> Id {
     Id(own.0.wrapping_add(1 << number))
 }
 
-impl<A: Copy + Ord> Fingers<A> {
+impl Fingers {
     /// Builds the finger table of the node `own` in a ring of `members`, which are sorted by identifier.
-    pub fn of(own: Id, members: &[Peer<A>]) -> Self {
+    pub fn of(own: Id, members: &[Peer]) -> Self {
         let mut fingers = Fingers::default();
         for number in 0..FINGERS {
             let from = start(own, number);
@@ -48,14 +42,14 @@ impl<A: Copy + Ord> Fingers<A> {
         fingers
     }
 
-    fn push(&mut self, number: u8, peer: Option<Peer<A>>) {
+    fn push(&mut self, number: u8, peer: Option<Peer>) {
         if self.runs.last().is_none_or(|(_, last)| *last != peer) {
             self.runs.push((number, peer));
         }
     }
 
     /// Returns all fingers in order, starting with finger 0.
-    pub fn iter(&self) -> impl Iterator<Item = Option<Peer<A>>> {
+    pub fn iter(&self) -> impl Iterator<Item = Option<Peer>> {
         let ends = self.runs.iter().skip(1).map(|(number, _)| *number).chain([FINGERS]);
         self.runs
             .iter()
@@ -66,7 +60,7 @@ impl<A: Copy + Ord> Fingers<A> {
     }
 
     /// Returns the distinct nodes that the fingers point to, in ring order.
-    pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer<A>> {
+    pub fn peers(&self) -> impl DoubleEndedIterator<Item = Peer> {
         self.runs.iter().filter_map(|(_, peer)| *peer)
     }
 
@@ -80,10 +74,10 @@ impl<A: Copy + Ord> Fingers<A> {
 
     /// Points finger `number` to `peer`. Every later finger whose start (`own` plus 2^i) is at or before
     /// `peer` is pointed to `peer` too. If `peer` is this node, finger `number` is cleared instead.
-    pub fn set(&mut self, own: Id, number: u8, peer: Peer<A>) {
+    pub fn set(&mut self, own: Id, number: u8, peer: Peer) {
         let reaches = |other: u8| other >= number && start(own, other).within(own, peer.id);
         let peer_is_other = peer.id != own;
-        let all: Vec<Option<Peer<A>>> = self.iter().collect();
+        let all: Vec<Option<Peer>> = self.iter().collect();
         self.runs.clear();
         for (other, known) in (0..FINGERS).zip(all) {
             let found = other == number || (peer_is_other && reaches(other));
@@ -92,7 +86,7 @@ impl<A: Copy + Ord> Fingers<A> {
     }
 
     /// Removes a dead node from all fingers.
-    pub fn forget(&mut self, peer: Peer<A>) {
+    pub fn forget(&mut self, peer: Peer) {
         if self.runs.iter().any(|(_, known)| *known == Some(peer)) {
             let runs = core::mem::take(&mut self.runs);
             runs.into_iter()

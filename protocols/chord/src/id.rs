@@ -30,18 +30,11 @@ impl Id {
 }
 
 /// A node and its position on the ring.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Peer<A = NodeId> {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Peer {
     pub id: Id,
     /// The node's address.
-    pub node: A,
-}
-
-// A derived implementation would be generic, and `Peer::default()` would need a type annotation.
-impl Default for Peer {
-    fn default() -> Self {
-        Peer { id: Id::default(), node: NodeId::default() }
-    }
+    pub node: NodeId,
 }
 
 layout!(struct Id { 0 });
@@ -49,8 +42,8 @@ layout!(struct Peer { id, node });
 
 /// Builds the successor list of the node at `own` from `peers`. Whatever `peers` contains, the list is in
 /// ring order starting after `own`, ends before it would reach `own` again, and has at most `limit` entries.
-pub(crate) fn successors<A>(own: Id, peers: impl IntoIterator<Item = Peer<A>>, limit: usize) -> Vec<Peer<A>> {
-    let mut list: Vec<Peer<A>> = Vec::new();
+pub(crate) fn successors(own: Id, peers: impl IntoIterator<Item = Peer>, limit: usize) -> Vec<Peer> {
+    let mut list: Vec<Peer> = Vec::new();
     for peer in peers {
         let after = list.last().map_or(own, |last| last.id);
         if list.len() == limit || !peer.id.between(after, own) {

@@ -15,6 +15,8 @@
 
 use alloc::vec::Vec;
 
+use quorate_protocol::NodeId;
+
 use crate::contract::{Effect, Effects, LookupId, Manner, Refusal};
 use crate::core::{Chord, Phase, send};
 use crate::fingers::{FINGERS, start};
@@ -26,18 +28,18 @@ use crate::rules::Rules;
 /// The maximum number of next-hop candidates that a node names in its answer to a lookup step.
 const NAMED: usize = 4;
 
-enum Next<A> {
+enum Next {
     /// This node is the key's predecessor.
     Owner,
     /// Nodes nearer to the key, the nearest first.
-    Closer(Vec<Peer<A>>),
+    Closer(Vec<Peer>),
 }
 
-impl<R: Rules, A: Copy + Ord> Chord<R, A> {
+impl<R: Rules> Chord<R> {
     /// Returns the nodes to which a lookup of `key` goes next: the result of the Chord paper's
     /// `closest_preceding_finger`, followed by alternatives. Returns `Owner` if this node is the key's
     /// predecessor.
-    fn next_hop(&self, key: Id) -> Next<A> {
+    fn next_hop(&self, key: Id) -> Next {
         let own = self.config.own.id;
         let Some(head) = self.successors.first() else { return Next::Owner };
         if key.within(own, head.id) {
@@ -47,7 +49,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         let fingers = self.fingers.peers().filter(|_| R::uses_fingers());
         // The fingers and the successors are both in ring order. So in each list, the last nodes before the
         // key are the nearest to the key.
-        let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer<A>>| -> Vec<Peer<A>> {
+        let nearest = |peers: &mut dyn DoubleEndedIterator<Item = Peer>| -> Vec<Peer> {
             peers.rev().filter(|peer| peer.id.between(own, key)).take(NAMED).collect()
         };
         let mut peers = nearest(&mut self.successors[..count].iter().copied());
@@ -59,7 +61,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Starts the lookup that refreshes the next finger (routing table entry).
-    pub(crate) fn fix_finger(&mut self, effects: &mut Effects<A>) {
+    pub(crate) fn fix_finger(&mut self, effects: &mut Effects) {
         if let Some((number, key)) = self.next_finger() {
             self.start_finger_lookup(number, key, effects);
         }
@@ -83,13 +85,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Starts a lookup that the host has requested.
-    pub(crate) fn start_lookup(
-        &mut self,
-        lookup: LookupId,
-        key: Id,
-        manner: Manner,
-        effects: &mut Effects<A>,
-    ) {
+    pub(crate) fn start_lookup(&mut self, lookup: LookupId, key: Id, manner: Manner, effects: &mut Effects) {
         let refused = match self.phase {
             Phase::Member if self.lookups.len() >= self.config.max_lookups => Some(Refusal::TooMany),
             Phase::Member => None,
@@ -101,13 +97,13 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    pub(crate) fn start_finger_lookup(&mut self, finger: u8, key: Id, effects: &mut Effects<A>) {
+    pub(crate) fn start_finger_lookup(&mut self, finger: u8, key: Id, effects: &mut Effects) {
         self.start_here(Lookup::new(Purpose::Finger(finger), key, Manner::Iterative), effects);
     }
 
     /// Starts joining: looks up this node's own identifier through the member `through`, whose identifier is
     /// unknown.
-    pub(crate) fn join(&mut self, through: A, effects: &mut Effects<A>) {
+    pub(crate) fn join(&mut self, through: NodeId, effects: &mut Effects) {
         if self.phase != Phase::Outside {
             return;
         }
@@ -121,7 +117,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         self.ask_next(token, lookup, effects);
     }
 
-    fn start_here(&mut self, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
+    fn start_here(&mut self, mut lookup: Lookup, effects: &mut Effects) {
         let own = self.config.own;
         let mine = self.predecessor.is_some_and(|peer| lookup.key.within(peer.id, own.id));
         if mine && R::knows_its_keys() && R::owner_is_successor() {
@@ -158,12 +154,12 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Returns the owner of the keys just after `predecessor`. That is `successor`, or `predecessor` itself
     /// if the ring has no other member.
-    fn owner_after(&self, predecessor: Peer<A>, successor: Option<Peer<A>>) -> Peer<A> {
+    fn owner_after(&self, predecessor: Peer, successor: Option<Peer>) -> Peer {
         successor.filter(|_| R::owner_is_successor()).unwrap_or(predecessor)
     }
 
     /// Queries the lookup's next candidate: the unasked node nearest to the key.
-    fn ask_next(&mut self, token: Token, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
+    fn ask_next(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         let Some(peer) = lookup.candidates.pop() else {
             return self.lookup_failed(lookup, effects);
         };
@@ -175,13 +171,13 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Removes and returns the lookup with this token (request id), if it waits for an answer from `from`.
-    fn take_lookup(&mut self, from: A, token: Token) -> Option<Lookup<A>> {
+    fn take_lookup(&mut self, from: NodeId, token: Token) -> Option<Lookup> {
         let asked = self.lookups.get(&token)?.asked?;
         if asked.node == from { self.lookups.remove(&token) } else { None }
     }
 
     /// Returns the answer to a step of another node's lookup.
-    pub(crate) fn next_step(&self, token: Token, key: Id) -> Message<A> {
+    pub(crate) fn next_step(&self, token: Token, key: Id) -> Message {
         if self.phase != Phase::Member {
             return Message::Absent { token };
         }
@@ -193,13 +189,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    pub(crate) fn on_owner(
-        &mut self,
-        token: Token,
-        from: Peer<A>,
-        list: &[Peer<A>],
-        effects: &mut Effects<A>,
-    ) {
+    pub(crate) fn on_owner(&mut self, token: Token, from: Peer, list: &[Peer], effects: &mut Effects) {
         let Some(mut lookup) = self.take_lookup(from.node, token) else { return };
         lookup.hops += 1;
         let successor = list.first().copied();
@@ -215,7 +205,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    pub(crate) fn on_closer(&mut self, from: A, token: Token, peers: Vec<Peer<A>>, effects: &mut Effects<A>) {
+    pub(crate) fn on_closer(&mut self, from: NodeId, token: Token, peers: Vec<Peer>, effects: &mut Effects) {
         let Some(mut lookup) = self.take_lookup(from, token) else { return };
         lookup.hops += 1;
         if let Some(asked) = lookup.asked {
@@ -225,15 +215,15 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         self.ask_next(token, lookup, effects);
     }
 
-    pub(crate) fn on_lookup_absent(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
+    pub(crate) fn on_lookup_absent(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
         if let Some(lookup) = self.take_lookup(from, token) {
             self.unanswered(token, lookup, effects);
         }
     }
 
-    pub(crate) fn expire_lookups(&mut self, effects: &mut Effects<A>) {
+    pub(crate) fn expire_lookups(&mut self, effects: &mut Effects) {
         let now = self.now;
-        let due = |(token, lookup): (&Token, &Lookup<A>)| (lookup.deadline <= now).then_some(*token);
+        let due = |(token, lookup): (&Token, &Lookup)| (lookup.deadline <= now).then_some(*token);
         let expired: Vec<Token> = self.lookups.iter().filter_map(due).collect();
         for token in expired {
             if let Some(lookup) = self.lookups.remove(&token) {
@@ -244,7 +234,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Handles a lookup step that timed out, or reached a node that is not a member: drops that node from the
     /// fingers, and tries another.
-    fn unanswered(&mut self, token: Token, mut lookup: Lookup<A>, effects: &mut Effects<A>) {
+    fn unanswered(&mut self, token: Token, mut lookup: Lookup, effects: &mut Effects) {
         lookup.timeouts += 1;
         if !R::tries_others() {
             return self.lookup_failed(lookup, effects);
@@ -262,7 +252,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    fn finish_lookup(&mut self, lookup: Lookup<A>, owner: Peer<A>, effects: &mut Effects<A>) {
+    fn finish_lookup(&mut self, lookup: Lookup, owner: Peer, effects: &mut Effects) {
         match lookup.purpose {
             Purpose::Caller(id) => {
                 let (hops, timeouts) = (lookup.hops, lookup.timeouts);
@@ -273,7 +263,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    fn lookup_failed(&mut self, lookup: Lookup<A>, effects: &mut Effects<A>) {
+    fn lookup_failed(&mut self, lookup: Lookup, effects: &mut Effects) {
         match lookup.purpose {
             Purpose::Caller(lookup) => effects.push(Effect::Failed { lookup, why: Refusal::NoAnswer }),
             Purpose::Finger(_) => {}
@@ -282,14 +272,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Forwards or answers a recursive lookup.
-    pub(crate) fn on_route(
-        &mut self,
-        token: Token,
-        asker: Peer<A>,
-        key: Id,
-        hops: u32,
-        effects: &mut Effects<A>,
-    ) {
+    pub(crate) fn on_route(&mut self, token: Token, asker: Peer, key: Id, hops: u32, effects: &mut Effects) {
         match self.next_hop(key) {
             Next::Owner => {
                 let owner = self.owner_after(self.config.own, self.successors.first().copied());
@@ -304,7 +287,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    pub(crate) fn on_routed(&mut self, token: Token, owner: Peer<A>, hops: u32, effects: &mut Effects<A>) {
+    pub(crate) fn on_routed(&mut self, token: Token, owner: Peer, hops: u32, effects: &mut Effects) {
         let passed_on = self.lookups.get(&token).is_some_and(|lookup| lookup.asked.is_none());
         if passed_on && let Some(mut lookup) = self.lookups.remove(&token) {
             lookup.hops = hops;

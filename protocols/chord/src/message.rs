@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use quorate_protocol::codec::{Malformed, Reader};
-use quorate_protocol::{NodeId, layout};
+use quorate_protocol::layout;
 
 use crate::id::{Id, Peer};
 
@@ -19,16 +19,16 @@ pub(crate) const LIST: usize = 256;
 pub struct Token(pub u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Message<A = NodeId> {
+pub enum Message {
     /// Asks for the receiver's predecessor and successors, so that the sender can update its own.
     Query {
         token: Token,
     },
     State {
         token: Token,
-        own: Peer<A>,
-        predecessor: Option<Peer<A>>,
-        successors: Vec<Peer<A>>,
+        own: Peer,
+        predecessor: Option<Peer>,
+        successors: Vec<Peer>,
     },
     /// The sender awaits the answer to a query of its own, which may change its predecessor or successors.
     /// The receiver should retry later.
@@ -41,7 +41,7 @@ pub enum Message<A = NodeId> {
     },
     /// The sender considers the receiver its successor, so the sender may be the receiver's predecessor.
     Notify {
-        own: Peer<A>,
+        own: Peer,
     },
     /// A step of an iterative lookup.
     Step {
@@ -51,15 +51,15 @@ pub enum Message<A = NodeId> {
     /// The sender is the key's predecessor; the sender's first successor owns the key.
     Owner {
         token: Token,
-        own: Peer<A>,
+        own: Peer,
         /// The sender's successors; empty if it is alone.
-        successors: Vec<Peer<A>>,
+        successors: Vec<Peer>,
     },
     /// Nodes to query next, the nearest to the key first.
     Closer {
         token: Token,
         /// Nodes between the sender and the key.
-        peers: Vec<Peer<A>>,
+        peers: Vec<Peer>,
     },
     /// A recursive lookup.
     Route {
@@ -67,7 +67,7 @@ pub enum Message<A = NodeId> {
         /// The identifier of the intended receiver. If a node with another identifier has taken over the
         /// address, it drops the request. Otherwise the request could be forwarded in a circle.
         to: Id,
-        asker: Peer<A>,
+        asker: Peer,
         key: Id,
         /// The number of nodes visited.
         hops: u32,
@@ -75,14 +75,14 @@ pub enum Message<A = NodeId> {
     /// The result of a recursive lookup.
     Routed {
         token: Token,
-        owner: Peer<A>,
+        owner: Peer,
         /// The number of nodes visited up to the one just before the key on the ring.
         hops: u32,
     },
     /// The sender leaves the ring.
     Leaving {
-        own: Peer<A>,
-        successors: Vec<Peer<A>>,
+        own: Peer,
+        successors: Vec<Peer>,
     },
 }
 

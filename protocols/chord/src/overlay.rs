@@ -6,6 +6,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `addresses` | the translation between socket addresses and the core's node numbers |
 //! | `message` | messages between nodes, and their encoding |
 //! | `seeds` | finding, founding and merging rings |
 //! | `upkeep` | admission of joiners, prompt stabilisation, the roll call of successors |
@@ -14,6 +15,7 @@
 //! The host chooses a random identifier at each start. After a pause it must skip the ticks that it has
 //! missed. Otherwise requests time out while their answers wait in the socket.
 
+mod addresses;
 mod message;
 mod search;
 mod seeds;
@@ -23,14 +25,14 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use crate::fingers::{FINGERS, start};
 use crate::{Chord, Config, Corrected, Id, LookupId, Phase, Rules, Token};
+use addresses::AddressBook;
+pub use addresses::Peer;
 pub use message::{MAX_MESSAGE_BYTES, Message, Owners, Standing, read_address, write_address};
 use search::{Goal, Search};
 use seeds::Seeds;
 use upkeep::Upkeep;
-
-type Peer = crate::Peer<SocketAddr>;
-type CoreEffects = crate::Effects<SocketAddr>;
 
 /// The length r of a successor list.
 pub const SUCCESSORS: usize = 16;
@@ -85,7 +87,10 @@ pub enum Effect {
 /// A node that keeps itself in a ring.
 #[derive(Clone, Debug)]
 pub struct Overlay<R = Corrected> {
-    core: Chord<R, SocketAddr>,
+    core: Chord<R>,
+    book: AddressBook,
+    /// The core's successors, with their addresses.
+    successors: Vec<Peer>,
     seeds: Seeds,
     upkeep: Upkeep,
     searches: BTreeMap<Token, Search>,
@@ -93,7 +98,7 @@ pub struct Overlay<R = Corrected> {
 }
 
 /// A request is repeated after 300 ms, but its receiver is considered dead only after 2.1 s.
-fn config(own: Peer) -> Config<SocketAddr> {
+fn config(own: crate::Peer) -> Config {
     Config {
         stabilise_ticks: 20,
         timeout_ticks: 3,
@@ -103,38 +108,67 @@ fn config(own: Peer) -> Config<SocketAddr> {
     }
 }
 
+/// Returns the positions in `members` of the node `own`, its predecessor, its successors and its fingers.
+fn contacts(own: Id, members: &[Peer]) -> Vec<usize> {
+    let position = |id: Id| members.partition_point(|peer| peer.id < id);
+    let neighbours = (position(own) + members.len() - 1..).take(SUCCESSORS + 2);
+    let fingers = (0..FINGERS).map(|number| position(start(own, number)));
+    let mut positions: Vec<usize> = neighbours.chain(fingers).map(|at| at % members.len()).collect();
+    positions.sort_unstable();
+    positions.dedup();
+    positions
+}
+
 impl<R: Rules> Overlay<R> {
     /// Creates a node outside any ring. `seed` must differ between nodes, and between restarts of a node.
     pub fn new(own: Peer, seed: u64) -> Self {
-        Self::around(Chord::new(config(own), seed))
+        Self::with_config(own, &[], seed, &config)
     }
 
     /// Creates a member of a finished ring. `members` must be sorted by identifier, and include this node.
     pub fn among(own: Peer, members: &[Peer], seed: u64) -> Self {
-        Self::around(Chord::among(config(own), members, seed))
+        Self::with_config(own, members, seed, &config)
     }
 
-    /// Creates a node from a new core with other settings. It keeps at most [`SUCCESSORS`] successors, and
-    /// refreshes the fingers in place of the core.
-    pub fn around(mut core: Chord<R, SocketAddr>) -> Self {
+    /// Creates a node whose core has other settings. It is outside any ring if `members` is empty. It keeps
+    /// at most [`SUCCESSORS`] successors, and refreshes the fingers in place of the core.
+    pub fn with_config(
+        own: Peer,
+        members: &[Peer],
+        seed: u64,
+        config: &dyn Fn(crate::Peer) -> Config,
+    ) -> Self {
+        let mut book = AddressBook::default();
+        let own = book.intern(own);
+        let config = Config { own, ..config(own) };
+        let mut core = if members.is_empty() {
+            Chord::new(config, seed)
+        } else {
+            let known = contacts(own.id, members).into_iter().map(|at| book.intern(members[at]));
+            Chord::among(config, &Vec::from_iter(known), seed)
+        };
         core.config.finger_ticks = 0;
         core.config.successors = core.config.successors.min(SUCCESSORS);
         core.successors.truncate(SUCCESSORS);
+        let successors = Vec::from_iter(core.successors.iter().map(|peer| book.resolve(*peer)));
         Overlay {
-            seeds: Seeds::new(&mut core),
-            upkeep: Upkeep::new(&core.successors),
+            seeds: Seeds::new(&mut core, &book),
+            upkeep: Upkeep::new(&successors),
             searches: BTreeMap::new(),
             finger_at: core.next_due(FINGER_TICKS),
             core,
+            book,
+            successors,
         }
     }
 
-    pub fn core(&self) -> &Chord<R, SocketAddr> {
+    /// Returns the core. Its node numbers mean nothing outside this node, and are reused.
+    pub fn core(&self) -> &Chord<R> {
         &self.core
     }
 
     pub fn own(&self) -> Peer {
-        self.core.own()
+        self.book.resolve(self.core.own())
     }
 
     pub fn is_member(&self) -> bool {
@@ -142,12 +176,12 @@ impl<R: Rules> Overlay<R> {
     }
 
     pub fn predecessor(&self) -> Option<Peer> {
-        self.core.predecessor
+        self.core.predecessor.map(|peer| self.book.resolve(peer))
     }
 
     /// Returns the next nodes in ring order, without this node.
     pub fn successors(&self) -> &[Peer] {
-        &self.core.successors
+        &self.successors
     }
 
     pub fn step(&mut self, event: Event, effects: &mut Vec<Effect>) {
@@ -162,6 +196,7 @@ impl<R: Rules> Overlay<R> {
             }
         }
         self.catch_up(effects);
+        self.book.sweep(&self.core);
     }
 
     fn tick(&mut self, effects: &mut Vec<Effect>) {
@@ -198,7 +233,8 @@ impl<R: Rules> Overlay<R> {
 
     /// Passes a message to the core.
     fn deliver(&mut self, from: SocketAddr, message: Message, effects: &mut Vec<Effect>) {
-        let Some(message) = message.into_core() else { return };
+        let Some(message) = message.into_core(&mut self.book) else { return };
+        let from = self.book.number(from);
         let before = self.neighbours();
         let mut out = Vec::new();
         self.core.step(crate::Event::Receive { from, message }, &mut out);
@@ -210,7 +246,7 @@ impl<R: Rules> Overlay<R> {
     fn drive(
         &mut self,
         effects: &mut Vec<Effect>,
-        operation: &mut dyn FnMut(&mut Chord<R, SocketAddr>, &mut CoreEffects),
+        operation: &mut dyn FnMut(&mut Chord<R>, &mut crate::Effects),
     ) {
         let before = self.neighbours();
         let mut out = Vec::new();
@@ -219,18 +255,24 @@ impl<R: Rules> Overlay<R> {
         self.follow_up(before, effects);
     }
 
-    fn carry_out(&mut self, out: CoreEffects, effects: &mut Vec<Effect>) {
+    fn carry_out(&mut self, out: crate::Effects, effects: &mut Vec<Effect>) {
+        self.successors.clear();
+        self.successors.extend(self.core.successors.iter().map(|peer| self.book.resolve(*peer)));
         for effect in out {
             match effect {
                 crate::Effect::Send { to, message: crate::Message::Query { token } } if !self.is_member() => {
-                    send(effects, to, Message::Join { token, id: self.own().id });
+                    send(effects, self.book.address(to), Message::Join { token, id: self.own().id });
                 }
                 crate::Effect::Send { to, message } => {
-                    effects.extend(Message::from_core(message).map(|message| Effect::Send { to, message }));
+                    if let Some(message) = Message::from_core(message, &self.book) {
+                        send(effects, self.book.address(to), message);
+                    }
                 }
                 crate::Effect::Joined => self.on_joined(effects),
                 crate::Effect::Lost => self.on_lost(effects),
-                crate::Effect::Given { from, upto, to } => effects.push(Effect::Given { from, upto, to }),
+                crate::Effect::Given { from, upto, to } => {
+                    effects.push(Effect::Given { from, upto, to: self.book.resolve(to) });
+                }
                 _ => {}
             }
         }

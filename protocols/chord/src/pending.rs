@@ -12,7 +12,7 @@ use crate::message::Token;
 
 /// Why a node queries another for its predecessor and successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reason<A = NodeId> {
+pub enum Reason {
     /// Join: this node wants to enter the ring right after the queried node.
     Join,
     /// Stabilisation: the queried node is this node's first successor.
@@ -21,7 +21,7 @@ pub enum Reason<A = NodeId> {
     Nearer,
     /// Rectification (correcting the predecessor): the given peer claims to be this node's predecessor, and
     /// the query checks whether the current predecessor is alive.
-    Rectify(Peer<A>),
+    Rectify(Peer),
     /// The queried node sent a `Notify` after it had announced its departure. The query checks whether it has
     /// rejoined, or whether the `Notify` was only delayed.
     Returned,
@@ -29,9 +29,9 @@ pub enum Reason<A = NodeId> {
 
 /// A query without an answer yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Exchange<A> {
-    pub reason: Reason<A>,
-    pub to: Peer<A>,
+pub(crate) struct Exchange {
+    pub reason: Reason,
+    pub to: Peer,
     pub token: Token,
     pub tries: u32,
     pub deadline: u64,
@@ -50,22 +50,22 @@ pub(crate) enum Purpose {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Lookup<A> {
+pub(crate) struct Lookup {
     pub purpose: Purpose,
     pub key: Id,
     pub manner: Manner,
     /// The node queried last; `None` for a recursive lookup.
-    pub asked: Option<Peer<A>>,
+    pub asked: Option<Peer>,
     /// The nodes to query next, sorted so that the node nearest to the key comes last.
-    pub candidates: Vec<Peer<A>>,
+    pub candidates: Vec<Peer>,
     /// Nodes that have been queried.
-    pub asked_nodes: BTreeSet<A>,
+    pub asked_nodes: BTreeSet<NodeId>,
     pub hops: u32,
     pub timeouts: u32,
     pub deadline: u64,
 }
 
-impl<A: Copy + Ord> Lookup<A> {
+impl Lookup {
     pub fn new(purpose: Purpose, key: Id, manner: Manner) -> Self {
         let (candidates, asked_nodes) = (Vec::new(), BTreeSet::new());
         Lookup {
@@ -82,7 +82,7 @@ impl<A: Copy + Ord> Lookup<A> {
     }
 
     /// Adds `peers` to the candidates, except those that are already listed or were already queried.
-    pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer<A>>) {
+    pub fn add_candidates(&mut self, peers: impl IntoIterator<Item = Peer>) {
         for peer in peers {
             if !self.asked_nodes.contains(&peer.node) && !self.candidates.contains(&peer) {
                 self.candidates.push(peer);

@@ -22,6 +22,8 @@
 
 use alloc::vec::Vec;
 
+use quorate_protocol::NodeId;
+
 use crate::contract::{Effect, Effects, Refusal};
 use crate::core::{Chord, Phase, send};
 use crate::id::{Id, Peer, successors};
@@ -29,8 +31,8 @@ use crate::message::{Message, Token};
 use crate::pending::{Exchange, Reason};
 use crate::rules::Rules;
 
-impl<R: Rules, A: Copy + Ord> Chord<R, A> {
-    pub(crate) fn query(&mut self, to: Peer<A>, reason: Reason<A>, effects: &mut Effects<A>) {
+impl<R: Rules> Chord<R> {
+    pub(crate) fn query(&mut self, to: Peer, reason: Reason, effects: &mut Effects) {
         let token = self.token();
         let deadline = self.now + u64::from(self.config.timeout_ticks);
         self.exchange = Some(Exchange { reason, to, token, tries: 1, deadline });
@@ -39,13 +41,13 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Removes and returns the pending query, if it has this token (request id) and waits for an answer from
     /// `from`.
-    fn take_exchange(&mut self, from: A, token: Token) -> Option<Exchange<A>> {
+    fn take_exchange(&mut self, from: NodeId, token: Token) -> Option<Exchange> {
         self.exchange.take_if(|exchange| exchange.token == token && exchange.to.node == from)
     }
 
     /// Handles the timeout of the pending query for a node's predecessor and successors: repeats the query,
     /// or considers the receiver dead.
-    pub(crate) fn expire_exchange(&mut self, effects: &mut Effects<A>) {
+    pub(crate) fn expire_exchange(&mut self, effects: &mut Effects) {
         let Some(exchange) = self.exchange.as_mut().filter(|exchange| exchange.deadline <= self.now) else {
             return;
         };
@@ -58,14 +60,14 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    pub(crate) fn on_exchange_absent(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
+    pub(crate) fn on_exchange_absent(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
         if let Some(exchange) = self.take_exchange(from, token) {
             self.on_unreachable(exchange, effects);
         }
     }
 
     /// Once no query is pending any more, handles a `Notify` that was deferred during the query.
-    fn finish_exchange(&mut self, effects: &mut Effects<A>) {
+    fn finish_exchange(&mut self, effects: &mut Effects) {
         if self.exchange.is_none()
             && self.phase == Phase::Member
             && let Some(peer) = self.notified.take()
@@ -75,7 +77,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Starts a round of stabilisation, which updates the successor list by querying the first successor.
-    pub(crate) fn stabilise(&mut self, effects: &mut Effects<A>) {
+    pub(crate) fn stabilise(&mut self, effects: &mut Effects) {
         if self.phase != Phase::Member || self.exchange.is_some() {
             return;
         }
@@ -91,12 +93,12 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     /// Handles the answer to a query for a node's predecessor and successors.
     pub(crate) fn on_state(
         &mut self,
-        from: A,
+        from: NodeId,
         token: Token,
-        own: Peer<A>,
-        predecessor: Option<Peer<A>>,
-        list: Vec<Peer<A>>,
-        effects: &mut Effects<A>,
+        own: Peer,
+        predecessor: Option<Peer>,
+        list: Vec<Peer>,
+        effects: &mut Effects,
     ) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         if own != exchange.to {
@@ -118,10 +120,10 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     fn on_successor_state(
         &mut self,
-        head: Peer<A>,
-        predecessor: Option<Peer<A>>,
-        list: Vec<Peer<A>>,
-        effects: &mut Effects<A>,
+        head: Peer,
+        predecessor: Option<Peer>,
+        list: Vec<Peer>,
+        effects: &mut Effects,
     ) {
         self.set_first_successor(head, &list);
         let own = self.config.own;
@@ -137,14 +139,14 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Rebuilds the successor list: first `head`, which has answered a query, then the successors of `head`.
-    fn set_first_successor(&mut self, head: Peer<A>, list: &[Peer<A>]) {
+    fn set_first_successor(&mut self, head: Peer, list: &[Peer]) {
         let peers = core::iter::once(head).chain(list.iter().copied());
         self.successors = successors(self.config.own.id, peers, self.config.successors);
         self.alone = false;
     }
 
     /// Handles `Busy`: the queried node is alive, but awaits the answer to a query of its own.
-    pub(crate) fn on_busy(&mut self, from: A, token: Token, effects: &mut Effects<A>) {
+    pub(crate) fn on_busy(&mut self, from: NodeId, token: Token, effects: &mut Effects) {
         let Some(exchange) = self.take_exchange(from, token) else { return };
         match exchange.reason {
             Reason::Join => {
@@ -160,13 +162,13 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Handles a node that had left the ring and has rejoined: its `Notify` is now processed like any other.
-    fn on_returned(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
+    fn on_returned(&mut self, peer: Peer, effects: &mut Effects) {
         self.departed = None;
         self.rectify(peer, effects);
     }
 
     /// Handles a queried node that does not answer, or is not a member of the ring.
-    fn on_unreachable(&mut self, exchange: Exchange<A>, effects: &mut Effects<A>) {
+    fn on_unreachable(&mut self, exchange: Exchange, effects: &mut Effects) {
         self.fingers.forget(exchange.to);
         match exchange.reason {
             Reason::Join => return self.join_failed(Refusal::NoAnswer, effects),
@@ -191,7 +193,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Handles `Notify`: `peer` considers this node its successor, and so may be this node's predecessor.
-    pub(crate) fn on_notify(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
+    pub(crate) fn on_notify(&mut self, peer: Peer, effects: &mut Effects) {
         if self.exchange.is_some() {
             self.notified = Some(peer);
         } else {
@@ -199,7 +201,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         }
     }
 
-    fn rectify(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
+    fn rectify(&mut self, peer: Peer, effects: &mut Effects) {
         let own = self.config.own;
         match self.predecessor {
             _ if peer.id == own.id => {}
@@ -213,7 +215,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
     }
 
     /// Changes the predecessor, and with it the keys that this node is responsible for.
-    fn set_predecessor(&mut self, peer: Peer<A>, effects: &mut Effects<A>) {
+    fn set_predecessor(&mut self, peer: Peer, effects: &mut Effects) {
         let own = self.config.own.id;
         match self.predecessor {
             None if self.alone => effects.push(Effect::Given { from: own, upto: peer.id, to: peer }),
@@ -232,12 +234,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Continues a join after the lookup of this node's own identifier has found its position, between
     /// `predecessor` and `successor`.
-    pub(crate) fn on_place_found(
-        &mut self,
-        predecessor: Peer<A>,
-        successor: Peer<A>,
-        effects: &mut Effects<A>,
-    ) {
+    pub(crate) fn on_place_found(&mut self, predecessor: Peer, successor: Peer, effects: &mut Effects) {
         let own = self.config.own;
         if self.phase != Phase::Joining {
             return;
@@ -258,14 +255,14 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Continues a join once `member` has answered with its successor list: joins right after `member`, or
     /// queries a node in that list that is nearer to this node.
-    fn on_join_state(&mut self, member: Peer<A>, list: Vec<Peer<A>>, effects: &mut Effects<A>) {
+    fn on_join_state(&mut self, member: Peer, list: Vec<Peer>, effects: &mut Effects) {
         let own = self.config.own;
         let head = list.first().map_or(member, |head| *head);
         if head.id == own.id {
             return self.join_failed(Refusal::Taken, effects);
         }
         if !own.id.between(member.id, head.id) {
-            let before_own = |peer: &&Peer<A>| peer.id.between(member.id, own.id);
+            let before_own = |peer: &&Peer| peer.id.between(member.id, own.id);
             return match list.iter().rev().find(before_own) {
                 Some(nearer) => self.query(*nearer, Reason::Join, effects),
                 None => self.join_failed(Refusal::NoAnswer, effects),
@@ -278,20 +275,20 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
         effects.push(Effect::Gained { from: member.id, upto: own.id, at: Some(head) });
     }
 
-    fn become_member(&mut self, effects: &mut Effects<A>) {
+    fn become_member(&mut self, effects: &mut Effects) {
         self.phase = Phase::Member;
         effects.push(Effect::Joined);
         // No node points to this one yet. Stabilise at once, so that its successor learns of it.
         self.stabilise(effects);
     }
 
-    pub(crate) fn join_failed(&mut self, why: Refusal, effects: &mut Effects<A>) {
+    pub(crate) fn join_failed(&mut self, why: Refusal, effects: &mut Effects) {
         self.end_membership(Phase::Outside, effects);
         effects.push(Effect::JoinFailed(why));
     }
 
     /// Notifies the neighbours, hands over the keys, and leaves.
-    pub(crate) fn leave(&mut self, effects: &mut Effects<A>) {
+    pub(crate) fn leave(&mut self, effects: &mut Effects) {
         let own = self.config.own;
         if self.phase == Phase::Member {
             if let Some(head) = self.successors.first() {
@@ -310,7 +307,7 @@ impl<R: Rules, A: Copy + Ord> Chord<R, A> {
 
     /// Handles the departure of a neighbour. `list` is the neighbour's last successor list. This node acts as
     /// if the neighbour had answered a query with that list and then died.
-    pub(crate) fn on_leaving(&mut self, peer: Peer<A>, list: &[Peer<A>], effects: &mut Effects<A>) {
+    pub(crate) fn on_leaving(&mut self, peer: Peer, list: &[Peer], effects: &mut Effects) {
         if self.phase != Phase::Member {
             return;
         }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use quorate_chord::overlay::{Effect, Event, Message, Overlay};
-use quorate_chord::{Corrected, Id, LookupId, Peer, Rules};
+use quorate_chord::overlay::{Effect, Event, Message, Overlay, Peer};
+use quorate_chord::{Corrected, Id, LookupId, Rules};
 use quorate_protocol::Random;
 
 const TICK_MS: usize = 100;
@@ -76,7 +76,7 @@ impl<R: Rules> Network<R> {
         network
     }
 
-    fn peer(&mut self, at: usize) -> Peer<SocketAddr> {
+    fn peer(&mut self, at: usize) -> Peer {
         Peer { id: Id(self.random.next_u64()), node: address(at) }
     }
 

@@ -6,6 +6,7 @@ use core::net::{IpAddr, SocketAddr};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
+use super::addresses::AddressBook;
 use super::{Peer, SUCCESSORS};
 use crate::{Id, Message as Core, Token};
 
@@ -94,30 +95,42 @@ pub enum Standing {
 
 impl Message {
     /// Returns `None` for the messages of the core's lookups, which an overlay never starts.
-    pub(super) fn from_core(message: Core<SocketAddr>) -> Option<Self> {
+    pub(super) fn from_core(message: Core, book: &AddressBook) -> Option<Self> {
+        let resolve = |peer| book.resolve(peer);
         Some(match message {
             Core::Query { token } => Self::Query { token },
-            Core::State { token, own, predecessor, successors } => {
-                Self::State { token, own, predecessor, successors }
-            }
+            Core::State { token, own, predecessor, successors } => Self::State {
+                token,
+                own: resolve(own),
+                predecessor: predecessor.map(resolve),
+                successors: successors.into_iter().map(resolve).collect(),
+            },
             Core::Busy { token } => Self::Busy { token },
             Core::Absent { token } => Self::Absent { token },
-            Core::Notify { own } => Self::Notify { own },
-            Core::Leaving { own, successors } => Self::Leaving { own, successors },
+            Core::Notify { own } => Self::Notify { own: resolve(own) },
+            Core::Leaving { own, successors } => {
+                Self::Leaving { own: resolve(own), successors: successors.into_iter().map(resolve).collect() }
+            }
             _ => return None,
         })
     }
 
-    pub(super) fn into_core(self) -> Option<Core<SocketAddr>> {
+    pub(super) fn into_core(self, book: &mut AddressBook) -> Option<Core> {
+        let mut intern = |peer| book.intern(peer);
         Some(match self {
             Self::Query { token } => Core::Query { token },
-            Self::State { token, own, predecessor, successors } => {
-                Core::State { token, own, predecessor, successors }
-            }
+            Self::State { token, own, predecessor, successors } => Core::State {
+                token,
+                own: intern(own),
+                predecessor: predecessor.map(&mut intern),
+                successors: successors.into_iter().map(intern).collect(),
+            },
             Self::Busy { token } => Core::Busy { token },
             Self::Absent { token } => Core::Absent { token },
-            Self::Notify { own } => Core::Notify { own },
-            Self::Leaving { own, successors } => Core::Leaving { own, successors },
+            Self::Notify { own } => Core::Notify { own: intern(own) },
+            Self::Leaving { own, successors } => {
+                Core::Leaving { own: intern(own), successors: successors.into_iter().map(intern).collect() }
+            }
             _ => return None,
         })
     }

@@ -117,7 +117,7 @@ impl<R: Rules> Overlay<R> {
         let mut peers = Vec::new();
         if self.successors().first().is_some_and(|head| head.id.between(own, key)) {
             peers.extend_from_slice(self.successors());
-            peers.extend(self.core.fingers.peers());
+            peers.extend(self.core.fingers.peers().map(|peer| self.book.resolve(peer)));
             peers.retain(|peer| peer.id.between(own, key));
             peers.sort_unstable_by_key(|peer| gap(*peer, key));
             peers.dedup();
@@ -187,7 +187,7 @@ impl<R: Rules> Overlay<R> {
         let Some(search) = self.searches.get_mut(&token) else { return };
         let Some(asked) = search.take_awaited(from.node) else { return };
         if asked != from {
-            self.core.fingers.forget(asked);
+            self.book.forget_finger(&mut self.core, asked);
         }
         let is_predecessor = closer.is_empty();
         let is_progress =
@@ -214,7 +214,7 @@ impl<R: Rules> Overlay<R> {
     pub(super) fn on_search_absent(&mut self, from: SocketAddr, token: Token, effects: &mut Vec<Effect>) {
         let Some(search) = self.searches.get_mut(&token) else { return };
         let Some(asked) = search.take_awaited(from) else { return };
-        self.core.fingers.forget(asked);
+        self.book.forget_finger(&mut self.core, asked);
         search.ask_next(token, effects);
         if search.awaited.is_empty() {
             self.end_search(token, effects);
@@ -236,7 +236,7 @@ impl<R: Rules> Overlay<R> {
             }
             // The request may have been lost, so the most promising node is asked again.
             if let Some(peer) = search.awaited.iter().min_by_key(|peer| gap(**peer, search.key)) {
-                self.core.fingers.forget(*peer);
+                self.book.forget_finger(&mut self.core, *peer);
                 send(effects, peer.node, Message::Find { token, key: search.key });
             }
             for _ in 0..WIDTH {
@@ -269,7 +269,9 @@ impl<R: Rules> Overlay<R> {
             (Goal::Caller(lookup), _) => {
                 effects.push(Effect::Found { lookup, after, nodes, hops: search.hops })
             }
-            (Goal::Finger(number), _) => self.core.fingers.set(self.core.own().id, number, nodes[0]),
+            (Goal::Finger(number), _) => {
+                self.core.fingers.set(self.core.own().id, number, self.book.intern(nodes[0]))
+            }
             (Goal::Join, Some(predecessor)) => self.join_between(predecessor, nodes[0], effects),
             (Goal::Merge, Some(predecessor)) => self.merge_between(predecessor, nodes[0], effects),
             (Goal::Join | Goal::Merge, None) => {}

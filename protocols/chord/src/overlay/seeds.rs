@@ -12,6 +12,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use super::addresses::AddressBook;
 use super::search::Goal;
 use super::upkeep::Upkeep;
 use super::{Effect, Message, Overlay, Peer, Standing, send};
@@ -50,23 +51,24 @@ pub(super) struct Seeds {
 }
 
 impl Seeds {
-    pub fn new<R: Rules>(core: &mut Chord<R, SocketAddr>) -> Self {
+    pub fn new<R: Rules>(core: &mut Chord<R>, book: &AddressBook) -> Self {
         let mut seeds =
             Seeds { pause: MAX_PAUSE_TICKS, found_at: core.now + FOUNDING_TICKS, ..Seeds::default() };
         if core.phase == Phase::Member {
             seeds.greet_at = core.next_due(MAX_PAUSE_TICKS);
-            seeds.remember(core);
+            seeds.remember(core, book);
         }
         seeds
     }
 
-    pub fn remember<R>(&mut self, core: &Chord<R, SocketAddr>) {
+    pub fn remember<R>(&mut self, core: &Chord<R>, book: &AddressBook) {
         for peer in core.successors.iter().copied().chain(core.fingers.peers()).chain(core.predecessor) {
-            if !self.acquaintances.contains(&peer.node) {
+            let address = book.address(peer.node);
+            if !self.acquaintances.contains(&address) {
                 if self.acquaintances.len() == ACQUAINTANCES {
                     self.acquaintances.pop_front();
                 }
-                self.acquaintances.push_back(peer.node);
+                self.acquaintances.push_back(address);
             }
         }
     }
@@ -83,7 +85,7 @@ impl<R: Rules> Overlay<R> {
         }
         let knows_nobody = self.seeds.addresses.is_empty() && self.seeds.acquaintances.is_empty();
         if knows_nobody && self.is_idle_outside() {
-            self.found(effects);
+            self.found_ring(effects);
         }
     }
 
@@ -117,7 +119,7 @@ impl<R: Rules> Overlay<R> {
         } else if let Some(sponsor) = self.seeds.sponsor.take() {
             self.approach(sponsor, effects);
         } else if now >= self.seeds.found_at {
-            self.found(effects);
+            self.found_ring(effects);
         } else if now >= self.seeds.greet_at {
             self.seeds.greet_at = now + self.timeout();
             self.greet(effects);
@@ -219,6 +221,8 @@ impl<R: Rules> Overlay<R> {
     pub(super) fn join_between(&mut self, predecessor: Peer, successor: Peer, effects: &mut Vec<Effect>) {
         self.seeds.sponsor = Some(predecessor);
         self.core.phase = Phase::Joining;
+        let predecessor = self.book.intern(predecessor);
+        let successor = self.book.intern(successor);
         self.drive(effects, &mut |core, out| core.on_place_found(predecessor, successor, out));
     }
 
@@ -231,7 +235,7 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    fn found(&mut self, effects: &mut Vec<Effect>) {
+    fn found_ring(&mut self, effects: &mut Vec<Effect>) {
         self.core.phase = Phase::Member;
         self.core.alone = true;
         self.on_joined(effects);
@@ -242,7 +246,7 @@ impl<R: Rules> Overlay<R> {
         self.seeds.founder = None;
         self.seeds.pause = MIN_PAUSE_TICKS;
         self.seeds.greet_at = self.core.next_due(MIN_PAUSE_TICKS);
-        self.seeds.remember(&self.core);
+        self.seeds.remember(&self.core, &self.book);
         effects.push(Effect::Joined);
     }
 

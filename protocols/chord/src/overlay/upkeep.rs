@@ -108,6 +108,7 @@ impl<R: Rules> Overlay<R> {
             return;
         }
         if let Some(stranger) = self.upkeep.stranger.take().filter(|peer| self.is_next(*peer)) {
+            let stranger = self.book.intern(stranger);
             self.drive(effects, &mut |core, out| core.query(stranger, Reason::Nearer, out));
         } else if core::mem::take(&mut self.upkeep.is_stale) {
             self.drive(effects, &mut Chord::stabilise);
@@ -117,9 +118,9 @@ impl<R: Rules> Overlay<R> {
     pub(super) fn tick_upkeep(&mut self, effects: &mut Vec<Effect>) {
         self.upkeep.admitted.take_if(|(_, until)| *until <= self.core.now);
         self.call_roll(effects);
-        if self.is_free() && self.upkeep.announced != self.core.successors {
-            self.upkeep.announced.clone_from(&self.core.successors);
-            self.seeds.remember(&self.core);
+        if self.is_free() && self.upkeep.announced != self.successors {
+            self.upkeep.announced.clone_from(&self.successors);
+            self.seeds.remember(&self.core, &self.book);
             if let Some(predecessor) = self.predecessor() {
                 send(effects, predecessor.node, Message::Changed);
             }
@@ -130,9 +131,9 @@ impl<R: Rules> Overlay<R> {
         if let Some(exchange) = &self.core.exchange
             && exchange.reason == Reason::Successor
             && exchange.tries > 2
-            && !self.upkeep.silent.contains(&exchange.to)
+            && !self.upkeep.silent.contains(&self.book.resolve(exchange.to))
         {
-            self.upkeep.silent.clone_from(&self.core.successors);
+            self.upkeep.silent.clone_from(&self.successors);
             self.upkeep.called_at = self.core.now;
         }
         let patience = self.timeout() * u64::from(self.core.config.tries);
@@ -146,9 +147,10 @@ impl<R: Rules> Overlay<R> {
         } else if age - patience < patience {
             // The silent nodes have had all their tries. For a while, the core need not wait for them.
             while let Some(exchange) = &self.core.exchange
-                && self.upkeep.silent.contains(&exchange.to)
+                && self.upkeep.silent.contains(&self.book.resolve(exchange.to))
             {
-                self.deliver(exchange.to.node, Message::Absent { token: exchange.token }, effects);
+                let from = self.book.address(exchange.to.node);
+                self.deliver(from, Message::Absent { token: exchange.token }, effects);
             }
         } else {
             self.upkeep.silent.clear();

@@ -5,9 +5,9 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 use crate::common::subject::socket_peer as peer;
 use quorate_chord::overlay::{
-    Effect, Event, MAX_MESSAGE_BYTES, Message, Overlay, Owners, SUCCESSORS, Standing,
+    Effect, Event, MAX_MESSAGE_BYTES, Message, Overlay, Owners, Peer, SUCCESSORS, Standing,
 };
-use quorate_chord::{Id, LookupId, Peer, Token};
+use quorate_chord::{Chord, Config, Id, LookupId, Token};
 use quorate_golden::encodings::{self, Form, variant};
 use quorate_protocol::Random;
 use quorate_protocol::codec::{Reader, Writer};
@@ -65,7 +65,24 @@ fn a_node_that_has_left_ends_its_lookups_and_stays_away() {
     assert_eq!(ticks(&mut node, 1_000), []);
 }
 
-fn messages(token: Token, own: Peer<SocketAddr>, list: &[Peer<SocketAddr>]) -> Vec<Message> {
+#[test]
+fn a_member_of_a_finished_ring_knows_the_same_nodes_as_a_core() {
+    let known = |core: &Chord| {
+        let view = core.view();
+        let peers = core.fingers().chain([view.predecessor]).chain(view.successors.into_iter().map(Some));
+        Vec::from_iter(peers.map(|peer| peer.map(|peer| peer.id)))
+    };
+    for count in [1, 2, 17, 18, 19, 200] {
+        let members = Vec::from_iter((1..=count).map(|at| peer(u64::MAX / count * at)));
+        let plain = Vec::from_iter(members.iter().map(|peer| crate::common::peer(peer.id.0)));
+        for (own, same) in members.iter().zip(&plain) {
+            let core = Chord::among(Config::new(*same, SUCCESSORS), &plain, 1);
+            assert_eq!(known(Overlay::among(*own, &members, 1).core()), known(&core));
+        }
+    }
+}
+
+fn messages(token: Token, own: Peer, list: &[Peer]) -> Vec<Message> {
     let id = own.id;
     let other = list.first().copied();
     vec![

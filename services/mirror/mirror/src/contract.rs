@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 
-use quorate_chord::{Id, Peer};
+use quorate_chord::Id;
+use quorate_chord::overlay::Peer;
 
 use crate::message::Message;
 use crate::piece::{Digest, File, Piece};
@@ -21,7 +22,7 @@ pub const MAX_VALUE_BYTES: u64 = 1 << 30;
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// The node's address, and an identifier that is random at each start.
-    pub own: Peer<SocketAddr>,
+    pub own: Peer,
     /// The limit for cached pieces, including those that are arriving.
     pub max_bytes: u64,
 }
@@ -244,10 +245,10 @@ pub enum Outcome {
 /// What `quorate mirror status` shows of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    pub own: Peer<SocketAddr>,
+    pub own: Peer,
     pub is_member: bool,
-    pub predecessor: Option<Peer<SocketAddr>>,
-    pub successors: Vec<Peer<SocketAddr>>,
+    pub predecessor: Option<Peer>,
+    pub successors: Vec<Peer>,
     pub cached_bytes: u64,
     pub cached_pieces: usize,
     pub records: usize,

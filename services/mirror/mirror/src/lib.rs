@@ -54,5 +54,6 @@ pub use contract::*;
 pub use message::{MAX_MESSAGE_BYTES, Message, Reason, Stance};
 pub use mirror::Mirror;
 pub use piece::*;
-pub use quorate_chord::{Id, Peer};
+pub use quorate_chord::Id;
+pub use quorate_chord::overlay::Peer;
 pub use rules::{Correct, Rules};

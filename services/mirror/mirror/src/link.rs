@@ -19,7 +19,7 @@ pub const ANNOUNCE_MS: u64 = 300_000;
 const FORGET_MS: u64 = 60_000;
 const MAX_WATCHED: usize = 4096;
 
-pub type Member = Peer<SocketAddr>;
+pub type Member = Peer;
 
 /// Who needs a piece.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

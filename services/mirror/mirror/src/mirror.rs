@@ -1,7 +1,6 @@
 //! A node together with its part of the ring.
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use quorate_chord::LookupId;
 use quorate_chord::overlay::{self, Overlay};
@@ -18,7 +17,7 @@ const MAX_GAP_MS: u64 = 5 * TICK_MS;
 pub struct Mirror<R: Rules = Correct> {
     ring: Overlay<R>,
     node: Node,
-    predecessor: Option<Peer<SocketAddr>>,
+    predecessor: Option<Peer>,
     last_ms: u64,
 }
 
@@ -29,7 +28,7 @@ impl<R: Rules> Mirror<R> {
     }
 
     /// Creates a member of a finished ring, whose members are sorted by identifier.
-    pub fn among(config: Config, sorted: &[Peer<SocketAddr>], seed: u64) -> Self {
+    pub fn among(config: Config, sorted: &[Peer], seed: u64) -> Self {
         Self::on(Overlay::among(config.own, sorted, seed), config, seed)
     }
 

@@ -96,8 +96,8 @@ impl<R: Rules + Clone> Subject for Chord<R> {
 }
 
 /// Returns a peer whose port equals its identifier.
-pub fn socket_peer(id: u64) -> Peer<SocketAddr> {
-    Peer { id: Id(id), node: SocketAddr::from(([127, 0, 0, 1], id as u16)) }
+pub fn socket_peer(id: u64) -> overlay::Peer {
+    overlay::Peer { id: Id(id), node: SocketAddr::from(([127, 0, 0, 1], id as u16)) }
 }
 
 impl<R: Rules + Clone> Subject for Overlay<R> {
@@ -105,17 +105,14 @@ impl<R: Rules + Clone> Subject for Overlay<R> {
     const IS_PROMPT: bool = true;
 
     fn create(config: Config, members: &[Peer], seed: u64) -> Self {
-        let config =
-            Config { stabilise_ticks: 0, ..Config::new(socket_peer(config.own.id.0), config.successors) };
+        let settings = |own| Config { stabilise_ticks: 0, ..Config::new(own, config.successors) };
         let members: Vec<_> = members.iter().map(|peer| socket_peer(peer.id.0)).collect();
-        let core =
-            if members.is_empty() { Chord::new(config, seed) } else { Chord::among(config, &members, seed) };
-        Overlay::around(core)
+        Overlay::with_config(socket_peer(config.own.id.0), &members, seed, &settings)
     }
 
     fn take(&mut self, input: Input<Self::Message>) -> Sent<Self::Message> {
         use overlay::{Effect, Event, Message};
-        let receive = |from: Peer<SocketAddr>, message| Event::Receive { from: from.node, message };
+        let receive = |from: overlay::Peer, message| Event::Receive { from: from.node, message };
         let event = match (input, self.core().view().asking) {
             (Input::Receive(from, message), _) => receive(socket_peer(from.0), message),
             (Input::Join(through), _) => {
@@ -124,7 +121,9 @@ impl<R: Rules + Clone> Subject for Overlay<R> {
             }
             (Input::Stabilise, _) => receive(self.own(), Message::Changed),
             // The core treats `Absent` like the last timeout. Ticks would start greetings and lookups.
-            (Input::Expire, Some((_, asked, token))) => receive(asked, Message::Absent { token }),
+            (Input::Expire, Some((_, asked, token))) => {
+                receive(socket_peer(asked.id.0), Message::Absent { token })
+            }
             (Input::Expire, None) => {
                 (0..10).for_each(|_| self.step(Event::Tick, &mut Vec::new()));
                 assert_eq!(Overlay::admitted(self), None);
@@ -143,13 +142,10 @@ impl<R: Rules + Clone> Subject for Overlay<R> {
 
     fn view(&self) -> View {
         let view = self.core().view();
-        let plain = |peer: Peer<SocketAddr>| super::peer(peer.id.0);
+        let plain = |peer: Peer| super::peer(peer.id.0);
         let reason = |reason| match reason {
-            Reason::Join => Reason::Join,
-            Reason::Successor => Reason::Successor,
-            Reason::Nearer => Reason::Nearer,
             Reason::Rectify(peer) => Reason::Rectify(plain(peer)),
-            Reason::Returned => Reason::Returned,
+            other => other,
         };
         View {
             own: plain(view.own),

@@ -1,7 +1,6 @@
 //! The pages that every port serves about the mirror itself, and the client for one of them.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ pub(super) async fn serve(node: &Node, page: &str, reply: &mut Reply) -> Result<
 fn status(node: &Node) -> Value {
     let status = node.status();
     let counters = &node.counters;
-    let peer = |peer: &Peer<SocketAddr>| json!({"id": format!("{:016x}", peer.id.0), "address": peer.node.to_string()});
+    let peer = |peer: &Peer| json!({"id": format!("{:016x}", peer.id.0), "address": peer.node.to_string()});
     let mut ring = peer(&status.own);
     ring["member"] = status.is_member.into();
     ring["predecessor"] = status.predecessor.as_ref().map(peer).into();
