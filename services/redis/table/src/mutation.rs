@@ -271,7 +271,7 @@ impl BatchWriter {
 }
 
 /// Decodes mutations.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BatchReader<'a> {
     input: &'a [u8],
     last_key: Option<(Db, &'a [u8])>,

@@ -43,6 +43,12 @@ impl Segment {
         self.start + self.width()
     }
 
+    /// Reads the start of every record, in a loop so short that the processor's cache misses overlap.
+    pub fn prefetch(&self) {
+        let first = |record: &Record| if let Record::Packed(bytes) = record { bytes[0] } else { 0 };
+        core::hint::black_box(self.records.iter().fold(0, |all, record| all ^ first(record)));
+    }
+
     fn add(&mut self, hash: u64, record: Record, seed: Seed) {
         self.records.insert_unique(spread(hash), record, |record| spread(seed.hash(record.key())));
     }
@@ -138,6 +144,7 @@ impl Slots {
         if len < segment.records.capacity() || len < SPLIT_AT / 2 || segment.depth == MAX_DEPTH {
             return;
         }
+        segment.prefetch();
         let records = core::mem::replace(&mut segment.records, HashTable::with_capacity(SPLIT_AT));
         if len >= SPLIT_AT {
             segment.depth += 1;

@@ -3,7 +3,7 @@
 use quorate_protocol::codec::Malformed;
 
 use super::write::Role;
-use crate::{BatchReader, Mutation, SYSTEM, Table};
+use crate::{BatchReader, Mutation, PREFETCHED_KEYS, SYSTEM, Table};
 
 impl Table {
     /// Returns an empty table that applies copies. Replay starts with the first batch of a rewrite.
@@ -32,7 +32,9 @@ impl Table {
     /// Fails at the first malformed mutation. Those before it stay applied.
     pub fn replay(&mut self, batch: &[u8]) -> Result<(), Malformed> {
         let mut reader = BatchReader::new(batch);
+        let mut prefetched = 0usize;
         while let Some(mutation) = reader.read()? {
+            prefetched = prefetched.checked_sub(1).unwrap_or_else(|| self.prefetch_edits(reader.clone()));
             self.has_system_changed |= self.loading
                 || matches!(mutation, Mutation::Edit { db: SYSTEM, .. } | Mutation::Flush(SYSTEM));
             match (mutation, &mut self.held) {
@@ -50,6 +52,22 @@ impl Table {
             }
         }
         Ok(())
+    }
+
+    /// Prefetches the keys of the next edits of one database, and returns their number.
+    fn prefetch_edits(&self, mut reader: BatchReader<'_>) -> usize {
+        let mut keys = [&[][..]; PREFETCHED_KEYS];
+        let mut count = 0;
+        let mut first_db = None;
+        while count < PREFETCHED_KEYS
+            && let Ok(Some(Mutation::Edit { db, key, .. })) = reader.read()
+            && *first_db.get_or_insert(db) == db
+        {
+            keys[count] = key;
+            count += 1;
+        }
+        first_db.inspect(|db| self.prefetch(*db, &keys[..count]));
+        count
     }
 
     fn load(&mut self, copies: &[u8], unfinished: bool) -> Result<(), Malformed> {

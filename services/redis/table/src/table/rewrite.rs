@@ -53,6 +53,7 @@ impl Database {
                 *cursor = CURSOR_END;
                 break;
             };
+            segment.prefetch();
             for record in &mut segment.records {
                 let hash = seed.hash(record.key());
                 if cursor_of(hash) >= *cursor {
