@@ -21,6 +21,7 @@ work      Prints each job that it runs.
 
 import argparse
 import contextlib
+import functools
 import itertools
 import json
 import pathlib
@@ -153,11 +154,16 @@ class Client:
     """A producer or a worker, with the jobs that it has printed."""
 
     def __init__(self, stack: contextlib.ExitStack, cache: Cache, relay: Relay, queue: str, role: str) -> None:
-        with (cache.folder / f"{role}.log").open("ab") as log:
-            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log, "bufsize": 0}
-            self.process = stack.enter_context(started(queue, [role], relay.url, "jobs", **pipes))
+        self.stack = stack
+        self.log = stack.enter_context((cache.folder / f"{role}.log").open("ab"))
+        self.program = functools.partial(started, queue, [role], relay.url, "jobs")
         self.jobs: list[int] = []
         self.sent = 0
+        self.start()
+
+    def start(self) -> None:
+        program = self.program(stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log, bufsize=0)
+        self.process = self.stack.enter_context(program)
         threading.Thread(target=self.read, daemon=True).start()
 
     def read(self) -> None:
@@ -206,6 +212,10 @@ class Trial:
         """Sends single jobs until the worker runs one, so that the next fault finds it connected."""
         before = len(self.worker.jobs)
         for _ in range(2 * STEP_SECONDS):
+            # Celery's worker can crash in Kombu while it reconnects. A supervisor would start it again.
+            if self.queue == "celery" and self.worker.process.poll() is not None:
+                self.report("the worker has crashed, and is started again")
+                self.worker.start()
             self.producer.send_until(self.producer.sent + 1)
             time.sleep(0.5)
             if len(self.worker.jobs) > before:
