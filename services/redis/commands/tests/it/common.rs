@@ -1,8 +1,4 @@
 //! Drives an [`Engine`] as a cache and its connections do, and replays its mutations into other tables.
-#![allow(
-    dead_code,
-    reason = "the driver offers all that a connection can do, whether a test needs it or not"
-)]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -12,8 +12,10 @@
 mod acl;
 mod canonical;
 mod compare;
+mod conversations;
 mod draw;
 mod exceptions;
+mod excuse_limits;
 mod frames;
 mod grammar;
 mod hyperloglogs;
@@ -28,7 +30,7 @@ mod values;
 
 use quorate_resp::Frame;
 
-use self::exceptions::{Excuse, valkey_has_changed};
+use self::exceptions::{Excuse, not_drawn, valkey_has_changed};
 use self::grammar::Grammar;
 use self::request::Request;
 use self::search::{Options, search};
@@ -80,6 +82,25 @@ fn every_command_of_redis_is_served_or_refused_by_name() {
         });
     }
     assert!(names.is_empty(), "unknown: {names:?}");
+}
+
+#[test]
+fn every_served_command_is_drawn_or_listed_with_a_reason() {
+    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let grammars = Grammar::read_all(&mut oracle);
+    let mut served: Vec<_> = quorate_commands::commands()
+        .flat_map(|command| command.subcommands().iter().chain([command]))
+        .filter(|command| command.subcommands().is_empty() && command.refusal().is_none())
+        .map(|command| command.name)
+        .collect();
+    println!("{} commands and subcommands are served", served.len());
+    served.retain(|name| !grammars.iter().any(|it| it.name == *name && exceptions::is_drawn(it)));
+    for listed in not_drawn() {
+        let before = served.len();
+        served.retain(|name| *name != listed && name.split('|').next() != Some(listed));
+        assert!(served.len() < before, "{listed} is listed, but not served");
+    }
+    assert!(served.is_empty(), "neither drawn nor listed: {served:?}");
 }
 
 /// An engine with one wrong reply, and one wrong effect that no reply shows.

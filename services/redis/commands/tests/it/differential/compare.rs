@@ -8,7 +8,7 @@ use quorate_resp::Frame;
 
 use super::canonical::agree;
 use super::draw::{Sequence, Step};
-use super::exceptions::{Excuse, differ_in_negative_zero, may_only_lengthen};
+use super::exceptions::{Excuse, Watches, is_same_score, respell_scores};
 use super::frames::{blank, is_error, items, items_mut, leaves, text};
 use super::request::{Method, Request};
 use super::servers::Server;
@@ -28,16 +28,25 @@ enum Stop {
 
 type Outcome<T = ()> = Result<T, Stop>;
 
+#[derive(Debug, Default)]
+pub struct Counts {
+    /// The compared requests in RESP2 and in RESP3, without those that fill keys or read them at the end.
+    pub requests: [usize; 2],
+    respelled_scores: usize,
+    /// The sequences that have ended at a known difference.
+    excused_sequences: usize,
+}
+
 pub struct Pair<'a> {
     subject: &'a mut dyn Server,
     oracle: &'a mut dyn Server,
     excuse: Option<Excuse>,
-    /// The number of replies to each drawn command that were neither errors nor null.
-    pub successes: BTreeMap<String, usize>,
+    /// The commands that have had a reply other than an error or null.
+    pub successes: BTreeSet<String>,
+    pub counts: Counts,
     began_ms: u64,
     client: usize,
-    /// The sequence has had a request that may trip only our `WATCH`.
-    may_abort_alone: bool,
+    watches: Watches,
     /// The events of the current step that have been taken from the oracle already.
     events: Vec<Frame>,
 }
@@ -52,10 +61,11 @@ impl<'a> Pair<'a> {
             subject,
             oracle,
             excuse,
-            successes: BTreeMap::new(),
+            successes: BTreeSet::new(),
+            counts: Counts::default(),
             began_ms: 0,
             client: 0,
-            may_abort_alone: false,
+            watches: Watches::default(),
             events: Vec::new(),
         }
     }
@@ -66,7 +76,11 @@ impl<'a> Pair<'a> {
         self.subject.reset(self.began_ms);
         self.oracle.reset(self.began_ms);
         match catch_unwind(AssertUnwindSafe(|| self.run(sequence))) {
-            Ok(Ok(()) | Err(Stop::Excused)) => None,
+            Ok(Ok(())) => None,
+            Ok(Err(Stop::Excused)) => {
+                self.counts.excused_sequences += 1;
+                None
+            }
             Ok(Err(Stop::Differs(text))) => Some(text),
             Err(panic) => {
                 let message = panic.downcast_ref().map(String::as_str).or(panic.downcast_ref().copied());
@@ -77,7 +91,7 @@ impl<'a> Pair<'a> {
 
     fn run(&mut self, sequence: &Sequence) -> Outcome {
         self.events.clear();
-        self.may_abort_alone = false;
+        self.watches = Watches::default();
         self.client = LISTENER;
         // The moment of `expired` is not determined. Valkey's events are not the goal.
         if self.excuse.is_none() {
@@ -92,17 +106,22 @@ impl<'a> Pair<'a> {
             if at == sequence.steps.len() / 2 {
                 self.subject.begin_rewrite();
             }
-            self.step(step)?;
+            let compared = self.step(step)?;
+            if at >= sequence.fills {
+                self.counts.requests[usize::from(sequence.protocol == 3)] += compared;
+            }
         }
         self.compare_data()?;
         self.subject.assert_replicated();
         Ok(())
     }
 
-    fn step(&mut self, step: &Step) -> Outcome {
+    /// Returns the number of requests that were compared.
+    fn step(&mut self, step: &Step) -> Outcome<usize> {
         self.client = step.client;
         let mut queued = Vec::new();
         let mut has_failed = false;
+        let mut compared = 0;
         for request in &step.requests {
             let replies = match request.method() {
                 Method::Conditional if !self.is_comparable(request) => continue,
@@ -114,25 +133,29 @@ impl<'a> Pair<'a> {
                 }
                 Method::StreamChoice => self.follow_stream(request),
             };
-            self.may_abort_alone |= may_only_lengthen(request);
+            compared += 1;
             has_failed |= is_error(&replies[1]) || items(&replies[1]).iter().any(is_error);
             match &replies[1] {
                 Frame::Status(status) if status == b"QUEUED" => queued.push(request),
-                reply => self.count(request, reply),
+                reply => self.observe(request, reply),
             }
             match replies {
                 [Frame::Array(ours), Frame::Array(theirs)]
                     if !queued.is_empty() && ours.len() == theirs.len() =>
                 {
                     for ((request, ours), theirs) in queued.iter().zip(ours).zip(theirs) {
-                        self.count(request, &theirs);
+                        self.observe(request, &theirs);
                         self.judge(request, [ours, theirs])?;
                     }
                 }
                 replies => drop(self.judge(request, replies)?),
             }
         }
-        self.compare_events(step, has_failed)
+        if step.requests.len() > 1 {
+            self.watches.forget(self.client);
+        }
+        self.compare_events(step, has_failed)?;
+        Ok(compared)
     }
 
     /// Redis reports a miss for each lookup, also by a command that fails, and for the patterns of `SORT`.
@@ -163,9 +186,10 @@ impl<'a> Pair<'a> {
         reply
     }
 
-    fn count(&mut self, request: &Request, reply: &Frame) {
+    fn observe(&mut self, request: &Request, reply: &Frame) {
+        self.watches.observe(self.client, request, reply);
         if !matches!(reply, Frame::Error(_) | Frame::Null | Frame::NullArray) {
-            *self.successes.entry(request.name()).or_default() += 1;
+            self.successes.insert(request.name());
         }
     }
 
@@ -177,9 +201,13 @@ impl<'a> Pair<'a> {
         self.call_oracle(&Request::on(line, key))
     }
 
-    fn judge(&self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
+    fn judge(&mut self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
+        if ours != theirs {
+            self.counts.respelled_scores += respell_scores(request, &mut ours, &mut theirs);
+        }
         let skew_ms = now_ms().abs_diff(self.began_ms);
         let Err(times) = agree(request, &mut ours, &mut theirs, skew_ms) else { return Ok(theirs) };
+        let is_known = request.name() == "exec" && self.watches.excuse(self.client, &ours, &theirs);
         let texts =
             if ours == theirs { times.map(|it| format!("times {it:?}")) } else { [&ours, &theirs].map(show) };
         let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
@@ -187,8 +215,6 @@ impl<'a> Pair<'a> {
             texts.each_ref().map(|it| it.chars().skip(common.saturating_sub(before)).take(len).collect())
         };
         let [ours, theirs] = near(20, 100);
-        let is_aborted = request.name() == "exec" && matches!(texts[0].as_str(), "nil" | "*nil");
-        let is_known = is_aborted && self.may_abort_alone || differ_in_negative_zero(request, &texts);
         if is_known || self.excuse.is_some_and(|excuse| excuse(request, &ours, &theirs)) {
             return Err(Stop::Excused);
         }
@@ -282,9 +308,16 @@ impl<'a> Pair<'a> {
         let population = leaves(&self.ask_oracle(line, key));
         let ours = self.subject.call(self.client, request);
         let chosen = leaves(&ours);
-        let mut left: BTreeSet<_> = population.chunks(width).collect();
+        let mut left: BTreeMap<_, _> = population.chunks(width).map(|it| (&it[0], it)).collect();
         let may_repeat = request.word(2).starts_with('-');
-        if !chosen.chunks(width).all(|it| if may_repeat { left.contains(it) } else { left.remove(it) }) {
+        let is_possible = chosen.chunks(width).all(|ours| {
+            let theirs = if may_repeat { left.get(&ours[0]).copied() } else { left.remove(&ours[0]) };
+            match (ours, theirs) {
+                ([_, ours], Some([_, theirs])) if name == "zrandmember" => is_same_score(ours, theirs),
+                _ => Some(ours) == theirs,
+            }
+        });
+        if !is_possible {
             return Err(Stop::Differs(format!("  an impossible choice: {:.240}", show(&ours))));
         }
         let mut request = request.clone();

@@ -29,6 +29,8 @@ pub struct Step {
 #[derive(Clone)]
 pub struct Sequence {
     pub protocol: u64,
+    /// The number of steps at the start that only fill keys.
+    pub fills: usize,
     pub steps: Vec<Step>,
 }
 
@@ -57,10 +59,11 @@ impl Generator {
                 steps.extend(requests.map(|request| Step { client: 0, requests: vec![request] }));
             }
         }
+        let fills = steps.len();
         let favourites = grammars.iter().filter(|it| it.group == *group || it.group == *theme).collect();
         let mut draw = Draw { random, grammars, favourites, allowed, theme };
         (0..STEPS).for_each(|_| draw.step(&mut steps));
-        Some(Sequence { protocol: random.between(2, 3), steps })
+        Some(Sequence { protocol: *pick(random, &[2, 3]), fills, steps })
     }
 }
 

@@ -1,38 +1,77 @@
 //! What is not compared, and why.
 
+use quorate_resp::Frame;
+
+use super::frames::{items, leaves_mut, text};
 use super::grammar::Grammar;
 use super::request::Request;
 
-/// Commands, containers and groups that are never drawn.
+/// The served commands and containers that are not drawn from the grammar.
 const NOT_DRAWN: &[(&str, &str)] = &[
-    ("acl auth client hello quit reset", "they describe or end the session"),
-    ("command config info lastsave latency lolwut memory role slowlog time", "they describe the server"),
-    ("bgrewriteaof bgsave debug module pfdebug pfselftest save shutdown", "they act on the process"),
-    (
-        "cluster failover migrate psync replconf replicaof slaveof sync wait waitaof",
-        "they involve other servers",
-    ),
-    ("monitor pubsub", "a request does not get exactly one reply"),
-    ("scripting", "scripts have no grammar; `EVAL` wraps other drawn commands instead"),
-    ("dump object restore restore-asking", "they expose the encoding of a value"),
+    ("auth client hello reset", "they change the session; see `conversations` and `pushes`"),
+    ("subscribe psubscribe ssubscribe", "they have several replies; see `conversations`"),
+    ("unsubscribe punsubscribe sunsubscribe", "they have several replies; see `conversations`"),
+    ("publish spublish pubsub", "they need subscribers; see `conversations`"),
+    ("eval eval_ro evalsha evalsha_ro script", "scripts have no grammar; see `conversations` and `scripts`"),
+    ("fcall fcall_ro function", "libraries have no grammar; see `conversations` and `scripts`"),
+    ("acl", "rules have no grammar; see `acl`"),
+    ("dump restore", "payloads have other bytes; see `payloads`"),
+    ("object", "it exposes the encoding of a value"),
+    ("monitor quit", "they take over or end the connection"),
+    ("command config info latency memory role slowlog time", "they describe the server"),
+    ("asking cluster readonly readwrite wait waitaof", "they involve other servers"),
+    ("sentinel transfer", "the oracle does not have them"),
     ("xgroup|help xinfo|help", "the texts are our own"),
 ];
 
+pub fn not_drawn() -> impl Iterator<Item = &'static str> {
+    NOT_DRAWN.iter().flat_map(|(names, _)| names.split(' '))
+}
+
 pub fn is_drawn(grammar: &Grammar) -> bool {
-    !NOT_DRAWN.iter().flat_map(|(names, _)| names.split(' ')).any(|name| grammar.is_in(name))
+    !not_drawn().any(|name| grammar.is_in(name))
 }
 
 /// Options that are newer than Redis 7.2, although Valkey does not say so.
 pub const NEWER_TOKENS: &[&str] = &["NOVALUES", "NOSCORES"];
 
-/// Redis keeps the score -0 in a large sorted set, but not in a small one. A cache never keeps it, because
-/// its replicas may represent the same set differently. Returns true if two replies differ in nothing else.
-pub fn differ_in_negative_zero(request: &Request, replies: &[String; 2]) -> bool {
-    let unsigned = |reply: &str| {
-        format!("{reply} ").replace("'-0'", "'0'").replace(",-0]", ",0]").replace(",-0 ", ",0 ")
+/// Returns true if two scores are equal, or differ in one of two ways.
+///
+/// * They are the same double, and one has 16 or more digits. Redis prints 17 in the `ZSCAN` of a large set,
+///   and elsewhere may choose another last digit.
+/// * Redis keeps -0 in a large set, but not in a small one. A cache never keeps it, because its replicas may
+///   represent the same set differently.
+pub fn is_same_score(ours: &Frame, theirs: &Frame) -> bool {
+    let texts = match (ours, theirs) {
+        (Frame::Bulk(_), Frame::Bulk(_)) | (Frame::Double(_), Frame::Double(_)) => [ours, theirs].map(text),
+        _ => return false,
     };
-    let has_scores = ["z", "bz", "eval", "exec"].iter().any(|prefix| request.name().starts_with(prefix));
-    has_scores && replies[0] != replies[1] && unsigned(&replies[0]) == unsigned(&replies[1])
+    let is_long = texts.iter().any(|text| {
+        let mantissa = text.trim_start_matches(['-', '0', '.']).bytes().take_while(|byte| *byte != b'e');
+        mantissa.filter(u8::is_ascii_digit).count() >= 16
+    });
+    let [a, b] = texts.each_ref().map(|text| text.parse().ok().map(f64::to_bits));
+    ours == theirs || texts == ["0", "-0"] || is_long && a.is_some() && a == b
+}
+
+/// Gives the oracle's scores our spelling where [`is_same_score`] holds. Returns how many have changed.
+pub fn respell_scores(request: &Request, ours: &mut Frame, theirs: &mut Frame) -> usize {
+    let request = request.unwrapped();
+    let (first, stride) = match request.name().as_str() {
+        "zadd" | "zincrby" | "zscore" | "zmscore" | "zrank" | "zrevrank" => (0, 1),
+        "zscan" | "zpopmin" | "zpopmax" => (1, 2),
+        "zmpop" | "bzmpop" | "bzpopmin" | "bzpopmax" => (2, 2),
+        name if name.starts_with('z') && request.has("WITHSCORES") => (1, 2),
+        _ => return 0,
+    };
+    let mut count = 0;
+    for (ours, theirs) in leaves_mut(ours).into_iter().zip(leaves_mut(theirs)).skip(first).step_by(stride) {
+        if ours != theirs && is_same_score(ours, theirs) {
+            theirs.clone_from(ours);
+            count += 1;
+        }
+    }
+    count
 }
 
 /// Returns true if a difference is known. It gets our reply and the oracle's, near where they first differ.
@@ -66,7 +105,46 @@ pub fn valkey_has_changed(request: &Request, ours: &str, theirs: &str) -> bool {
     }
 }
 
-/// A `BITFIELD` that lengthens a string trips a `WATCH` even if all its writes fail. In Redis it does not.
-pub fn may_only_lengthen(request: &Request) -> bool {
-    request.unwrapped().name() == "bitfield" && request.has("FAIL")
+/// Follows the watched keys, to tell which transactions a cache may abort although Redis does not.
+#[derive(Default)]
+pub struct Watches(Vec<Watch>);
+
+struct Watch {
+    client: usize,
+    key: String,
+    may_trip_alone: bool,
+}
+
+impl Watches {
+    /// Takes note of a request, with the oracle's reply.
+    pub fn observe(&mut self, client: usize, request: &Request, reply: &Frame) {
+        let request = request.unwrapped();
+        let mut trip = |key: &str| self.0.iter_mut().for_each(|it| it.may_trip_alone |= it.key == key);
+        let numbers = || items(reply).iter().filter(|it| matches!(it, Frame::Integer(_))).count();
+        match (request.name().as_str(), reply) {
+            // All its writes have failed, but it may have lengthened the string.
+            ("bitfield", Frame::Array(_))
+                if request.has("FAIL") && numbers() <= request.after("GET").count() =>
+            {
+                trip(request.word(1));
+            }
+            ("xgroup|destroy", Frame::Integer(1)) => trip(request.word(2)),
+            ("watch", Frame::Status(_)) => {
+                let keys = request.0.into_iter().skip(1);
+                self.0.extend(keys.map(|key| Watch { client, key, may_trip_alone: false }));
+            }
+            ("unwatch", Frame::Status(status)) if status == b"OK" => self.forget(client),
+            _ => {}
+        }
+    }
+
+    pub fn forget(&mut self, client: usize) {
+        self.0.retain(|watch| watch.client != client);
+    }
+
+    /// Returns true if these replies to a client's `EXEC` differ in the known way.
+    pub fn excuse(&self, client: usize, ours: &Frame, theirs: &Frame) -> bool {
+        matches!((ours, theirs), (Frame::Null | Frame::NullArray, Frame::Array(_)))
+            && self.0.iter().any(|watch| watch.client == client && watch.may_trip_alone)
+    }
 }

@@ -39,6 +39,13 @@ pub fn leaves(frame: &Frame) -> Vec<Frame> {
     }
 }
 
+pub fn leaves_mut(frame: &mut Frame) -> Vec<&mut Frame> {
+    match frame {
+        Frame::Bulk(_) | Frame::Double(_) => vec![frame],
+        _ => items_mut(frame).iter_mut().flat_map(leaves_mut).collect(),
+    }
+}
+
 /// Empties all strings and numbers, so that only types, lengths and errors remain.
 pub fn blank(frame: &mut Frame) {
     match frame {

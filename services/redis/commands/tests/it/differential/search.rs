@@ -56,15 +56,10 @@ pub fn search(subject: &mut dyn Server, oracle: &mut dyn Server, options: &Optio
             break;
         }
     }
-    println!(
-        "seed {}: {} successes of {} commands",
-        options.seed,
-        pair.successes.values().sum::<usize>(),
-        pair.successes.len()
-    );
+    println!("seed {}: {} commands have succeeded; {:?}", options.seed, pair.successes.len(), pair.counts);
     if findings.is_empty() {
-        let untested =
-            generator.grammars.iter().filter(|grammar| !pair.successes.contains_key(&grammar.name));
+        assert!(!pair.counts.requests.contains(&0), "a version of the protocol was never drawn");
+        let untested = generator.grammars.iter().filter(|grammar| !pair.successes.contains(&grammar.name));
         findings.extend(untested.map(|grammar| format!("{} never succeeded", grammar.name)));
     }
     findings.sort();
