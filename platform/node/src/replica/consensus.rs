@@ -30,7 +30,7 @@ use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
 
 /// If a group's log entries exceed this size, they are not rewritten to free old segments of the shared log,
-/// because all groups would wait for the rewrite.
+/// because all groups would wait for the rewrite. The group drops retained entries instead.
 const MAX_REWRITTEN_BYTES: usize = 64 << 20;
 
 /// A consensus core that any thread can run.
@@ -130,6 +130,11 @@ impl<C: Core> Work for Driver<C> {
                     own.1.extend(commands)
                 }
                 ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) => own = (round, commands),
+                // A transfer must not overtake the proposals, because the leader takes none during it.
+                ConsensusInput::Orderer(input @ Input::Core(Event::Transfer(_))) if !proposals.is_empty() => {
+                    self.step(Event::Propose(std::mem::take(&mut proposals)).into());
+                    self.take(input);
+                }
                 ConsensusInput::Orderer(input) => self.take(input),
                 ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
                 ConsensusInput::Silent(peer) if self.orderer.rests_under(peer) => {
@@ -162,11 +167,7 @@ impl<C: Core> Work for Driver<C> {
         if !reads.is_empty() {
             self.step(Input::Reads(reads));
         }
-        let peers = &self.replica.node.peers;
-        if let Some(status) = self.orderer.reconcile(|peer| peers.is_connected(peer), &mut self.outputs) {
-            self.replica.update_status(&status, C::CAPS, self.orderer.settled());
-            self.carry_out();
-        }
+        self.reconcile();
         self.replica.orderer_needs_ticks.store(self.orderer.needs_ticks(), Ordering::Relaxed);
         self.in_progress.write.store(self.orderer.is_writing(), Ordering::SeqCst);
         self.in_progress.read.store(self.orderer.is_reading(), Ordering::SeqCst);
@@ -244,10 +245,21 @@ impl<C: Core> Driver<C> {
         }
     }
 
-    fn rewrite_log(&self) {
+    fn reconcile(&mut self) {
+        let peers = &self.replica.node.peers;
+        if let Some(status) = self.orderer.reconcile(|peer| peers.is_connected(peer), &mut self.outputs) {
+            self.replica.update_status(&status, C::CAPS, self.orderer.settled());
+            self.carry_out();
+        }
+    }
+
+    fn rewrite_log(&mut self) {
         let entries = self.orderer.core().entries(Index(0), Index(u64::MAX));
         let bytes = entries.iter().map(|entry| entry.data.len()).sum::<usize>();
         let entries = (bytes <= MAX_REWRITTEN_BYTES).then_some(entries);
+        if entries.is_none() {
+            self.step(Input::Shed);
+        }
         self.replica.node.log.send(LogInput::Rewrite { group: self.replica.id, entries });
     }
 

@@ -4,7 +4,7 @@ use std::net::{Shutdown, TcpListener};
 
 use quorate_api::proto::quorate as pb;
 use quorate_harness::tmpfs::Tmpfs;
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 
 use super::client::{Redis, retry};
 use super::{assert_refused, create, json, leader, said, setup, start};
@@ -95,4 +95,32 @@ fn only_unlock_enables_a_disabled_default_user() {
     assert_refused(&cluster, "cache set jobs --unlock", "--new-password");
     json(&cluster, 0, "cache set jobs --no-password --unlock");
     assert_eq!(Redis::at(&cluster, 0).call("SET a 1"), "OK");
+}
+
+/// The cache retains more entries than the log is willing to write again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_idle_cache_does_not_make_the_log_grow_for_ever() {
+    const SEGMENT_MIB: usize = 34;
+    let segments = format!("--wal-segment-bytes={}", SEGMENT_MIB << 20);
+    let cluster = Cluster::start(crate::common::setup(1).flag(&segments).flag("--cache-memory=2GB"));
+    let port = cluster.cache_port(0);
+    json(&cluster, 0, &format!("cache create jobs --memory 1GB --no-password --port {port}"));
+    let value = "x".repeat(1 << 20);
+    for key in 0..2 * SEGMENT_MIB {
+        assert_eq!(retry(&cluster, 0, &format!("SET {key} {value}")), "OK");
+    }
+    let segments = || {
+        let files = std::fs::read_dir(cluster.data_dir(0).join("wal")).expect("the log");
+        let paths = files.flatten().map(|file| file.path());
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+    };
+    let newest = segments().max().expect("a segment");
+    let member = cluster.raw(0);
+    for _ in 0..20 * SEGMENT_MIB {
+        if !newest.exists() {
+            return;
+        }
+        member.call(raw::put("key", value.as_str())).await.expect("a put");
+    }
+    panic!("the log has grown to {} segments", segments().count());
 }
