@@ -20,6 +20,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use quorate_kv::{Applied, Auth, Command, Directory, GroupKind, Members, Meta};
+use quorate_protocol::NodeId;
 use quorate_volumes::Volumes;
 use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::runtime::Handle;
@@ -183,6 +184,13 @@ impl Cluster {
 
     pub fn services(&self) -> Vec<Arc<dyn Service>> {
         self.services.read().iter().map(|(_, service)| Arc::clone(service)).collect()
+    }
+
+    /// Asks a replica to transfer its group's leadership, as soon as its service is ready for that.
+    pub fn transfer_leadership(&self, replica: &Replica, to: NodeId) {
+        if !self.services().iter().any(|service| service.takes_over_transfer(replica.id, to)) {
+            replica.orderer().transfer_leadership(to);
+        }
     }
 
     /// Returns the service that runs groups of this kind, or `None` once the member is stopping.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use quorate_config::Config;
 use quorate_kv::{Directory, GroupSettings, State};
+use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 use quorate_volumes::Owner;
 
@@ -96,6 +97,12 @@ pub trait Service: Any + Send + Sync {
     /// every two seconds, so it must be cheap.
     fn readings(&self) -> Vec<super::Reading> {
         Vec::new()
+    }
+
+    /// Returns true if the service will start this transfer of a leadership itself, because it must first
+    /// propose what it has acknowledged. It is called for groups of every kind, and must not block.
+    fn takes_over_transfer(&self, _group: GroupId, _to: NodeId) -> bool {
+        false
     }
 
     /// Called when the member stops gracefully, once it has transferred its leaderships and closed its ports.

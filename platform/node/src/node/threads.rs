@@ -121,13 +121,18 @@ pub fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().spawn(work).map(drop).map_err(explain)
 }
 
+/// Gives the calling thread the priority of background work.
+pub fn lower_priority() {
+    lower_priority_by(NICENESS);
+}
+
 /// Lowers the calling thread's priority. Only Linux has per-thread priorities. The new priority is computed
 /// from the process's, because the thread may have inherited an already lowered priority.
-pub fn lower_priority() {
+pub fn lower_priority_by(niceness: i32) {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
     if cfg!(target_os = "linux") {
         // Errors are ignored: the priority then stays unchanged.
-        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
+        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + niceness));
     }
 }
 

@@ -20,6 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_cache::{Address, Input, Request};
 use quorate_commands::{Answer, LocalCall};
+use quorate_protocol::NodeId;
 use tokio::task::spawn_blocking;
 
 use crate::figures::Figures;
@@ -46,6 +47,8 @@ pub struct Runner {
     /// `None` once the replica has stopped.
     driver: Mutex<Option<Driver>>,
     figures: Mutex<Figures>,
+    /// The replica to which the next turn transfers the leadership.
+    successor: Mutex<Option<NodeId>>,
     is_stopping: AtomicBool,
 }
 
@@ -57,6 +60,7 @@ impl Runner {
             damage: Mutex::default(),
             driver: Mutex::new(Some(Driver::new(shared, route, journal, runner))),
             figures: Mutex::default(),
+            successor: Mutex::default(),
             is_stopping: false.into(),
         })
     }
@@ -102,6 +106,12 @@ impl Runner {
         *self.figures.lock()
     }
 
+    /// Makes the cache propose its last writes, and then transfer the leadership.
+    pub fn resign(&self, successor: NodeId) {
+        *self.successor.lock() = Some(successor);
+        self.inbox.due.notify_one();
+    }
+
     pub fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.inbox.due.notify_one();
@@ -137,6 +147,8 @@ impl Runner {
     fn turn(&self, may_take_long: bool) -> Next {
         let mut driver = self.driver.lock();
         let driver = driver.as_mut().expect("only the task removes the driver");
+        let successor = self.successor.lock().take();
+        successor.inspect(|successor| driver.resign(*successor));
         let next = driver.turn(may_take_long);
         self.figures.lock().update(driver.cache(), monotonic_ms());
         next

@@ -21,6 +21,7 @@ use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::{Frontend, GroupPorts, Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service};
+use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 
 use crate::export::{self, ExportCalls, Exports};
@@ -208,7 +209,7 @@ impl Service for RedisService {
             return;
         };
         await_handover(&mut || {
-            replica.view.successor().inspect(|successor| replica.orderer().transfer_leadership(*successor));
+            replica.view.successor().inspect(|successor| runner.resign(*successor));
             !replica.leadership.is_leader() && runner.is_settled()
         });
     }
@@ -256,6 +257,10 @@ impl Service for RedisService {
 
     fn metrics(&self) -> Vec<Family> {
         crate::metrics::families(&self.shared)
+    }
+
+    fn takes_over_transfer(&self, group: GroupId, to: NodeId) -> bool {
+        self.runner(group).inspect(|runner| runner.resign(to)).is_some()
     }
 
     fn hand_over(&self) {

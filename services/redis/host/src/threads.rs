@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::process::{getpid, getpriority_process, setpriority_process};
+use quorate_node::threads::lower_priority_by;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -63,24 +63,17 @@ impl Threads {
     }
 }
 
-/// Only Linux has priorities for single threads.
-fn lower_priority() {
-    if cfg!(target_os = "linux") {
-        _ = getpriority_process(Some(getpid())).and_then(|nice| setpriority_process(None, nice + NICENESS));
-    }
-}
-
 fn start_thread(blocking_threads: usize) -> io::Result<(Handle, Running)> {
     let runtime = Builder::new_current_thread()
         .max_blocking_threads(blocking_threads)
         .thread_name("cache work")
-        .on_thread_start(lower_priority)
+        .on_thread_start(|| lower_priority_by(NICENESS))
         .enable_all()
         .build()?;
     let handle = runtime.handle().clone();
     let (stop, stopped) = oneshot::channel();
     let thread = std::thread::Builder::new().name("caches".into()).spawn(move || {
-        lower_priority();
+        lower_priority_by(NICENESS);
         _ = runtime.block_on(stopped);
         runtime.shutdown_timeout(STOP_TIMEOUT);
     })?;

@@ -424,7 +424,7 @@ impl ReplicaManager {
                 "the leadership goes to member {}",
                 self.cluster.node.peers.name_of(to)
             );
-            self.cluster.first.other(id).inspect(|replica| replica.orderer().transfer_leadership(to));
+            self.cluster.first.other(id).inspect(|replica| self.cluster.transfer_leadership(replica, to));
         }
         TICK * moves.wait_ticks as u32
     }

@@ -147,7 +147,7 @@ impl Node {
                         );
                     }
                     // Repeat the request: the consensus core abandons a transfer after an election timeout.
-                    group.orderer().transfer_leadership(target);
+                    self.cluster.transfer_leadership(group, target);
                 }
                 let has_successor = !is_leader && group.leadership.leader().is_some();
                 is_pending |= *has_led && !has_successor && self.can_elect_another(group);

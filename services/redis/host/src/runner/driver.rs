@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use quorate_cache::{Address, Cache, Clock, Event, Input, Limits, Mark, Output, Request};
 use quorate_commands::{Answer, LocalCall, Response};
 use quorate_node::replica::apply::KindHost;
+use quorate_protocol::NodeId;
 use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::Runner;
@@ -335,11 +336,22 @@ impl Driver {
             && self.round > self.resigned
             && let Some(successor) = self.journal.replica().view.successor()
         {
-            self.resigned = self.round;
+            self.resign(successor);
+        }
+    }
+
+    /// Ends the cache's epoch before the group's leadership moves. In the other order, writes acknowledged
+    /// under `async` would have to reach the successor before it begins its own epoch.
+    pub fn resign(&mut self, successor: NodeId) {
+        if !self.journal.replica().leadership.is_leader() {
+            return;
+        }
+        if self.round.is_some() || self.resume_ms.is_some() {
+            self.resigned = self.round.or(self.resigned);
             self.step_role(None);
             self.resume_ms = Some(monotonic_ms() + RESIGNATION_MS);
-            self.journal.replica().orderer().transfer_leadership(successor);
         }
+        self.journal.replica().orderer().transfer_leadership(successor);
     }
 
     fn reset_clients(&self) {
