@@ -63,6 +63,8 @@ fn the_nearly_full_disk_of_a_follower_stops_new_data() {
     let mut redis = Redis::at(&cluster, 0);
     wait_until!(redis.call("SET a 1").starts_with("-MISCONF"), TIMEOUT, "data are still taken");
     assert_eq!(redis.call("DEL b"), "0");
+    let list = || said(&cluster.run(&[0], &["cache", "list"]));
+    wait_until!(list().contains("the cache jobs takes no new data"), TIMEOUT, "{}", list());
     disks[follower].resize(DISK_BYTES);
     retry(&cluster, 0, "SET a 1");
 }

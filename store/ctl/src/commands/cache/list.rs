@@ -52,7 +52,13 @@ impl Info {
         self.field("quorate_not_listening").unwrap_or_default().split_terminator(',').collect()
     }
 
-    fn warn_of_port(&self, name: &str) {
+    fn warn_of_members(&self, name: &str) {
+        if self.field("aof_enabled") == Some("1") && self.field("aof_last_write_status") == Some("err") {
+            eprintln!(
+                "quorate: the cache {name} takes no new data, because a replica's disk is nearly full: free \
+                 space there, or drain that member"
+            );
+        }
         for member in self.not_listening() {
             eprintln!(
                 "quorate: {member} does not listen for the cache {name} (see its log): free the port there, or \
@@ -81,7 +87,7 @@ pub(super) async fn await_port(client: &Client, id: u32, name: &str) {
     let begun = Instant::now();
     while let Ok(info) = Info::ask(client, id).await {
         if info.not_listening().is_empty() || begun.elapsed() > PORT_TIMEOUT {
-            return info.warn_of_port(name);
+            return info.warn_of_members(name);
         }
         tokio::time::sleep(PORT_INTERVAL).await;
     }
@@ -98,7 +104,7 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             if !cache.settings.unwrap_or_default().complete {
                 eprintln!("quorate: {}", unfinished(&cache.name));
             }
-            info.warn_of_port(&cache.name);
+            info.warn_of_members(&cache.name);
             rows.push(row(cache, &info, &names));
             let mut json = in_json(cache);
             json["leader"] = cache.leader.into();

@@ -140,8 +140,14 @@ impl<'a> Findings<'a> {
         let fullest = member.data_disk.iter().chain(&member.files_disk).max_by_key(|disk| percent(disk))?;
         let free = size(i64::try_from(fullest.free_bytes).unwrap_or(i64::MAX));
         let name = self.names.of(member.id);
-        (percent(fullest) >= NEARLY_FULL_PERCENT)
-            .then(|| format!("A disk of {name} is {} % full, with {free} free.", percent(fullest)))
+        let has_cache = |group: &pb::GroupHealth| group.kind == "cache" && group.current.contains(&member.id);
+        let consequence = match self.status.groups.iter().any(has_cache) {
+            true => " Its caches may refuse new data: `quorate cache list` says which do.",
+            false => "",
+        };
+        (percent(fullest) >= NEARLY_FULL_PERCENT).then(|| {
+            format!("A disk of {name} is {} % full, with {free} free.{consequence}", percent(fullest))
+        })
     }
 
     fn of_open_keyspaces(&self) -> Option<String> {

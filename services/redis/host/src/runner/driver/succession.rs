@@ -88,7 +88,12 @@ impl Driver {
         }
         self.wants_table |= candidates.is_empty() || self.succession.offers >= OFFERS_BEFORE_LOADING;
         if let Some(turn) = self.succession.offers.checked_rem(candidates.len()) {
-            self.journal.replica().orderer().transfer_leadership(NodeId(candidates[turn]));
+            let successor = NodeId(candidates[turn]);
+            // A resignation resets the pauses between offers, so there is only one in each round.
+            if self.cache.is_serving() && self.round > self.resigned {
+                return self.resign(successor);
+            }
+            self.journal.replica().orderer().transfer_leadership(successor);
             self.succession.offers += 1;
         }
     }
