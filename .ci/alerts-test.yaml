@@ -59,6 +59,8 @@ tests:
       - {series: 'quorate_mirror_ring_successors{job="fleet",instance="b"}', values: 1x40}
       - {series: 'quorate_mirror_ring_successors{job="single"}', values: 0x40}
       - {series: 'quorate_mirror_wrong_digests_total', values: 2x40}
+      - {series: 'quorate_mirror_failed_pulls_total', values: 0+9x40}
+      - {series: 'quorate_mirror_bytes_from_peers_total', values: 0+9x40}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 35m, exp_samples: []}
   - name: past every limit
@@ -113,6 +115,8 @@ tests:
       - {series: 'quorate_mirror_ring_successors{job="fleet",instance="b"}', values: 1x40}
       - {series: 'quorate_mirror_ring_successors{job="single"}', values: 0x40}
       - {series: 'quorate_mirror_wrong_digests_total', values: 0x20 1x19}
+      - {series: 'quorate_mirror_failed_pulls_total', values: 0+9x40}
+      - {series: 'quorate_mirror_bytes_from_peers_total', values: 0x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -147,4 +151,5 @@ tests:
           - {labels: '{alertname="QuorateCacheLoading"}', value: 1}
           - {labels: '{alertname="QuorateCachePortClosed"}', value: 1}
           - {labels: '{alertname="QuorateMirrorAlone"}', value: 1}
+          - {labels: '{alertname="QuorateMirrorCannotPull"}', value: 1}
           - {labels: '{alertname="QuorateMirrorWrongDigest"}', value: 1}

@@ -2,8 +2,8 @@
 //! and must keep its invariants. The tests of `quorate-mirror` include this file.
 
 use quorate_mirror::{
-    Config, Digest, Effect, Event, File, Id, MAX_MESSAGE_BYTES, Message, Mirror, Name, PIECE_BYTES, Peer,
-    Reason, Record, RequestId, Stance, TICK_MS,
+    ALL_PIECES, Config, Digest, Effect, Event, File, Id, MAX_MESSAGE_BYTES, Message, Mirror, Name,
+    PIECE_BYTES, Peer, Reason, Record, RequestId, Stance, TICK_MS, Verdict,
 };
 use quorate_protocol::codec::{Decode, Reader, Writer};
 
@@ -36,7 +36,7 @@ pub fn run(data: &[u8]) {
     };
     let Record { name, digest, size, time_us, .. } = RECORD;
     step(Event::Read { request: RequestId(0), file: file(), pieces: 0..3, verify: true });
-    step(Event::Get { request: RequestId(1), name });
+    step(Event::Get { request: RequestId(1), name, pieces: ALL_PIECES });
     step(Event::Put { request: RequestId(2), name, digest, size, time_us });
     let mut input = Reader::new(data.to_vec().into());
     while let Ok((choice, message)) = <(u8, Message)>::decode(&mut input) {
@@ -66,8 +66,10 @@ pub fn samples() -> Vec<Message> {
         Message::Unwanted { piece },
         Message::Slow,
         Message::Doubt { file: piece.file },
-        Message::Keep { records: vec![RECORD], reason: Reason::Handover },
-        Message::Settled { records: vec![RECORD] },
+        Message::Replicate { records: vec![RECORD], reason: Reason::Handover },
+        Message::Verdicts {
+            verdicts: [Verdict::Kept, Verdict::Full, Verdict::TooLarge].map(|it| (RECORD, it)).into(),
+        },
         Message::Copying { name, bytes: 8 },
         Message::Ask { request, name },
         Message::Answer { request, name, record: Some(RECORD) },

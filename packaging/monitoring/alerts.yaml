@@ -191,6 +191,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.instance }} reaches no other one, and fetches everything from the origins."
+      - alert: QuorateMirrorCannotPull
+        expr: increase(quorate_mirror_failed_pulls_total[15m]) > 10 and increase(quorate_mirror_bytes_from_peers_total[15m]) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.instance }} cannot connect to its peers over TCP."
       - alert: QuorateMirrorWrongDigest
         expr: increase(quorate_mirror_wrong_digests_total[1h]) > 0
         labels: {severity: warning}

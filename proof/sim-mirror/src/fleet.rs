@@ -177,7 +177,7 @@ impl Fleet {
         let Stage::Receiving { content, .. } = transfer.stage else { return };
         transfer.received += bytes;
         if env.now < node.disk.full_until {
-            self.break_transfer(place, id, Failure::Disk);
+            self.break_transfer(place, id, Failure::DiskFull);
         } else if transfer.received == transfer.bytes {
             let is_flipped = env.random.network.below(2_000) < env.swarm.faults.level(FaultClass::Corrupt);
             if is_flipped && matches!(transfer.source, Source::Peer(_)) {

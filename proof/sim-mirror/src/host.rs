@@ -153,6 +153,7 @@ impl Host<'_> {
             (Kind::Read(_), _) => self.end_read(id, outcome),
             (Kind::Put(put), _) => self.end_put(id, *put, outcome),
             (Kind::Get { .. }, Outcome::Missing) => self.end_get(id, None),
+            (Kind::Get { .. }, Outcome::NoRoom) if self.history.may_lose_values => self.end_get(id, None),
             (Kind::Get { .. }, _) => self.fail("HostContract", format!("a get ends with {outcome:?}")),
         }
     }

@@ -189,7 +189,12 @@ impl SimNode for Node {
         env.trace.event(kind, env.now, self.place as u64, content);
         match event {
             NodeEvent::Start if !self.is_up() => {
-                let mirror = Mirror::new(self.draw_config(env), env.random.host.next_u64());
+                let mut config = self.draw_config(env);
+                // A random place on the ring stands for a machine that has got another address.
+                if env.random.host.percent(70) {
+                    config = Config::at(config.own.node, config.own.id.0 as u32, config.max_bytes);
+                }
+                let mirror = Mirror::new(config, env.random.host.next_u64());
                 self.start(mirror, env);
             }
             NodeEvent::Tick => {

@@ -124,7 +124,7 @@ impl Host<'_> {
             Failure::Denied => read.was_denied,
             Failure::Changed => origin.current(read.grant.object) != read.grant.file,
             Failure::Throttled { .. } | Failure::Broken => read.began_at < origin.throttles_until,
-            Failure::Absent | Failure::Corrupt | Failure::Disk => false,
+            Failure::Absent | Failure::Corrupt | Failure::Disk | Failure::DiskFull => false,
         };
         let name = match outcome {
             Outcome::Relay => return request.after_piece(Next::RelayPiece, self.env.now),

@@ -1,6 +1,6 @@
 //! A client's put or get, and the checks of its answer.
 
-use quorate_mirror::{Digest, Event, File, Name, Outcome, PIECE_BYTES, Record, RequestId};
+use quorate_mirror::{ALL_PIECES, Digest, Event, File, Name, Outcome, PIECE_BYTES, Record, RequestId};
 
 use crate::disk::Content;
 use crate::host::Host;
@@ -23,6 +23,7 @@ impl Host<'_> {
     /// Asks for room for the next piece of a value, or reports that the value is whole.
     pub fn receive_value(&mut self, request: RequestId) {
         if self.env.now < self.node.disk.full_until {
+            self.tell(Event::DiskFull);
             return self.answer(request, "puts refused");
         }
         let time_us = self.env.now + self.node.wall_clock_offset_us;
@@ -81,7 +82,7 @@ impl Host<'_> {
     pub fn begin_get(&mut self, client: Client, name: Name) {
         let acknowledged = self.history.acknowledged.get(&name).copied();
         let request = self.open(client, Kind::Get { name, acknowledged });
-        self.tell(Event::Get { request, name });
+        self.tell(Event::Get { request, name, pieces: ALL_PIECES });
         self.settle();
     }
 

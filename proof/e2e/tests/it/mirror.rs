@@ -3,11 +3,13 @@
 mod client;
 mod commands;
 mod downloads;
+mod hardship;
 mod integrity;
 mod manual;
 mod node;
 mod origin;
 mod packaging;
+mod quirks;
 mod rings;
 mod security;
 mod store;

@@ -2,9 +2,10 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 use crate::link::Link;
-use crate::{Effect, File, FileId, Id, Name, Piece, Record};
+use crate::{Effect, File, FileId, Id, Name, PIECE_BYTES, Piece, Record, Verdict};
 
 /// The number of successors of a name that keep its value.
 pub const KEEPERS: usize = 3;
@@ -12,14 +13,28 @@ pub const KEEPERS: usize = 3;
 /// What a record costs, and the least that a piece costs. Each is a file, which takes a block of the disk.
 pub const BLOCK_BYTES: u64 = 4096;
 
+/// The time of last use of what is probably not needed again, and goes before all else.
+const SURPLUS: u64 = 0;
+/// A full disk lowers the limit for this time.
+const LOWERED_MS: u64 = 60_000;
+/// Writes that fail within this time lower the limit once.
+const SAME_SHORTAGE_MS: u64 = 1000;
+
 pub fn cost(bytes: u32) -> u64 {
     u64::from(bytes).max(BLOCK_BYTES)
 }
 
-#[derive(Clone, Copy)]
+/// Returns the room that a value of this size takes in a cache, with its record.
+pub fn value_cost(size: u64) -> u64 {
+    let rest = size % PIECE_BYTES;
+    (size - rest).saturating_add(BLOCK_BYTES + if rest == 0 { 0 } else { cost(rest as u32) })
+}
+
+/// A record is evicted before pieces of the same age.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
-    Piece(Piece),
     Record(Name),
+    Piece(Piece),
 }
 
 pub struct CachedPiece {
@@ -31,31 +46,43 @@ pub struct CachedPiece {
 pub struct CachedRecord {
     pub record: Record,
     /// The keepers that need not be sent the record again. A keeper that restarts has a new identifier.
-    pub settled: [Option<Id>; KEEPERS],
+    pub verdicts: [Option<(Id, Verdict)>; KEEPERS],
+    /// The node that has brought the value, and is told when it is replaced.
+    pub supplier: Option<SocketAddr>,
+    /// The record is from before the start, so its earlier verdicts are unknown.
+    pub is_recovered: bool,
     used: u64,
 }
 
 #[derive(Default)]
 pub struct Cache {
-    pub max_bytes: u64,
+    max_bytes: u64,
+    /// Nothing is admitted beyond this. It is `max_bytes` unless the disk was lately full.
+    pub limit: u64,
+    lowered_at: Option<u64>,
     pub bytes: u64,
     pub reserved: u64,
     pub pieces: BTreeMap<Piece, CachedPiece>,
     pub records: BTreeMap<Name, CachedRecord>,
+    /// The names that were put here, and of which no other node has confirmed a copy.
+    pub uncopied: BTreeSet<Name>,
+    /// The number of records for each value. Names with equal values share the pieces.
+    references: BTreeMap<FileId, u32>,
     /// The pieces that homes should know of, in the order of the ring. Those of values are left out.
     pub announced: BTreeSet<(Id, Piece)>,
     /// The number of users of each piece, whether it is cached or not.
     pub pins: BTreeMap<Piece, u32>,
     /// What may be evicted, with its cost, by the time of its last use.
-    idle: BTreeMap<u64, (Item, u64)>,
+    idle: BTreeMap<(u64, Item), u64>,
     idle_bytes: u64,
+    surplus_bytes: u64,
     uses: u64,
     spares_pinned: bool,
 }
 
 impl Cache {
     pub fn new(max_bytes: u64, spares_pinned: bool) -> Self {
-        Cache { max_bytes, spares_pinned, ..Cache::default() }
+        Cache { max_bytes, limit: max_bytes, spares_pinned, ..Cache::default() }
     }
 
     pub fn has(&self, piece: Piece) -> bool {
@@ -76,33 +103,56 @@ impl Cache {
         self.record(name).filter(|record| self.missing_bytes(record.file()) == 0)
     }
 
-    pub fn free_bytes(&self) -> u64 {
-        self.max_bytes - self.bytes - self.reserved
+    /// Returns the room that there would be after evicting only what is surplus.
+    pub fn spare_bytes(&self) -> u64 {
+        self.limit.saturating_sub(self.bytes + self.reserved - self.surplus_bytes)
     }
 
     /// Returns the room that there would be after all possible evictions.
     pub fn available_bytes(&self) -> u64 {
-        self.free_bytes() + self.idle_bytes
+        self.limit.saturating_sub(self.busy_bytes())
     }
 
-    /// Sets room aside. If there cannot be enough, it evicts nothing and returns false.
+    fn busy_bytes(&self) -> u64 {
+        self.bytes + self.reserved - self.idle_bytes
+    }
+
+    /// Sets room aside, if [`Cache::evict_for`] finds it.
     pub fn reserve(&mut self, bytes: u64, link: &mut Link) -> bool {
-        let fits = bytes <= self.available_bytes();
+        let fits = self.evict_for(bytes, link);
         if fits {
-            self.evict(bytes.saturating_sub(self.free_bytes()), link);
             self.reserved += bytes;
         }
         fits
     }
 
-    pub fn evict(&mut self, bytes: u64, link: &mut Link) {
-        let target = self.bytes.saturating_sub(bytes);
-        while self.bytes > target {
-            match self.idle.values().next() {
-                Some(&(Item::Piece(piece), _)) => self.delete(piece, link),
-                Some(&(Item::Record(name), _)) => self.delete_record(name, link),
-                None => break,
+    /// Evicts until this many more bytes fit. If they cannot, it evicts nothing and returns false.
+    pub fn evict_for(&mut self, bytes: u64, link: &mut Link) -> bool {
+        let Some(target) = self.limit.checked_sub(bytes).filter(|target| self.busy_bytes() <= *target) else {
+            return false;
+        };
+        while self.bytes + self.reserved > target
+            && let Some(&(_, item)) = self.idle.keys().next()
+        {
+            match item {
+                Item::Piece(piece) => self.delete(piece, link),
+                Item::Record(name) => self.delete_record(name, link),
             }
+        }
+        true
+    }
+
+    /// Sets the limit an eighth below what has filled the disk: the cache, and these temporary files.
+    pub fn lower_limit(&mut self, temporary_bytes: u64, now: u64) {
+        if self.lowered_at.is_none_or(|at| now - at >= SAME_SHORTAGE_MS) {
+            self.lowered_at = Some(now);
+            self.limit = self.limit.min(self.bytes + temporary_bytes) / 8 * 7;
+        }
+    }
+
+    pub fn tick(&mut self, now: u64) {
+        if self.lowered_at.take_if(|at| now - *at >= LOWERED_MS).is_some() {
+            self.limit = self.max_bytes;
         }
     }
 
@@ -117,24 +167,35 @@ impl Cache {
         self.touch(piece);
     }
 
-    /// Adds or replaces a record. Returns false if there is no room.
-    pub fn insert_record(&mut self, record: Record, link: &mut Link) -> bool {
-        if let Some(old) = self.records.get(&record.name) {
-            self.unlist(old.used);
-        } else if self.reserve(BLOCK_BYTES, link) {
-            self.reserved -= BLOCK_BYTES;
-            self.bytes += BLOCK_BYTES;
-        } else {
-            return false;
+    /// Adds or replaces a record, which the caller must give an age. Returns `None` if there is no room.
+    pub fn insert_record(&mut self, record: Record, link: &mut Link) -> Option<&mut CachedRecord> {
+        if !self.remove_record(record.name) && !self.evict_for(BLOCK_BYTES, link) {
+            return None;
         }
-        self.records.insert(record.name, CachedRecord { record, settled: [None; KEEPERS], used: 0 });
-        self.touch_value(record.name);
+        self.bytes += BLOCK_BYTES;
+        *self.references.entry(record.file().id).or_default() += 1;
+        let cached =
+            CachedRecord { record, verdicts: [None; KEEPERS], supplier: None, is_recovered: false, used: 0 };
+        Some(self.records.entry(record.name).or_insert(cached))
+    }
+
+    /// The pieces stay as surplus, because a peer may be about to pull them.
+    fn remove_record(&mut self, name: Name) -> bool {
+        self.mark_surplus(name);
+        let Some(cached) = self.records.remove(&name) else { return false };
+        self.unlist(cached.used, Item::Record(name));
+        self.bytes -= BLOCK_BYTES;
+        self.uncopied.remove(&name);
+        let file = cached.record.file().id;
+        if let Some(count @ 2..) = self.references.remove(&file) {
+            self.references.insert(file, count - 1);
+        }
         true
     }
 
     pub fn delete(&mut self, piece: Piece, link: &mut Link) {
         let Some(cached) = self.pieces.remove(&piece) else { return };
-        self.unlist(cached.used);
+        self.unlist(cached.used, Item::Piece(piece));
         self.bytes -= cost(cached.bytes);
         self.announced.remove(&(piece.key(), piece));
         link.emit(Effect::Delete(piece));
@@ -149,10 +210,9 @@ impl Cache {
     }
 
     pub fn delete_record(&mut self, name: Name, link: &mut Link) {
-        let Some(cached) = self.records.remove(&name) else { return };
-        self.unlist(cached.used);
-        self.bytes -= BLOCK_BYTES;
-        link.emit(Effect::DeleteRecord(name));
+        if self.remove_record(name) {
+            link.emit(Effect::DeleteRecord(name));
+        }
     }
 
     pub fn pin(&mut self, piece: Piece) {
@@ -170,34 +230,46 @@ impl Cache {
     }
 
     pub fn touch(&mut self, piece: Piece) {
-        let Some(cached) = self.pieces.get_mut(&piece) else { return };
         self.uses += 1;
-        let before = core::mem::replace(&mut cached.used, self.uses);
-        let bytes = cost(cached.bytes);
-        self.unlist(before);
-        if !(self.spares_pinned && self.pins.contains_key(&piece)) {
-            self.list(Item::Piece(piece), bytes);
+        self.set_used(Item::Piece(piece), self.uses);
+    }
+
+    /// Notes a use of a value.
+    pub fn touch_value(&mut self, name: Name) {
+        let Some(record) = self.record(name) else { return };
+        self.uses += 1;
+        self.set_used(Item::Record(name), self.uses);
+        record.file().pieces().for_each(|piece| self.touch(piece));
+    }
+
+    /// Lets a record be evicted first, and its pieces too unless another name has them.
+    pub fn mark_surplus(&mut self, name: Name) {
+        let Some(file) = self.record(name).map(|record| record.file()) else { return };
+        self.set_used(Item::Record(name), SURPLUS);
+        if self.references.get(&file.id) == Some(&1) {
+            file.pieces().for_each(|piece| self.set_used(Item::Piece(piece), SURPLUS));
         }
     }
 
-    /// Notes a use of a value. The record comes first, so that it is evicted before its pieces.
-    pub fn touch_value(&mut self, name: Name) {
-        let Some(cached) = self.records.get_mut(&name) else { return };
-        self.uses += 1;
-        let before = core::mem::replace(&mut cached.used, self.uses);
-        let file = cached.record.file();
-        self.unlist(before);
-        self.list(Item::Record(name), BLOCK_BYTES);
-        file.pieces().for_each(|piece| self.touch(piece));
+    fn set_used(&mut self, item: Item, used: u64) {
+        let found = match item {
+            Item::Piece(piece) => self.pieces.get_mut(&piece).map(|it| (&mut it.used, cost(it.bytes))),
+            Item::Record(name) => self.records.get_mut(&name).map(|it| (&mut it.used, BLOCK_BYTES)),
+        };
+        let Some((place, bytes)) = found else { return };
+        let before = core::mem::replace(place, used);
+        self.unlist(before, item);
+        if !matches!(item, Item::Piece(piece) if self.spares_pinned && self.pins.contains_key(&piece)) {
+            self.idle.insert((used, item), bytes);
+            self.idle_bytes += bytes;
+            self.surplus_bytes += if used == SURPLUS { bytes } else { 0 };
+        }
     }
 
-    fn list(&mut self, item: Item, bytes: u64) {
-        self.idle.insert(self.uses, (item, bytes));
-        self.idle_bytes += bytes;
-    }
-
-    fn unlist(&mut self, used: u64) {
-        self.idle_bytes -= self.idle.remove(&used).map_or(0, |(_, bytes)| bytes);
+    fn unlist(&mut self, used: u64, item: Item) {
+        let bytes = self.idle.remove(&(used, item)).unwrap_or(0);
+        self.idle_bytes -= bytes;
+        self.surplus_bytes -= if used == SURPLUS { bytes } else { 0 };
     }
 
     pub fn recover_piece(&mut self, piece: Piece, bytes: u32, link: &mut Link) {
@@ -216,15 +288,21 @@ impl Cache {
         for piece in record.file().pieces() {
             self.announced.remove(&(piece.key(), piece));
         }
-        if !self.insert_record(record, link) {
-            link.emit(Effect::DeleteRecord(record.name));
-        }
+        let Some(cached) = self.insert_record(record, link) else {
+            return link.emit(Effect::DeleteRecord(record.name));
+        };
+        cached.is_recovered = true;
+        let uses = record.file().pieces().filter_map(|piece| Some(self.pieces.get(&piece)?.used));
+        self.set_used(Item::Record(record.name), uses.min().unwrap_or(self.uses + 1));
     }
 
     pub fn is_balanced(&self) -> bool {
         let pieces: u64 = self.pieces.values().map(|cached| cost(cached.bytes)).sum();
+        let surplus = self.idle.iter().take_while(|((used, _), _)| *used == SURPLUS);
         self.bytes == pieces + self.records.len() as u64 * BLOCK_BYTES
-            && self.idle_bytes == self.idle.values().map(|(_, bytes)| bytes).sum::<u64>()
+            && self.idle_bytes == self.idle.values().sum::<u64>()
+            && self.surplus_bytes == surplus.map(|(_, bytes)| bytes).sum::<u64>()
+            && self.references.values().sum::<u32>() as usize == self.records.len()
             && self.bytes + self.reserved <= self.max_bytes
     }
 }

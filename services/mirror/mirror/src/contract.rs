@@ -3,12 +3,14 @@
 //! The node sees names and sizes, never bytes. Its host moves the bytes, and reports how that went. Events
 //! about a request or transfer that has ended are ignored.
 
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 
 use quorate_chord::Id;
 use quorate_chord::overlay::Peer;
+use sha2::{Digest as _, Sha256};
 
 use crate::message::Message;
 use crate::piece::{Digest, File, Piece};
@@ -21,10 +23,19 @@ pub const MAX_VALUE_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// The node's address, and an identifier that is random at each start.
+    /// The node's address, and an identifier that differs at each start.
     pub own: Peer,
     /// The limit for cached pieces, including those that are arriving.
     pub max_bytes: u64,
+}
+
+impl Config {
+    /// Places a node on the ring by its address, so that it keeps the same names after a restart. The low
+    /// bits of its identifier are `incarnation`, a random number that tells it from its former process.
+    pub fn at(address: SocketAddr, incarnation: u32, max_bytes: u64) -> Config {
+        let place = Name(Sha256::digest(address.to_string()).into()).key().0 >> u32::BITS;
+        Config { own: Peer { id: Id(place << u32::BITS | u64::from(incarnation)), node: address }, max_bytes }
+    }
 }
 
 /// The host's id of a client's request. It is never used again.
@@ -60,6 +71,8 @@ pub enum Event {
         from: SocketAddr,
         message: Message,
     },
+    /// The process will end soon. Values that have no other copy should be passed on now.
+    HandOver,
     /// The process is about to end.
     Leave,
 
@@ -70,12 +83,16 @@ pub enum Event {
     },
     /// The host has found this record on its disk at the start, after all pieces.
     RecoveredRecord(Record),
-    /// A cached piece is unreadable, or has a wrong checksum. If that fails an [`Effect::Deliver`] or an
+    /// A cached piece is lost, or has a wrong checksum. If that fails an [`Effect::Deliver`] or an
     /// [`Effect::Verify`], `request` names it, and the node repeats the effect once it has the piece again.
     Damaged {
         piece: Piece,
         request: Option<RequestId>,
     },
+    /// Like [`Event::Damaged`], but the piece may be sound and stays: the host lacks file descriptors, say.
+    Unreadable(RequestId),
+    /// The disk has had no room for the bytes of a put.
+    DiskFull,
 
     /// The origin has just allowed a client to read this version of a file. `verify` means that the client
     /// reads all of it, and that the origin has named its digest.
@@ -85,7 +102,7 @@ pub enum Event {
         pieces: Range<u32>,
         verify: bool,
     },
-    /// The client has taken the piece of the last [`Effect::Deliver`].
+    /// The client has taken the piece of the last [`Effect::Deliver`], or the next piece of its get.
     Delivered(RequestId),
     /// The answer to [`Effect::Verify`]. After [`Outcome::Relay`], the host reports its own check this way.
     Verified {
@@ -129,10 +146,12 @@ pub enum Event {
         size: u64,
         time_us: u64,
     },
-    /// A client asks for a value. The node answers with [`Effect::Found`] or with [`Outcome::Missing`].
+    /// A client asks for these pieces of a value, as far as it has them. The node answers with
+    /// [`Effect::Found`], [`Outcome::Missing`] or [`Outcome::NoRoom`].
     Get {
         request: RequestId,
         name: Name,
+        pieces: Range<u32>,
     },
 }
 
@@ -151,7 +170,9 @@ pub enum Failure {
     Throttled { retry_after_ms: Option<u64> },
     /// The origin no longer has this version of the file.
     Changed,
-    /// The piece could not be written.
+    /// The disk has no room for the piece.
+    DiskFull,
+    /// The piece could not be written, for another reason.
     Disk,
 }
 
@@ -214,7 +235,7 @@ pub enum Effect {
         request: RequestId,
         file: File,
     },
-    /// All pieces of the value are cached, and stay so until [`Event::Close`]. The host checks them before it
+    /// The pieces of the get are cached, and stay so until they are delivered. The host checks them before it
     /// answers. If it reports one as damaged for this request, the node answers the get anew.
     Found {
         request: RequestId,
@@ -232,13 +253,13 @@ pub enum Outcome {
     /// The cache cannot be used. Pass the rest on from the origin, from the first piece that was not
     /// delivered, with the same condition on the version and the same check of the digest.
     Relay,
-    /// The origin cannot give the rest. Cut the connection.
+    /// The origin does not give the rest in pieces. Try to relay it, or cut the connection.
     Failed(Failure),
     /// The file does not have its digest; or it recently did not, and the client asks for a range of it.
     WrongDigest,
     /// No whole value was found for the name.
     Missing,
-    /// The value does not fit into the cache.
+    /// The value does not fit into the cache, or is too large for all its keepers.
     NoRoom,
 }
 
@@ -250,7 +271,11 @@ pub struct Status {
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
     pub cached_bytes: u64,
+    /// This is less than [`Config::max_bytes`] for a while after the disk was full.
+    pub limit_bytes: u64,
     pub cached_pieces: usize,
     pub records: usize,
+    /// The values that were put at this node, and of which no other has confirmed a copy.
+    pub uncopied_values: usize,
     pub requests: usize,
 }

@@ -45,13 +45,14 @@ mod home;
 mod link;
 mod message;
 mod mirror;
-mod node;
 mod piece;
+mod roles;
 mod routes;
 mod rules;
 
+pub use cache::value_cost;
 pub use contract::*;
-pub use message::{MAX_MESSAGE_BYTES, Message, Reason, Stance};
+pub use message::{MAX_MESSAGE_BYTES, Message, Reason, Stance, Verdict};
 pub use mirror::Mirror;
 pub use piece::*;
 pub use quorate_chord::Id;

@@ -80,13 +80,14 @@ pub enum Message {
     },
 
     /// To a keeper: copy these values from me.
-    Keep {
+    Replicate {
         records: Vec<Record>,
         reason: Reason,
     },
-    /// From a keeper: do not send these again. I have them, have newer ones, or have no room.
-    Settled {
-        records: Vec<Record>,
+    /// From a keeper: what has become of these records. If it has a newer record than it was sent, it names
+    /// that one. It also tells the writer of a value when that is replaced.
+    Verdicts {
+        verdicts: Vec<(Record, Verdict)>,
     },
     /// Keeper to writer: I have this many bytes of the value so far.
     Copying {
@@ -109,10 +110,15 @@ pub enum Message {
 impl Message {
     /// Returns true if the message shows that its sender has lately heard its receiver.
     pub(crate) fn is_answer(&self) -> bool {
-        use Message::{Answer, Copying, Gone, Offer, Pong, Settled, Wait};
+        use Message::{Answer, Copying, Gone, Offer, Pong, Verdicts, Wait};
         matches!(
             self,
-            Pong | Wait { .. } | Offer { .. } | Gone { .. } | Settled { .. } | Copying { .. } | Answer { .. }
+            Pong | Wait { .. }
+                | Offer { .. }
+                | Gone { .. }
+                | Verdicts { .. }
+                | Copying { .. }
+                | Answer { .. }
         )
     }
 }
@@ -135,10 +141,21 @@ pub struct Stance {
 pub enum Reason {
     /// A client waits for its put.
     Put,
-    /// The sender is the writer, or no longer a keeper. Perhaps no keeper has the value.
+    /// Perhaps no keeper has the value.
     Handover,
-    /// The sender is another keeper. One more copy is not worth an eviction.
+    /// Keepers have had the value. One more copy is not worth an eviction.
     Repair,
+}
+
+/// A keeper's last word on a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It has the whole value.
+    Kept,
+    /// It would have to evict for a [`Reason::Repair`].
+    Full,
+    /// The value exceeds its whole cache.
+    TooLarge,
 }
 
 layout!(struct Digest { 0 in hash });
@@ -149,6 +166,7 @@ layout!(struct Piece { file, index });
 layout!(struct Record { name, time_us, writer, digest, size <- value_size });
 layout!(struct Stance { can_fetch, can_pull, is_fetching, is_pulling, is_urgent, is_slow });
 layout!(enum Reason "reason to keep a record" { 0 => Put, 1 => Handover, 2 => Repair });
+layout!(enum Verdict "verdict on a record" { 0 => Kept, 1 => Full, 2 => TooLarge });
 layout!(enum Message "message of a mirror" {
     0 => Ring(message),
     1 => Ping,
@@ -165,8 +183,8 @@ layout!(enum Message "message of a mirror" {
     12 => Offer { piece, holder in address },
     13 => Slow,
     14 => Doubt { file },
-    15 => Keep { records, reason },
-    16 => Settled { records },
+    15 => Replicate { records, reason },
+    16 => Verdicts { verdicts },
     17 => Copying { name, bytes },
     18 => Ask { request, name },
     19 => Answer { request, name, record },

@@ -6,7 +6,7 @@ use quorate_chord::LookupId;
 use quorate_chord::overlay::{self, Overlay};
 use quorate_protocol::Violation;
 
-use crate::node::Node;
+use crate::roles::Roles;
 use crate::{Config, Correct, Effect, Event, Message, Peer, Rules, Status, TICK_MS};
 
 /// A longer gap between two events counts as this one. The process has stood still, and the answers of its
@@ -16,7 +16,7 @@ const MAX_GAP_MS: u64 = 5 * TICK_MS;
 /// One node of a mirror.
 pub struct Mirror<R: Rules = Correct> {
     ring: Overlay<R>,
-    node: Node,
+    roles: Roles,
     predecessor: Option<Peer>,
     last_ms: u64,
 }
@@ -33,48 +33,48 @@ impl<R: Rules> Mirror<R> {
     }
 
     fn on(ring: Overlay<R>, config: Config, seed: u64) -> Self {
-        let mut mirror = Mirror { ring, node: Node::new::<R>(config, seed), predecessor: None, last_ms: 0 };
+        let mut mirror = Mirror { ring, roles: Roles::new::<R>(config, seed), predecessor: None, last_ms: 0 };
         mirror.note_neighbours();
         mirror
     }
 
     /// Takes an event and appends its effects. `now_ms` is the time on a monotonic clock.
     pub fn step(&mut self, now_ms: u64, event: Event, out: &mut Vec<Effect>) {
-        self.node.link.now += now_ms.saturating_sub(self.last_ms).min(MAX_GAP_MS);
+        self.roles.link.now += now_ms.saturating_sub(self.last_ms).min(MAX_GAP_MS);
         self.last_ms = self.last_ms.max(now_ms);
         match event {
             Event::Seeds(seeds) => self.step_ring(overlay::Event::Seeds(seeds)),
             Event::Leave => self.step_ring(overlay::Event::Leave),
             Event::Receive { from, message: Message::Ring(message) } => {
-                self.node.link.heard(from, false);
+                self.roles.link.heard(from, false);
                 self.step_ring(overlay::Event::Receive { from, message });
             }
             Event::Tick => {
                 self.step_ring(overlay::Event::Tick);
-                self.node.handle(event);
+                self.roles.handle(event);
             }
-            event => self.node.handle(event),
+            event => self.roles.handle(event),
         }
-        self.node.drain();
-        while let Some((lookup, key)) = self.node.routes.unsent.pop_front() {
+        self.roles.drain();
+        while let Some((lookup, key)) = self.roles.routes.unsent.pop_front() {
             self.step_ring(overlay::Event::Lookup { lookup: LookupId(lookup), key });
-            self.node.drain();
+            self.roles.drain();
         }
-        out.append(&mut self.node.link.effects);
+        out.append(&mut self.roles.link.effects);
     }
 
     fn step_ring(&mut self, event: overlay::Event) {
         let mut effects = Vec::new();
         self.ring.step(event, &mut effects);
         self.note_neighbours();
-        let Node { routes, link, .. } = &mut self.node;
+        let Roles { routes, link, .. } = &mut self.roles;
         for effect in effects {
             match effect {
                 overlay::Effect::Send { to, message } => {
                     link.emit(Effect::Send { to, message: Message::Ring(message) })
                 }
                 overlay::Effect::Found { lookup, after, nodes, .. } => {
-                    routes.found(lookup.0, after, &nodes, link)
+                    routes.located(lookup.0, after, &nodes, link)
                 }
                 overlay::Effect::Failed { lookup } => routes.failed(lookup.0, link),
                 // These show as changes of the neighbours.
@@ -84,30 +84,31 @@ impl<R: Rules> Mirror<R> {
     }
 
     fn note_neighbours(&mut self) {
-        let is_alone = !self.ring.is_member() || self.ring.successors() == [self.node.link.own];
-        let successors = if is_alone { &[] } else { self.ring.successors() };
-        if successors != self.node.routes.successors || self.ring.predecessor() != self.predecessor {
+        let successors = if self.ring.is_member() { self.ring.successors() } else { &[] };
+        if successors != self.roles.routes.successors || self.ring.predecessor() != self.predecessor {
             self.predecessor = self.ring.predecessor();
-            self.node.ring_changed(successors);
+            self.roles.ring_changed(successors);
         }
     }
 
     pub fn status(&self) -> Status {
-        let Node { link, cache, reads, reservations, puts, gets, .. } = &self.node;
+        let Roles { link, cache, reads, reservations, puts, gets, .. } = &self.roles;
         Status {
             own: link.own,
             is_member: self.ring.is_member(),
             predecessor: self.ring.predecessor(),
             successors: self.ring.successors().to_vec(),
             cached_bytes: cache.bytes,
+            limit_bytes: cache.limit,
             cached_pieces: cache.pieces.len(),
             records: cache.records.len(),
+            uncopied_values: cache.uncopied.len(),
             requests: reads.len() + reservations.len() + puts.len() + gets.len(),
         }
     }
 
     /// Checks the node's invariants. It visits the whole cache, so it is meant for tests.
     pub fn check(&self) -> Result<(), Violation> {
-        self.node.check()
+        self.roles.check()
     }
 }

@@ -1,10 +1,15 @@
 //! The names of files and of their pieces.
 
+use core::ops::Range;
+
 use quorate_chord::Id;
 use quorate_protocol::Random;
 
 /// The size of all pieces of a file but the last.
 pub const PIECE_BYTES: u64 = 4 << 20;
+
+/// A range that includes all pieces of any file.
+pub const ALL_PIECES: Range<u32> = 0..u32::MAX;
 
 /// A SHA-256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,7 +57,12 @@ impl File {
     }
 
     pub fn pieces(self) -> impl Iterator<Item = Piece> {
-        (0..self.piece_count()).map(move |index| self.piece(index))
+        self.pieces_in(&ALL_PIECES)
+    }
+
+    /// Returns those of these pieces that the file has.
+    pub fn pieces_in(self, range: &Range<u32>) -> impl Iterator<Item = Piece> + use<> {
+        (range.start..range.end.min(self.piece_count())).map(move |index| self.piece(index))
     }
 
     /// Returns the size of a piece, or 0 past the file's end.

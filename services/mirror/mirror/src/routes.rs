@@ -65,7 +65,7 @@ impl Routes {
         self.successors.iter().copied().skip_while(|peer| !key.within(own.id, peer.id)).collect()
     }
 
-    pub fn found(&mut self, lookup: u64, after: Id, listed: &[Member], link: &mut Link) {
+    pub fn located(&mut self, lookup: u64, after: Id, listed: &[Member], link: &mut Link) {
         // A node that has restarted may be listed under two identifiers.
         let mut nodes: Vec<Member> = Vec::new();
         for peer in listed {

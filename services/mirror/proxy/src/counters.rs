@@ -17,9 +17,13 @@ pub struct Counters {
     pub wrong_digests: Counter,
     pub damaged_pieces: Counter,
     pub failed_transfers: Counter,
+    pub failed_pulls: Counter,
+    pub unreadable_pieces: Counter,
+    pub future_records: Counter,
     pub refused_datagrams: Counter,
     pub store_hits: Counter,
     pub store_misses: Counter,
+    pub store_no_room: Counter,
     pub store_puts: Counter,
 }
 

@@ -18,7 +18,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_mirror::{Event, FileId, Name, PIECE_BYTES, Piece, Record};
+use quorate_mirror::{Event, Failure, FileId, Name, PIECE_BYTES, Piece, Record};
 use quorate_protocol::codec::{Reader, Writer};
 use tokio::sync::{mpsc, oneshot};
 
@@ -46,6 +46,12 @@ pub struct Temporary {
 pub fn piece_bytes(length: u64) -> Option<u32> {
     let bytes = length.checked_sub(CRC_BYTES as u64)?;
     (1..=PIECE_BYTES).contains(&bytes).then_some(bytes as u32)
+}
+
+/// Classifies an error of a write.
+pub fn write_failure(error: &io::Error) -> Failure {
+    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    if is_full { Failure::DiskFull } else { Failure::Disk }
 }
 
 impl Disk {
@@ -171,18 +177,17 @@ fn parse_piece(name: &str) -> Option<Piece> {
         .filter(|piece| piece_name(*piece) == name)
 }
 
-fn read_record(path: &Path) -> Option<Record> {
-    let content = fs::read(path).ok()?;
+fn decode_record(content: &[u8]) -> Option<Record> {
     let (bytes, crc) = content.split_last_chunk()?;
     Reader::whole(bytes.to_vec().into()).ok().filter(|_| Crc::default().and(bytes).to_bytes() == *crc)
 }
 
 fn scan(root: &Path) -> io::Result<Vec<Event>> {
-    sweep(&root.join("temporary"), &mut |name, _| {
+    retain_files(&root.join("temporary"), &mut |name, _| {
         Ok(name.strip_suffix(".part").is_none_or(|number| number.parse::<u64>().is_err()))
     })?;
     let mut pieces = Vec::new();
-    sweep(&root.join("pieces"), &mut |name, path| {
+    retain_files(&root.join("pieces"), &mut |name, path| {
         let Some(piece) = parse_piece(name) else { return Ok(true) };
         let metadata = path.metadata()?;
         let Some(bytes) = piece_bytes(metadata.len()) else { return Ok(false) };
@@ -192,9 +197,11 @@ fn scan(root: &Path) -> io::Result<Vec<Event>> {
     pieces.sort_unstable_by_key(|(used, ..)| *used);
     let mut events: Vec<_> =
         pieces.iter().map(|&(_, piece, bytes)| Event::RecoveredPiece { piece, bytes }).collect();
-    sweep(&root.join("records"), &mut |name, path| {
+    retain_files(&root.join("records"), &mut |name, path| {
         let Some(name) = from_hex(name) else { return Ok(true) };
-        let record = read_record(path).filter(|record| record.name.0 == name);
+        let warn = |error: &io::Error| tracing::warn!("{} is skipped: {error}", path.display());
+        let Ok(content) = fs::read(path).inspect_err(warn) else { return Ok(true) };
+        let record = decode_record(&content).filter(|record| record.name.0 == name);
         events.extend(record.map(Event::RecoveredRecord));
         Ok(record.is_some())
     })?;
@@ -202,7 +209,7 @@ fn scan(root: &Path) -> io::Result<Vec<Event>> {
 }
 
 /// Removes the plain files of a folder for which `stays` returns false.
-fn sweep(folder: &Path, stays: &mut dyn FnMut(&str, &Path) -> io::Result<bool>) -> io::Result<()> {
+fn retain_files(folder: &Path, stays: &mut dyn FnMut(&str, &Path) -> io::Result<bool>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.file_type()?.is_file() && !stays(&entry.file_name().to_string_lossy(), &entry.path())? {

@@ -7,29 +7,34 @@ use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use quorate_mirror::{
-    Config, Effect, Event, Failure, Mirror, PIECE_BYTES, Piece, RequestId, Status, TransferId,
+    Config, Effect, Event, Failure, Mirror, PIECE_BYTES, Piece, Record, RequestId, Status, TransferId,
 };
 use tokio::sync::mpsc;
 
 use crate::counters::{Counter, Counters};
-use crate::disk::{Disk, Temporary};
+use crate::disk::{Disk, Temporary, write_failure};
 use crate::net::Task;
-use crate::peers::link::Link;
-use crate::pieces::Arriving;
+use crate::peers::link::PeerPort;
+use crate::pieces::{Arriving, is_damage};
 use crate::source::Source;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
+const STATUS_INTERVAL: Duration = Duration::from_millis(20);
+/// A record that is further in the future than this is worth a warning.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
 
 pub struct Node {
     pub config: Config,
     pub disk: Arc<Disk>,
-    pub link: Option<Link>,
+    pub link: Option<PeerPort>,
     pub counters: Arc<Counters>,
-    started: Instant,
+    /// The addresses in `--join`, other than this node's.
+    pub seeds: Mutex<Vec<SocketAddr>>,
+    pub started: Instant,
     request_ids: Counter,
     state: Mutex<State>,
 }
@@ -74,7 +79,7 @@ impl Node {
         config: Config,
         seed: u64,
         disk: Arc<Disk>,
-        link: Option<Link>,
+        link: Option<PeerPort>,
         counters: Arc<Counters>,
     ) -> Node {
         let mirror = Mirror::new(config, seed);
@@ -84,11 +89,27 @@ impl Node {
             transfers: HashMap::new(),
             has_left: false,
         });
-        Node { config, disk, link, counters, started: Instant::now(), request_ids: Counter::default(), state }
+        Node {
+            config,
+            disk,
+            link,
+            counters,
+            seeds: Mutex::default(),
+            started: Instant::now(),
+            request_ids: Counter::default(),
+            state,
+        }
     }
 
     pub fn status(&self) -> Status {
         self.state.lock().mirror.status()
+    }
+
+    /// Waits until the status meets a condition, but not beyond the deadline.
+    pub async fn await_status(&self, deadline: Instant, condition: fn(&Status) -> bool) {
+        while Instant::now() < deadline && !condition(&self.status()) {
+            tokio::time::sleep(STATUS_INTERVAL).await;
+        }
     }
 
     pub fn begin(self: &Arc<Self>, source: Option<Arc<Source>>) -> Session {
@@ -98,7 +119,17 @@ impl Node {
         Session { id, effects, node: self.clone() }
     }
 
+    /// Reports a failed read. The piece is deleted only if the fault is its own.
     pub fn report_damage(self: &Arc<Self>, piece: Piece, request: Option<RequestId>, error: &io::Error) {
+        if !is_damage(error) {
+            if self.counters.unreadable_pieces.add(1).is_power_of_two() {
+                tracing::warn!("cannot read a cached piece: {error}");
+            }
+            if let Some(request) = request {
+                self.step(Event::Unreadable(request));
+            }
+            return;
+        }
         // A peer may well ask for a piece that has just been evicted.
         if request.is_some() || error.kind() != io::ErrorKind::NotFound {
             self.counters.damaged_pieces.add(1);
@@ -168,7 +199,7 @@ impl Node {
                 }
             }
             Effect::Delete(piece) => self.disk.delete(piece),
-            Effect::SaveRecord(record) => self.disk.save_record(&record),
+            Effect::SaveRecord(record) => self.save_record(&record),
             Effect::DeleteRecord(name) => self.disk.delete_record(name),
             Effect::Deliver { request, .. }
             | Effect::Verify { request, .. }
@@ -180,6 +211,18 @@ impl Node {
                 }
             }
         }
+    }
+
+    fn save_record(&self, record: &Record) {
+        let lead =
+            Duration::from_micros(record.time_us).saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default());
+        if lead > MAX_CLOCK_LEAD && self.counters.future_records.add(1).is_power_of_two() {
+            tracing::warn!(
+                "a value's time is {} s ahead: a clock in the ring is or was wrong",
+                lead.as_secs()
+            );
+        }
+        self.disk.save_record(record);
     }
 
     fn start(
@@ -212,7 +255,7 @@ impl Node {
         bytes: u32,
         partial: &mut Option<Arriving>,
     ) -> Result<Temporary, Failure> {
-        let unwritable = |_| Failure::Disk;
+        let unwritable = |error| write_failure(&error);
         let arriving = match partial {
             Some(arriving) => arriving,
             None => partial.insert(Arriving::create(&self.disk).await.map_err(unwritable)?),
@@ -243,7 +286,7 @@ impl Node {
                 self.link
                     .as_ref()
                     .ok_or(Failure::Broken)?
-                    .pull(holder, piece, bytes, arriving, &mut counted)
+                    .pull(holder, piece, bytes, arriving, &self.counters.failed_pulls, &mut counted)
                     .await?;
             }
         }

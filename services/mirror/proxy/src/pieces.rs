@@ -11,6 +11,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use quorate_mirror::Piece;
+use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
 use crate::crc::{CRC_BYTES, Crc};
@@ -181,4 +182,10 @@ impl Checked {
 
 pub fn wrong_checksum() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "wrong checksum")
+}
+
+/// Returns whether an error of a read is the file's fault. A lack of descriptors or of memory is not.
+pub fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound)
+        || Errno::from_io_error(error) == Some(Errno::IO)
 }

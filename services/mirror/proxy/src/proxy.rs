@@ -4,24 +4,24 @@ use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_budget::{Connections, Timeouts};
-use quorate_mirror::{Config, Event, Id, Peer, TICK_MS};
+use quorate_mirror::{Config, Event, TICK_MS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpListener, UdpSocket};
 
 use crate::counters::Counters;
 use crate::disk::Disk;
 use crate::front::download::Downloads;
+use crate::front::peers;
 use crate::front::port::{Port, Role, accept};
-use crate::front::upload;
 use crate::net::{Pool, Task, Work, blocking};
 use crate::node::Node;
 use crate::origin::Origins;
-use crate::peers::link::{self, Link};
+use crate::peers::link::{self, PeerPort};
 use crate::peers::secret::{Keys, MIN_SECRET_BYTES};
-use crate::peers::seeds::Seeds;
+use crate::peers::seeds::SeedNames;
 use crate::settings::{Settings, StartError};
 
 /// The limit for all clients together, and again for all peers.
@@ -29,11 +29,15 @@ const MAX_CONNECTIONS: u64 = 1024;
 const MAX_SECRET_BYTES: usize = 64 << 10;
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 const RESOLVE_RETRY: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node with seeds warns when it has been alone for this many seconds.
+const LONELY_SECONDS: u64 = 5;
 
 /// A running mirror. It stops when it is dropped, but only [`Proxy::stop`] waits for that.
 pub struct Proxy {
     node: Arc<Node>,
     ports: Vec<(SocketAddr, String)>,
+    listeners: Vec<Task>,
     tasks: Vec<Task>,
 }
 
@@ -45,10 +49,11 @@ impl Proxy {
     pub async fn start(settings: Settings) -> Result<Proxy, StartError> {
         let counters = Arc::<Counters>::default();
         let origins = Arc::new(Origins::new(counters.clone()).with(&settings)?);
-        let mut seeds = Seeds::parse(&settings.join)?;
+        let mut seeds = SeedNames::parse(&settings.join)?;
         let (link, peer_listener) = open_peer_port(&settings, &mut seeds).await?.unzip();
         let node = recover(&settings, link, counters).await?;
-        let mut proxy = Proxy { node: node.clone(), ports: Vec::new(), tasks: Vec::new() };
+        let mut proxy =
+            Proxy { node: node.clone(), ports: Vec::new(), listeners: Vec::new(), tasks: Vec::new() };
         let limit = connection_limit();
         let clients = Connections::new("clients", limit, limit, Timeouts::default());
         for port in settings.origins {
@@ -67,12 +72,13 @@ impl Proxy {
         }
         proxy.spawn(Box::pin(tick(node.clone(), origins)));
         if let Some(listener) = peer_listener {
-            proxy.spawn(Box::pin(upload::receive_datagrams(node.clone())));
+            proxy.spawn(Box::pin(log_membership(node.clone())));
+            proxy.spawn(Box::pin(peers::receive_datagrams(node.clone())));
             let timeouts = Timeouts { stall: link::STALL, ..Timeouts::default() };
-            let peers = Connections::new("peers", limit, limit / 2, timeouts);
+            let connections = Connections::new("peers", limit, limit / 2, timeouts);
             let serve =
-                move |socket, client| -> Work { Box::pin(upload::serve(node.clone(), socket, client)) };
-            proxy.spawn(Box::pin(accept(listener, peers, Box::new(serve))));
+                move |socket, client| -> Work { Box::pin(peers::serve(node.clone(), socket, client)) };
+            proxy.spawn(Box::pin(accept(listener, connections, Box::new(serve))));
         }
         Ok(proxy)
     }
@@ -86,8 +92,14 @@ impl Proxy {
         self.node.link.as_ref().map(|link| link.address)
     }
 
-    /// Cuts all connections, leaves the ring, and unlocks the cache.
+    /// Cuts all connections, passes on values that have no copy, leaves the ring, and unlocks the cache.
     pub async fn stop(mut self) {
+        while let Some(listener) = self.listeners.pop() {
+            listener.stop().await;
+        }
+        self.node.step(Event::HandOver);
+        let deadline = Instant::now() + HAND_OVER_TIMEOUT;
+        self.node.await_status(deadline, |it| it.uncopied_values == 0 || it.successors.is_empty()).await;
         while let Some(task) = self.tasks.pop() {
             task.stop().await;
         }
@@ -113,7 +125,7 @@ impl Proxy {
             Arc::new(Port { node: self.node.clone(), address: listener.local_addr().map_err(failed)?, role });
         self.ports.push((port.address, label));
         let serve = move |socket, client| -> Work { Box::pin(port.clone().serve(socket, client)) };
-        self.spawn(Box::pin(accept(listener, clients.clone(), Box::new(serve))));
+        self.listeners.push(Task::spawn(Box::pin(accept(listener, clients.clone(), Box::new(serve)))));
         Ok(())
     }
 }
@@ -126,7 +138,7 @@ impl Drop for Proxy {
 
 async fn recover(
     settings: &Settings,
-    link: Option<Link>,
+    link: Option<PeerPort>,
     counters: Arc<Counters>,
 ) -> Result<Arc<Node>, StartError> {
     let data_dir = settings.data_dir.clone();
@@ -138,7 +150,7 @@ async fn recover(
         Err(_) => Err(StartError("the system gives no random numbers".into())),
     };
     let address = link.as_ref().map_or((Ipv4Addr::LOCALHOST, 0).into(), |link| link.address);
-    let config = Config { own: Peer { id: Id(random()?), node: address }, max_bytes: settings.max_bytes };
+    let config = Config::at(address, random()? as u32, settings.max_bytes);
     let node = Arc::new(Node::new(config, random()?, disk, link, counters));
     for event in events {
         node.step(event);
@@ -148,8 +160,8 @@ async fn recover(
 
 async fn open_peer_port(
     settings: &Settings,
-    seeds: &mut Seeds,
-) -> Result<Option<(Link, TcpListener)>, StartError> {
+    seeds: &mut SeedNames,
+) -> Result<Option<(PeerPort, TcpListener)>, StartError> {
     let secret = settings.secret_file.as_deref().map(read_secret).transpose()?;
     let address = match settings.peer_address {
         Some(address) => SocketAddr::new(address.ip().to_canonical(), address.port()),
@@ -182,7 +194,7 @@ async fn open_peer_port(
         .map_err(|error| StartError::new("--peer-address", &address, &error))
 }
 
-async fn bind_peer_port(wanted: SocketAddr, keys: Keys) -> io::Result<(Link, TcpListener)> {
+async fn bind_peer_port(wanted: SocketAddr, keys: Keys) -> io::Result<(PeerPort, TcpListener)> {
     // A port that is free for TCP may be taken for UDP.
     let mut retries = if wanted.port() == 0 { 16 } else { 0 };
     loop {
@@ -192,7 +204,7 @@ async fn bind_peer_port(wanted: SocketAddr, keys: Keys) -> io::Result<(Link, Tcp
             Ok(socket) => {
                 // Until the runtime has seen this once, it would drop what is sent without waiting.
                 socket.writable().await?;
-                return Ok((Link { address, socket, keys, pool: Pool::new() }, listener));
+                return Ok((PeerPort { address, socket, keys, pool: Pool::new() }, listener));
             }
             Err(error) if retries == 0 => return Err(error),
             Err(_) => retries -= 1,
@@ -240,12 +252,38 @@ async fn tick(node: Arc<Node>, origins: Arc<Origins>) {
     }
 }
 
-async fn resolve_seeds(node: Arc<Node>, mut seeds: Seeds) {
+async fn resolve_seeds(node: Arc<Node>, mut seeds: SeedNames) {
     loop {
         let mut addresses = seeds.resolve().await;
+        *node.seeds.lock() = addresses.iter().copied().filter(|seed| *seed != node.config.own.node).collect();
         addresses.retain(|seed| seed.is_ipv4() == node.config.own.node.is_ipv4());
         let pause = if addresses.is_empty() { RESOLVE_RETRY } else { RESOLVE_INTERVAL };
         node.step(Event::Seeds(addresses));
         tokio::time::sleep(pause).await;
+    }
+}
+
+async fn log_membership(node: Arc<Node>) {
+    let mut had_company = false;
+    let mut seconds_alone = 0;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let successor = node.status().successors.first().map(|peer| peer.node);
+        match successor {
+            Some(successor) if !had_company => tracing::info!("joined a ring; the next node is {successor}"),
+            None if had_company => tracing::warn!("lost all other nodes of the ring"),
+            _ => {}
+        }
+        had_company = successor.is_some();
+        let seeds = node.seeds.lock();
+        seconds_alone = if had_company || seeds.is_empty() { 0 } else { seconds_alone + 1 };
+        if seconds_alone == LONELY_SECONDS {
+            let why = if seeds.iter().any(|seed| seed.is_ipv4() == node.config.own.node.is_ipv4()) {
+                "they are down, UDP is blocked, or their --secret-file differs"
+            } else {
+                "none has the IP version of --peer-address"
+            };
+            tracing::warn!("no seed answers, of {seeds:?}: {why}");
+        }
     }
 }

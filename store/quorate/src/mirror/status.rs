@@ -43,6 +43,7 @@ fn describe(address: &str, status: &Value) -> String {
     let bytes = &status["bytes"];
     let mut rows = vec![("mirror", address.to_owned())];
     rows.extend(describe_ring(&status["ring"]));
+    rows.extend(describe_troubles(status));
     rows.extend([
         ("cache", format!("{} of {}", size(&cache["bytes"]), size(&cache["max_bytes"]))),
         ("pieces", cache["pieces"].to_string()),
@@ -73,5 +74,23 @@ fn describe_ring(ring: &Value) -> Vec<(&'static str, String)> {
         ("this node", peer(ring).unwrap_or_default()),
     ];
     rows.extend(["successors"].into_iter().chain(std::iter::repeat("")).zip(others));
+    rows
+}
+
+fn describe_troubles(status: &Value) -> Vec<(&'static str, String)> {
+    let ring = &status["ring"];
+    let mut rows = Vec::new();
+    let mut counts = vec![
+        ("refused", &ring["refused_datagrams"], "datagrams of another secret or version"),
+        ("failed", &ring["failed_pulls"], "connections to peers"),
+    ];
+    if ring["successors"][0].is_null() {
+        let seeds = ring["seeds"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        rows.extend(seeds.map(|seed| ("seed", format!("{seed} has not admitted this node"))));
+    } else {
+        counts.push(("uncopied", &status["cache"]["uncopied_values"], "values are on this machine only"));
+    }
+    counts.retain(|(_, count, _)| count.as_u64() > Some(0));
+    rows.extend(counts.into_iter().map(|(name, count, what)| (name, format!("{count} {what}"))));
     rows
 }

@@ -108,3 +108,25 @@ fn a_read_only_port_finds_values_and_takes_none() {
     assert_eq!(nodes[1].put("/name", b"other"), 403);
     await_value(&nodes[1], "/name", b"trusted");
 }
+
+#[test]
+fn a_value_that_leaves_no_room_for_its_record_evicts_nothing() {
+    let node = Node::start(&["--store=0", "--max-bytes=4MiB"]);
+    put(&node, "/name", b"value");
+    assert_ne!(node.put("/large", &content(1, PIECE)) / 100, 2);
+    node.get("/name").assert_is(200, b"value");
+}
+
+#[test]
+fn heads_conditions_and_ranges_need_no_room_for_the_whole_value() {
+    let value = content(1, PIECE + 9);
+    let writer = Node::start(&["--store=0", IN_RING[0]]);
+    put(&writer, "/name", &value);
+    let reader =
+        Node::start(&["--store=0", "--max-bytes=4MiB", IN_RING[0], "--join", &writer.peer_address()]);
+    wait_until!(reader.ask("HEAD /name", &[]).status == 200, TIMEOUT, "{}", reader.status());
+    assert_eq!(reader.ask("GET /name", &["If-None-Match: *"]).status, 304);
+    reader.ask("GET /name", &["Range: bytes=-2"]).assert_is(206, &value[PIECE + 7..]);
+    assert_eq!(reader.metric("bytes_from_peers_total"), 9);
+    assert_eq!((reader.get("/name").status, reader.metric("store_no_room_total")), (404, 1));
+}

@@ -29,6 +29,15 @@ fn long_queues_cause_no_second_fetch() {
 }
 
 #[test]
+fn an_origin_may_take_most_of_a_minute_for_its_first_byte() {
+    let mut ring = Ring::new(2, LARGE);
+    ring.fetch_ms = 51_000;
+    ring.silent_ms = 50_000;
+    ring.download(0..2, file(1));
+    assert_eq!(ring.fetches, 1);
+}
+
+#[test]
 fn lost_and_repeated_datagrams_cost_few_fetches() {
     let mut ring = Ring::new(8, LARGE);
     ring.fault_percent = 10;

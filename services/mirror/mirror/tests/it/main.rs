@@ -5,4 +5,5 @@ mod files;
 mod fuzzing;
 mod messages;
 mod ring;
+mod room;
 mod store;

@@ -21,6 +21,8 @@ pub struct Ring {
     pub hosts: Vec<Host>,
     pub now: u64,
     pub fetch_ms: u64,
+    /// How long a transfer reports no progress at first.
+    pub silent_ms: u64,
     /// With this probability a datagram is lost, and with the same it comes again later.
     pub fault_percent: u64,
     pub has_wrong_digest: bool,
@@ -42,7 +44,7 @@ fn address(node: usize) -> SocketAddr {
     ([127, 0, 0, 1], node as u16 + 1).into()
 }
 
-fn name(number: u64) -> Name {
+pub fn name(number: u64) -> Name {
     Name(File::identified_by(&[], number).id.0)
 }
 
@@ -53,13 +55,25 @@ impl Ring {
 
     pub fn with_seed(nodes: usize, max_bytes: u64, seed: u64) -> Ring {
         let mut random = Random::new(seed);
-        let peers: Vec<_> =
-            (0..nodes).map(|node| Peer { id: Id(random.next_u64()), node: address(node) }).collect();
-        let mut sorted = peers.clone();
+        let config =
+            |node| Config { own: Peer { id: Id(random.next_u64()), node: address(node) }, max_bytes };
+        Ring::of((0..nodes).map(config).collect(), random)
+    }
+
+    /// Returns nodes with these limits, at the places that their addresses give them.
+    pub fn placed(limits: &[u64], seed: u64) -> Ring {
+        let mut random = Random::new(seed);
+        let config = |node| Config::at(address(node), random.next_u64() as u32, limits[node]);
+        Ring::of((0..limits.len()).map(config).collect(), random)
+    }
+
+    fn of(configs: Vec<Config>, mut random: Random) -> Ring {
+        let nodes = configs.len();
+        let mut sorted: Vec<_> = configs.iter().map(|config| config.own).collect();
         sorted.sort();
         let mut ring = Ring { fetch_ms: 1, ..Ring::default() };
-        for (node, own) in peers.into_iter().enumerate() {
-            let mirror = Mirror::among(Config { own, max_bytes }, &sorted, random.next_u64());
+        for (node, config) in configs.into_iter().enumerate() {
+            let mirror = Mirror::among(config, &sorted, random.next_u64());
             ring.hosts.push(Host {
                 mirror,
                 pieces: [].into(),
@@ -71,6 +85,22 @@ impl Ring {
             ring.after(TICK_MS, node, Event::Tick);
         }
         ring
+    }
+
+    /// Gives the nodes the small values of an earlier ring. The smaller a value, the older its last use.
+    pub fn recover(&mut self, before: Ring) {
+        for (node, host) in before.hosts.into_iter().enumerate() {
+            let mut pieces = Vec::from_iter(host.pieces.iter().copied());
+            let sizes: BTreeMap<_, _> = host.records.values().map(|it| (it.file().id, it.size)).collect();
+            pieces.sort_by_key(|piece| sizes.get(&piece.file));
+            pieces
+                .into_iter()
+                .for_each(|piece| self.after(0, node, Event::RecoveredPiece { piece, bytes: 1 }));
+            host.records.values().for_each(|record| self.after(0, node, Event::RecoveredRecord(*record)));
+            self.hosts[node].pieces = host.pieces;
+            self.hosts[node].records = host.records;
+        }
+        self.run(2000);
     }
 
     pub fn after(&mut self, ms: u64, node: usize, event: Event) {
@@ -129,6 +159,9 @@ impl Ring {
                 self.after(0, node, Event::Verified { request, matches: !self.has_wrong_digest })
             }
             Effect::Found { request, record } => {
+                if self.stalled.contains(&request) {
+                    return;
+                }
                 assert!(record.file().pieces().all(|piece| host.pieces.contains(&piece)));
                 self.found.insert(request, record);
                 self.apply(node, Effect::End { request, outcome: Outcome::Complete });
@@ -143,7 +176,7 @@ impl Ring {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         assert!(Writer::whole(&message).len() <= MAX_MESSAGE_BYTES);
-        if let Message::Keep { records, .. } = &message {
+        if let Message::Replicate { records, .. } = &message {
             self.records_sent += records.len();
         }
         self.serial += 1;
@@ -168,7 +201,7 @@ impl Ring {
     }
 
     fn transfer(&mut self, node: usize, transfer: TransferId, ms: u64, failure: Option<Failure>) {
-        for at in (200..ms).step_by(200) {
+        for at in (self.silent_ms + 200..ms).step_by(200) {
             self.after(at, node, Event::Progress { transfer, bytes: (PIECE_BYTES * at / ms) as u32 });
         }
         self.after(ms, node, Event::Finished { transfer, result: failure.map_or(Ok(()), Err) });
@@ -225,8 +258,11 @@ impl Ring {
 
     /// Gets these names at the same time, and returns the sizes of the values that are found.
     pub fn get(&mut self, node: usize, keys: std::ops::Range<u64>) -> Vec<u64> {
-        let requests: Vec<_> =
-            keys.map(|key| self.request(node, &|request| Event::Get { request, name: name(key) })).collect();
+        let requests: Vec<_> = keys
+            .map(|key| {
+                self.request(node, &|request| Event::Get { request, name: name(key), pieces: ALL_PIECES })
+            })
+            .collect();
         requests.iter().for_each(|request| _ = self.outcome(*request));
         requests.iter().filter_map(|request| Some(self.found.get(request)?.size)).collect()
     }

@@ -1,12 +1,12 @@
 //! Puts and gets.
 
-use quorate_mirror::{Event, Outcome, PIECE_BYTES, TICK_MS};
+use quorate_mirror::{Event, Failure, Outcome, PIECE_BYTES, TICK_MS};
 
-use crate::ring::Ring;
+use crate::ring::{Ring, name};
 
-const LARGE: u64 = 1 << 30;
+pub const LARGE: u64 = 1 << 30;
 
-fn fill(ring: &mut Ring, values: u64) {
+pub fn fill(ring: &mut Ring, values: u64) {
     for key in 0..values {
         assert_eq!(ring.put(key as usize % ring.hosts.len(), key, key, 1), Outcome::Complete);
     }
@@ -58,12 +58,7 @@ fn values_survive_a_restart_with_new_identifiers() {
     let mut before = Ring::new(12, LARGE);
     fill(&mut before, 200);
     let mut ring = Ring::with_seed(12, LARGE, 2);
-    for (node, host) in before.hosts.into_iter().enumerate() {
-        host.pieces.iter().for_each(|&piece| ring.after(0, node, Event::RecoveredPiece { piece, bytes: 1 }));
-        host.records.values().for_each(|record| ring.after(0, node, Event::RecoveredRecord(*record)));
-        ring.hosts[node].pieces = host.pieces;
-    }
-    ring.run(2000);
+    ring.recover(before);
     assert_eq!(ring.get(0, 0..200), Vec::from_iter(0..200));
 }
 
@@ -99,4 +94,39 @@ fn empty_values_take_room_and_large_ones_evict_nothing_in_vain() {
     let request = ring.request(0, &|request| Event::Reserve { request, bytes: u64::MAX });
     assert_eq!(ring.outcome(request), Outcome::NoRoom);
     assert_eq!(ring.get(0, 0..20).len(), 5);
+}
+
+#[test]
+fn a_clock_that_was_ahead_hides_no_later_put_and_marks_no_other_name() {
+    let mut ring = Ring::new(8, LARGE);
+    for key in 0..20 {
+        ring.put(0, key, 7, 1 << 50);
+        ring.put(1, key, 8, 1);
+    }
+    (0..8).for_each(|node| assert_eq!(ring.get(node, 0..20), [8; 20]));
+    ring.put(0, 20, 9, 2);
+    assert_eq!(ring.hosts[0].records[&name(20)].time_us, 2);
+}
+
+#[test]
+fn a_replaced_value_does_not_return_when_the_new_one_is_lost() {
+    let mut ring = Ring::new(8, LARGE);
+    ring.put(0, 0, 7, 1);
+    ring.put(1, 0, 8, 2);
+    let piece = ring.hosts[1].records[&name(0)].file().piece(0);
+    (0..8).for_each(|node| ring.after(0, node, Event::Damaged { piece, request: None }));
+    assert!(ring.get(0, 0..1).is_empty());
+}
+
+#[test]
+fn a_value_without_a_copy_is_counted_and_handed_over() {
+    let mut ring = Ring::new(4, LARGE);
+    ring.pull_failure = Some(Failure::Broken);
+    assert_eq!(ring.put(0, 0, 7, 1), Outcome::Complete);
+    ring.run(60_000);
+    assert_eq!(ring.hosts[0].mirror.status().uncopied_values, 1);
+    ring.pull_failure = None;
+    ring.after(0, 0, Event::HandOver);
+    ring.run(2 * TICK_MS);
+    assert_eq!(ring.hosts[0].mirror.status().uncopied_values, 0);
 }

@@ -38,6 +38,9 @@ fn status(node: &Node) -> Value {
     ring["member"] = status.is_member.into();
     ring["predecessor"] = status.predecessor.as_ref().map(peer).into();
     ring["successors"] = status.successors.iter().map(peer).collect();
+    ring["seeds"] = node.seeds.lock().iter().map(ToString::to_string).collect();
+    ring["refused_datagrams"] = counters.refused_datagrams.get().into();
+    ring["failed_pulls"] = counters.failed_pulls.get().into();
     json!({
         "ring": ring,
         "cache": {
@@ -45,6 +48,7 @@ fn status(node: &Node) -> Value {
             "max_bytes": node.config.max_bytes,
             "pieces": status.cached_pieces,
             "records": status.records,
+            "uncopied_values": status.uncopied_values,
         },
         "bytes": {
             "from_origin": counters.from_origin.get(),
@@ -71,6 +75,7 @@ fn metrics(node: &Node) -> String {
         ("relayed_total", counted.relayed.get(), "Files that were passed on without the cache"),
         ("wrong_digests_total", counted.wrong_digests.get(), "Downloads that did not match their digest"),
         ("damaged_pieces_total", counted.damaged_pieces.get(), "Cached pieces that could not be used"),
+        ("failed_pulls_total", counted.failed_pulls.get(), "Connections to peers that have failed"),
         ("failed_transfers_total", counted.failed_transfers.get(), "Failed attempts to get a piece"),
         (
             "refused_datagrams_total",
@@ -79,6 +84,8 @@ fn metrics(node: &Node) -> String {
         ),
         ("store_hits_total", counted.store_hits.get(), "Reads that have found a value"),
         ("store_misses_total", counted.store_misses.get(), "Reads that have found no value"),
+        ("store_no_room_total", counted.store_no_room.get(), "Reads of a value that had no room here"),
+        ("store_uncopied_values", status.uncopied_values as u64, "Values put here without another copy"),
         ("store_puts_total", counted.store_puts.get(), "Values that were stored"),
         ("ring_member", status.is_member.into(), "Whether the node is in a ring"),
         ("ring_successors", status.successors.len() as u64, "Successors that the node knows"),

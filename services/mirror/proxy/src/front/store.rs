@@ -1,10 +1,11 @@
 //! A request on the store's port. A value's name is its decoded path.
 
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -12,15 +13,22 @@ use http::{Method, StatusCode};
 use hyper::body::{Body, Incoming};
 use percent_encoding::percent_decode_str;
 use quorate_budget::{Client, Direction, Pace};
-use quorate_mirror::{Digest, Effect, Event, File, MAX_VALUE_BYTES, Name, Outcome, PIECE_BYTES, Record};
+use quorate_mirror::{
+    ALL_PIECES, Digest, Effect, Event, Failure, File, MAX_VALUE_BYTES, Name, Outcome, PIECE_BYTES, Record,
+    value_cost,
+};
 use sha2::{Digest as _, Sha256};
 
 use super::reply::{Refusal, Reply};
+use crate::disk::write_failure;
 use crate::node::{Node, Session};
-use crate::pieces::{Arriving, Checked};
+use crate::pieces::{Arriving, Checked, is_damage};
 use crate::web::headers::{self, CONDITIONS};
 use crate::web::identity::{from_hex, to_hex};
 use crate::web::range::{self, Selection};
+
+/// For this time after the start, requests wait until the node has joined or founded a ring.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn serve(
     node: &Arc<Node>,
@@ -35,6 +43,7 @@ pub async fn serve(
     }
     let path: Vec<u8> = percent_decode_str(head.uri.path()).collect();
     let name = Name(Sha256::digest(&path).into());
+    node.await_status(node.started + JOIN_TIMEOUT, |status| status.is_member).await;
     match head.method.as_str() {
         "GET" | "HEAD" => return get(node, name, head, reply).await,
         "PUT" | "MKCOL" if is_read_only => {
@@ -57,13 +66,39 @@ pub async fn serve(
 }
 
 async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> Result<(), Refusal> {
-    let mut session = node.begin(None);
-    let Some((record, pieces)) = find(node, &mut session, name).await else {
-        node.counters.store_misses.add(1);
-        reply.set_empty(StatusCode::NOT_FOUND);
+    // Unless the whole value is certain to be sent, a first round gets only its record.
+    let is_partial = CONDITIONS.into_iter().chain(["range"]).any(|name| head.headers.contains_key(name));
+    let mut asked = if is_partial || head.method == Method::HEAD { 0..0 } else { ALL_PIECES };
+    loop {
+        let mut session = node.begin(None);
+        let Some((record, mut first)) = find(node, &mut session, name, &asked).await? else {
+            reply.set_empty(StatusCode::NOT_FOUND);
+            return Ok(());
+        };
+        let range = prepare_head(record, head, reply)?;
+        let needed = (range.start / PIECE_BYTES) as u32..range.end.div_ceil(PIECE_BYTES) as u32;
+        if asked != needed && asked != ALL_PIECES {
+            // A third round is needed only if the value was replaced after the first.
+            asked = if asked.is_empty() { needed } else { ALL_PIECES };
+            reply.status = StatusCode::OK;
+            reply.headers.clear();
+            continue;
+        }
+        node.counters.store_hits.add(1);
+        for index in needed {
+            let piece = match first.take().filter(|first| first.piece.index == index) {
+                Some(first) => first,
+                None => open(node, record.file(), index).await.map_err(unreadable)?,
+            };
+            reply.send_piece(&piece, &range).await?;
+            node.step(Event::Delivered(session.id));
+        }
         return Ok(());
-    };
-    node.counters.store_hits.add(1);
+    }
+}
+
+/// Sets the status and the headers, and returns the bytes of the value that are to be sent.
+fn prepare_head(record: Record, head: &Parts, reply: &mut Reply) -> Result<Range<u64>, Refusal> {
     let etag = format!("\"{}\"", to_hex(&record.digest.0));
     headers::set(&mut reply.headers, "etag", &etag);
     headers::set(&mut reply.headers, "content-type", "application/octet-stream");
@@ -77,31 +112,50 @@ async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> R
     } else if head.method == Method::HEAD {
         reply.select(Selection::Whole, record.size)?;
     } else {
-        let range = reply.select(range::select(&head.headers, &reply.headers, record.size), record.size)?;
-        for piece in &pieces {
-            reply.send_piece(piece, &range).await?;
-        }
+        return reply.select(range::select(&head.headers, &reply.headers, record.size), record.size);
     }
-    Ok(())
+    Ok(0..0)
 }
 
-async fn find(node: &Arc<Node>, session: &mut Session, name: Name) -> Option<(Record, Vec<Checked>)> {
-    node.step(Event::Get { request: session.id, name });
-    'answers: while let Some(Effect::Found { record, .. }) = session.effects.recv().await {
-        let file = File::of_value(record.digest, record.size);
-        let mut pieces = Vec::new();
-        for index in 0..file.piece_count() {
-            match Checked::open(&node.disk, file.piece(index), file.piece_bytes(index), &mut None).await {
-                Ok(piece) => pieces.push(piece),
-                Err(error) => {
-                    node.report_damage(file.piece(index), Some(session.id), &error);
-                    continue 'answers;
+/// Gets and checks these pieces of a value. Only the first stays open, since there may be hundreds.
+async fn find(
+    node: &Arc<Node>,
+    session: &mut Session,
+    name: Name,
+    pieces: &Range<u32>,
+) -> Result<Option<(Record, Option<Checked>)>, Refusal> {
+    node.step(Event::Get { request: session.id, name, pieces: pieces.clone() });
+    'answers: loop {
+        let record = match session.effects.recv().await.ok_or_else(Refusal::stopping)? {
+            Effect::Found { record, .. } => record,
+            // This too is a 404, because build tools stop using a cache that answers with errors.
+            Effect::End { outcome: Outcome::NoRoom, .. } => {
+                if node.counters.store_no_room.add(1).is_power_of_two() {
+                    tracing::warn!("a value exists, but the cache has no room to read it: see --max-bytes");
                 }
+                return Ok(None);
+            }
+            _ => {
+                node.counters.store_misses.add(1);
+                return Ok(None);
+            }
+        };
+        let file = record.file();
+        let mut first = None;
+        for piece in file.pieces_in(pieces) {
+            let report = |error: &io::Error| node.report_damage(piece, Some(session.id), error);
+            match open(node, file, piece.index).await.inspect_err(report) {
+                Ok(checked) => first = first.or(Some(checked)),
+                Err(error) if is_damage(&error) => continue 'answers,
+                Err(error) => return Err(unreadable(error)),
             }
         }
-        return Some((record, pieces));
+        return Ok(Some((record, first)));
     }
-    None
+}
+
+async fn open(node: &Node, file: File, index: u32) -> io::Result<Checked> {
+    Checked::open(&node.disk, file.piece(index), file.piece_bytes(index), &mut None).await
 }
 
 fn check_put(head: &Parts) -> Result<(), Refusal> {
@@ -122,6 +176,10 @@ async fn put(
 ) -> Result<(), Refusal> {
     // This comes before the first read, which tells a client with `Expect` to send.
     check_size(node, body.size_hint().lower())?;
+    if value_cost(body.size_hint().lower()) > node.status().limit_bytes {
+        return Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "the disk has no room for the value"));
+    }
+    let unwritable = |error| report_unwritable(node, &error);
     let mut session = node.begin(None);
     let request = session.id;
     let mut pace = Pace::new(client, Direction::FromClient);
@@ -184,20 +242,30 @@ async fn next_chunk(body: &mut Incoming, pace: &mut Pace) -> Result<Option<Bytes
 async fn granted(session: &mut Session) -> Result<(), Refusal> {
     match session.effects.recv().await.ok_or_else(Refusal::stopping)? {
         Effect::Reserved(_) | Effect::End { outcome: Outcome::Complete, .. } => Ok(()),
-        _ => Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "the cache has no room: see --max-bytes")),
+        _ => Err(Refusal::new(
+            StatusCode::INSUFFICIENT_STORAGE,
+            "no room here, or at any keeper: see --max-bytes",
+        )),
     }
 }
 
 fn check_size(node: &Node, size: u64) -> Result<(), Refusal> {
-    if size > MAX_VALUE_BYTES.min(node.config.max_bytes) {
+    if size > MAX_VALUE_BYTES || value_cost(size) > node.config.max_bytes {
         return Err(Refusal::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            "a value must not exceed 1 GiB or --max-bytes",
+            "a value must not exceed 1 GiB, and must fit into --max-bytes with its record",
         ));
     }
     Ok(())
 }
 
-fn unwritable(error: io::Error) -> Refusal {
+fn unreadable(error: io::Error) -> Refusal {
+    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, &format!("cannot read the cache: {error}"))
+}
+
+fn report_unwritable(node: &Arc<Node>, error: &io::Error) -> Refusal {
+    if write_failure(error) == Failure::DiskFull {
+        node.step(Event::DiskFull);
+    }
     Refusal::new(StatusCode::INSUFFICIENT_STORAGE, &format!("cannot write to the cache: {error}"))
 }

@@ -17,15 +17,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::secret::{CERTIFICATE_NAME, Keys, address_bytes};
+use crate::counters::Counter;
+use crate::disk::write_failure;
 use crate::net::{Pool, Stream, within};
 use crate::pieces::{Arriving, Checksum};
 
 /// How long a peer may be silent within a handshake or a transfer.
 pub const STALL: Duration = Duration::from_secs(10);
+/// This ends before the mirror cancels a stalled pull, so a firewall that drops packets shows in the log.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const ANYONE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 const READ_BYTES: usize = 64 << 10;
 
-pub struct Link {
+pub struct PeerPort {
     pub address: SocketAddr,
     pub socket: UdpSocket,
     pub keys: Keys,
@@ -58,7 +62,7 @@ impl Pull {
     }
 }
 
-impl Link {
+impl PeerPort {
     /// Drops the message if the socket is full.
     pub fn send(&self, to: SocketAddr, message: &Message) {
         let (sender, receiver) = if is_for_seed(message) { (ANYONE, ANYONE) } else { (self.address, to) };
@@ -78,9 +82,15 @@ impl Link {
         piece: Piece,
         bytes: u32,
         into: &mut Arriving,
+        failures: &Counter,
         progress: &mut (dyn FnMut(usize) + Send),
     ) -> Result<(), Failure> {
-        let broken = |_| Failure::Broken;
+        let broken = |error: io::Error| {
+            if failures.add(1).is_power_of_two() {
+                tracing::warn!("cannot pull a piece from {holder} over TCP: {error}");
+            }
+            Failure::Broken
+        };
         let pull = Pull { piece, offset: into.received, reader: self.address };
         let (mut stream, size) = within(STALL, self.begin(holder, &pull)).await.map_err(broken)?;
         if size == 0 {
@@ -97,10 +107,10 @@ impl Link {
             }
             let mut room = (&mut buffer).limit((bytes - into.received) as usize);
             match within(STALL, stream.read_buf(&mut room)).await.map_err(broken)? {
-                0 => return Err(Failure::Broken),
+                0 => return Err(broken(io::ErrorKind::UnexpectedEof.into())),
                 count => progress(count),
             }
-            into.append(buffer.split().freeze()).await.map_err(|_| Failure::Disk)?;
+            into.append(buffer.split().freeze()).await.map_err(|error| write_failure(&error))?;
         }
         let mut checksum = Checksum::default();
         within(STALL, stream.read_exact(&mut checksum)).await.map_err(broken)?;
@@ -114,7 +124,7 @@ impl Link {
         {
             return Ok(begun);
         }
-        let socket = TcpStream::connect(holder).await?;
+        let socket = within(CONNECT_TIMEOUT, TcpStream::connect(holder)).await?;
         socket.set_nodelay(true)?;
         let name = ServerName::try_from(CERTIFICATE_NAME).map_err(io::Error::other)?;
         ask(Box::new(self.keys.connector.connect(name, socket).await?), pull).await

@@ -3,12 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use crate::net::resolve;
-use crate::settings::StartError;
-use crate::web::url::host_and_port;
+use crate::settings::{PEER_PORT, StartError, split_seed};
 
-const DEFAULT_PORT: u16 = 2370;
-
-pub struct Seeds(Vec<Seed>);
+pub struct SeedNames(Vec<Seed>);
 
 struct Seed {
     host: String,
@@ -18,21 +15,14 @@ struct Seed {
     is_failing: bool,
 }
 
-impl Seeds {
-    pub fn parse(join: &[String]) -> Result<Seeds, StartError> {
+impl SeedNames {
+    pub fn parse(join: &[String]) -> Result<SeedNames, StartError> {
         let mut seeds = Vec::new();
         for text in join {
-            let (host, port) = host_and_port(text)
-                .or_else(|| host_and_port(&format!("[{text}]")))
-                .ok_or_else(|| StartError::new("--join", text, &"expected HOST[:PORT]"))?;
-            seeds.push(Seed {
-                host,
-                port: port.unwrap_or(DEFAULT_PORT),
-                addresses: Vec::new(),
-                is_failing: false,
-            });
+            let (host, port) = split_seed(text).map_err(|why| StartError::new("--join", text, &why))?;
+            seeds.push(Seed { host, port, addresses: Vec::new(), is_failing: false });
         }
-        Ok(Seeds(seeds))
+        Ok(SeedNames(seeds))
     }
 
     pub async fn resolve(&mut self) -> Vec<SocketAddr> {
@@ -59,7 +49,7 @@ impl Seeds {
             let socket = UdpSocket::bind((any, 0)).ok()?;
             // This only chooses a route, and sends nothing.
             socket.connect(seed).ok()?;
-            Some(SocketAddr::new(socket.local_addr().ok()?.ip(), DEFAULT_PORT))
+            Some(SocketAddr::new(socket.local_addr().ok()?.ip(), PEER_PORT))
         };
         self.resolve()
             .await

@@ -3,11 +3,11 @@
 //! All users of a piece share one want. A want says that it can fetch and pull until it has to refuse a
 //! claim or an offer. Then it is *parked* until a slot is free, so full slots cost few messages.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::Node;
+use super::Roles;
 use super::transfer::Transfer;
 use crate::cache::cost;
 use crate::link::{Member, Purpose, REPEAT_MS, RETRY_MS, User, Work};
@@ -23,7 +23,7 @@ pub struct Want {
     pub bytes: u32,
     pub users: BTreeSet<User>,
     /// Older wants get slots first, which is the order in which clients need them.
-    pub rank: u64,
+    rank: u64,
     pub transfer: Option<Transfer>,
     pub is_urgent: bool,
     pub is_value: bool,
@@ -49,7 +49,25 @@ pub struct Want {
     serial: u64,
 }
 
+/// All wants, by [`Want::turn`].
+#[derive(Default)]
+pub struct Queues {
+    pub files: BTreeMap<(bool, u64), Piece>,
+    pub values: BTreeMap<(bool, u64), Piece>,
+}
+
+impl Queues {
+    fn of(&mut self, want: &Want) -> &mut BTreeMap<(bool, u64), Piece> {
+        if want.is_value { &mut self.values } else { &mut self.files }
+    }
+}
+
 impl Want {
+    /// The want with the lowest turn gets the next slot.
+    fn turn(&self) -> (bool, u64) {
+        (!self.is_urgent, self.rank)
+    }
+
     pub fn needs_no_claim(&self, now: u64) -> bool {
         self.avoids_peers || now - self.heard >= HOMELESS_MS
     }
@@ -61,7 +79,7 @@ impl Want {
     }
 }
 
-impl Node {
+impl Roles {
     /// Sees to it that a piece is cached or wanted. Returns false if there is no room for it.
     pub fn need(&mut self, user: User, file: File, index: u32, is_urgent: bool) -> bool {
         let piece = file.piece(index);
@@ -86,7 +104,10 @@ impl Node {
         }
         if let Some(want) = self.wants.get_mut(&piece) {
             want.users.insert(user);
-            if is_urgent && !core::mem::replace(&mut want.is_urgent, true) {
+            self.queues.of(want).remove(&want.turn());
+            let becomes_urgent = is_urgent && !core::mem::replace(&mut want.is_urgent, true);
+            self.queues.of(want).insert(want.turn(), piece);
+            if becomes_urgent {
                 self.tell_home(piece);
             }
         }
@@ -105,6 +126,7 @@ impl Node {
     pub fn abandon(&mut self, piece: Piece) {
         self.cancel_transfer(piece);
         let Some(want) = self.wants.remove(&piece) else { return };
+        self.queues.of(&want).remove(&want.turn());
         self.cache.reserved -= cost(want.bytes);
         self.link.work.extend(want.users.into_iter().map(Work::Wake));
         if let Some(home) = want.home {
@@ -114,6 +136,7 @@ impl Node {
 
     pub fn arrived(&mut self, piece: Piece, from: Option<SocketAddr>) {
         let Some(want) = self.wants.remove(&piece) else { return };
+        self.queues.of(&want).remove(&want.turn());
         self.cache.insert(piece, want.bytes, !want.is_value);
         for request in want.readers() {
             self.reads.entry(request).and_modify(|read| read.received(from, self.link.now));
@@ -186,7 +209,7 @@ impl Node {
             return;
         }
         if want.transfer.is_none() {
-            match self.sponsor(piece, 0) {
+            match self.request_to_fetch(piece, 0) {
                 Some(request) => self.fetch(piece, request),
                 None => _ = self.wants.entry(piece).and_modify(|want| want.is_fetch_parked = true),
             }

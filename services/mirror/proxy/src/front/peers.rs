@@ -63,8 +63,9 @@ impl<'a> Upload<'a> {
     async fn send(&self, stream: &mut Box<dyn Stream>) -> io::Result<()> {
         let Pull { piece, offset, .. } = self.pull;
         let damaged = |error: &io::Error| self.node.report_damage(piece, None, error);
-        let Ok(stored) = Stored::open(&self.node.disk, piece).await.inspect_err(damaged) else {
-            return stream.write_u32_le(0).await;
+        let stored = match Stored::open(&self.node.disk, piece).await.inspect_err(damaged) {
+            Err(error) if pieces::is_damage(&error) => return stream.write_u32_le(0).await,
+            opened => opened?,
         };
         stream.write_u32_le(stored.bytes).await?;
         let mut crc = Crc::default();

@@ -3,12 +3,15 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::ops::Range;
 
 use super::reader::MAX_DAMAGES;
-use super::{MAX_REQUESTS, Node};
+use super::{MAX_REQUESTS, Roles};
 use crate::cache::{BLOCK_BYTES, KEEPERS, cost};
 use crate::link::{Link, Member, Purpose, RETRY_MS, User};
-use crate::{Effect, MAX_VALUE_BYTES, Message, Name, Outcome, Reason, Record, RequestId};
+use crate::{
+    ALL_PIECES, Effect, MAX_VALUE_BYTES, Message, Name, Outcome, Piece, Reason, Record, RequestId, Verdict,
+};
 
 /// A put is acknowledged when no keeper has reported on its copy for this time.
 const PUT_SILENCE_MS: u64 = 1000;
@@ -22,6 +25,7 @@ const GET_MS: u64 = 3500;
 struct Poll {
     /// The name's successors, once they are known.
     nodes: Option<Vec<Member>>,
+    /// The record whose value each keeper has.
     answers: BTreeMap<SocketAddr, Option<Record>>,
     began: u64,
     repeat_at: u64,
@@ -37,9 +41,10 @@ impl Poll {
     }
 
     /// Gives the keepers this node's record if all have lost it. Otherwise only this node would return it.
-    fn repair(&self, own: Option<Record>, link: &mut Link) {
+    /// A client has just asked for the value, so it is worth an eviction.
+    fn restore(&self, own: Option<Record>, link: &mut Link) {
         if let Some(record) = own.filter(|_| self.answers.values().all(|answer| *answer < own)) {
-            let message = Message::Keep { records: [record].into(), reason: Reason::Handover };
+            let message = Message::Replicate { records: [record].into(), reason: Reason::Handover };
             self.answers.keys().for_each(|keeper| link.send(*keeper, message.clone()));
         }
     }
@@ -62,22 +67,31 @@ pub struct Put {
     copied: BTreeMap<SocketAddr, u64>,
     heard: u64,
     progressed: u64,
+    is_restamped: bool,
 }
 
 pub struct Get {
     /// The record whose value is pinned.
-    pub chosen: Option<Record>,
+    chosen: Option<Record>,
+    /// The pieces that the client has yet to take.
+    pieces: Range<u32>,
     name: Name,
     poll: Poll,
     is_found: bool,
     damages: u32,
 }
 
-impl Node {
+impl Get {
+    pub fn pinned(&self) -> impl Iterator<Item = Piece> {
+        self.chosen.into_iter().flat_map(|record| record.file().pieces_in(&self.pieces))
+    }
+}
+
+impl Roles {
     pub fn on_reserve(&mut self, request: RequestId, bytes: u64) {
         let before = self.reservations.get(&request).copied();
         let total = before.unwrap_or(0).saturating_add(bytes);
-        if total <= self.cache.max_bytes && (before.is_some() || self.reservations.len() < MAX_REQUESTS) {
+        if total <= self.cache.limit && (before.is_some() || self.reservations.len() < MAX_REQUESTS) {
             self.make_room(bytes);
             if self.cache.reserve(bytes, &mut self.link) {
                 self.reservations.insert(request, total);
@@ -92,22 +106,27 @@ impl Node {
         if record.size > MAX_VALUE_BYTES || self.puts.len() >= MAX_REQUESTS {
             return self.link.end(request, Outcome::NoRoom);
         }
-        // A later put wins over the earlier ones of this node, whatever its clock says.
-        self.last_put_us = record.time_us.max(self.last_put_us.saturating_add(1));
+        // A put wins over the record that this node has, whatever the clocks say.
         let known = self.cache.record(record.name).map_or(0, |known| known.time_us);
-        record.time_us = self.last_put_us.max(known.saturating_add(1));
+        record.time_us = record.time_us.max(known.saturating_add(1));
 
         let file = record.file();
         file.pieces().for_each(|piece| self.cache.pin(piece));
-        let put = Put { record, poll: Poll::default(), copied: BTreeMap::new(), heard: 0, progressed: 0 };
+        let put = Put {
+            record,
+            poll: Poll::default(),
+            copied: BTreeMap::new(),
+            heard: 0,
+            progressed: 0,
+            is_restamped: false,
+        };
         self.puts.insert(request, put);
-        let bytes = self.unreserved_bytes(file) + BLOCK_BYTES;
+        let bytes = self.unreserved_bytes(file, &ALL_PIECES) + BLOCK_BYTES;
         self.make_room(bytes);
-        if bytes > self.cache.available_bytes() {
+        if !self.cache.evict_for(bytes, &mut self.link) {
             self.close_put(request);
             return self.link.end(request, Outcome::NoRoom);
         }
-        self.cache.evict(bytes.saturating_sub(self.cache.free_bytes()), &mut self.link);
         self.link.emit(Effect::KeepValue { request, file });
         for piece in file.pieces() {
             self.cancel_transfer(piece);
@@ -117,7 +136,14 @@ impl Node {
                 self.cache.insert(piece, bytes, false);
             }
         }
-        self.adopt(record);
+        self.publish(request, record);
+    }
+
+    fn publish(&mut self, request: RequestId, record: Record) {
+        self.adopt(record, None);
+        if self.cache.record(record.name) == Some(record) {
+            self.cache.uncopied.insert(record.name);
+        }
         self.routes.locate(record.name.key(), Purpose::Put(request), &mut self.link);
     }
 
@@ -132,16 +158,27 @@ impl Node {
 
     fn advance_put(&mut self, request: RequestId) {
         let Some(put) = self.puts.get_mut(&request) else { return };
-        let question = Message::Keep { records: [put.record].into(), reason: Reason::Put };
+        let question = Message::Replicate { records: [put.record].into(), reason: Reason::Put };
         let Some(open) = put.poll.ask(&question, &mut self.link) else { return };
         let now = self.link.now;
-        if open == 0 || now - put.heard >= PUT_SILENCE_MS || now - put.progressed >= PUT_STALL_MS {
-            if open > 0 || put.poll.answers.is_empty() {
-                self.sweeps.records.hurry(now);
-            }
-            self.close_put(request);
-            self.link.end(request, Outcome::Complete);
+        if open > 0 && now - put.heard < PUT_SILENCE_MS && now - put.progressed < PUT_STALL_MS {
+            return;
         }
+        let newest = put.poll.answers.values().copied().max();
+        // A later time may come from a clock that is ahead. In the second round, it is a concurrent put's.
+        if let Some(newer) = newest.flatten().filter(|newest| *newest > put.record && !put.is_restamped) {
+            put.record.time_us = newer.time_us.saturating_add(1);
+            put.is_restamped = true;
+            put.poll = Poll::default();
+            let record = put.record;
+            return self.publish(request, record);
+        }
+        if open > 0 || newest.is_none() {
+            self.sweeps.records.hurry(now);
+        }
+        let is_declined = open == 0 && newest == Some(None);
+        self.close_put(request);
+        self.link.end(request, if is_declined { Outcome::NoRoom } else { Outcome::Complete });
     }
 
     pub fn on_copying(&mut self, from: SocketAddr, name: Name, bytes: u64) {
@@ -155,13 +192,21 @@ impl Node {
         }
     }
 
-    pub fn on_settled(&mut self, from: SocketAddr, record: Record) {
-        self.note_settled(from, record);
-        let put = self.puts.iter_mut().find(|(_, put)| put.record == record && put.poll.includes(from));
-        if let Some((&request, put)) = put {
-            put.poll.answers.insert(from, None);
-            self.advance_put(request);
+    pub fn on_verdict(&mut self, from: SocketAddr, record: Record, verdict: Verdict) {
+        let kept = (verdict == Verdict::Kept).then_some(record);
+        if kept.is_some() && !self.incoming.contains_key(&record.name) {
+            self.forget_older(record);
         }
+        self.note_verdict(from, record, verdict);
+        let mut answered = Vec::new();
+        for (request, put) in self.puts.iter_mut().filter(|(_, put)| put.record.name == record.name) {
+            let is_declined = verdict == Verdict::TooLarge && record == put.record;
+            if put.poll.includes(from) && (is_declined || kept >= Some(put.record)) {
+                put.poll.answers.entry(from).or_insert(kept);
+                answered.push(*request);
+            }
+        }
+        answered.into_iter().for_each(|request| self.advance_put(request));
     }
 
     pub fn close_put(&mut self, request: RequestId) {
@@ -171,12 +216,14 @@ impl Node {
         }
     }
 
-    pub fn begin_get(&mut self, request: RequestId, name: Name, damages: u32) {
+    pub fn begin_get(&mut self, request: RequestId, name: Name, pieces: Range<u32>, damages: u32) {
         if self.gets.len() >= MAX_REQUESTS || damages >= MAX_DAMAGES {
             return self.link.end(request, Outcome::Missing);
         }
-        self.gets
-            .insert(request, Get { chosen: None, name, poll: Poll::default(), is_found: false, damages });
+        self.gets.insert(
+            request,
+            Get { chosen: None, pieces, name, poll: Poll::default(), is_found: false, damages },
+        );
         self.routes.locate(name.key(), Purpose::Get(request), &mut self.link);
     }
 
@@ -202,24 +249,26 @@ impl Node {
             let limit = if get.poll.answers.values().any(Option::is_some) { 2 * RETRY_MS } else { GET_MS };
             if open == 0 || self.link.now - get.poll.began >= limit {
                 let own = self.cache.whole_record(name);
-                get.poll.repair(own, &mut self.link);
+                get.poll.restore(own, &mut self.link);
                 get.poll.answers.insert(self.link.own.node, own);
                 self.choose_record(request);
             }
             return;
         };
-        match self.gathered(User::Get(request), record.file()) {
+        let pieces = get.pieces.clone();
+        match self.gathered(User::Get(request), record.file(), &pieces) {
             None => {}
             Some(true) => {
                 self.gets.entry(request).and_modify(|get| get.is_found = true);
-                if self.cache.record(name).is_some() {
-                    self.adopt(record);
-                    self.cache.touch_value(name);
+                if pieces == ALL_PIECES && self.cache.record(name).is_some() {
+                    self.adopt(record, None);
                 }
+                self.forget_older(record);
+                self.cache.touch_value(name);
                 self.link.emit(Effect::Found { request, record });
             }
             Some(false) => {
-                self.release_value(User::Get(request), record.file());
+                self.release_value(User::Get(request), record.file(), &pieces);
                 self.choose_record(request);
             }
         }
@@ -229,30 +278,40 @@ impl Node {
     fn choose_record(&mut self, request: RequestId) {
         let Some(get) = self.gets.get_mut(&request) else { return };
         get.chosen = get.poll.answers.values().copied().max().flatten();
+        let outcome = if get.chosen.is_some() { Outcome::NoRoom } else { Outcome::Missing };
         if let Some(record) = get.chosen {
             let answers = get.poll.answers.iter_mut();
             let sources: Vec<_> = answers
                 .filter_map(|(node, answer)| answer.take_if(|its| *its == record).map(|_| *node))
                 .collect();
-            if self.gather(User::Get(request), record.file(), &sources, true) {
+            let pieces = get.pieces.clone();
+            if self.gather(User::Get(request), record.file(), &pieces, &sources, true) {
                 return;
             }
         }
         self.gets.remove(&request);
-        self.link.end(request, Outcome::Missing);
+        self.link.end(request, outcome);
+    }
+
+    pub fn get_delivered(&mut self, request: RequestId) {
+        let Some(get) = self.gets.get_mut(&request).filter(|get| get.is_found) else { return };
+        let Some(piece) = get.pinned().next() else { return };
+        get.pieces.start += 1;
+        self.release(User::Get(request), piece);
     }
 
     pub fn get_met_damage(&mut self, request: RequestId) {
-        if let Some(&Get { name, damages, is_found: true, .. }) = self.gets.get(&request) {
-            self.close_get(request);
-            self.begin_get(request, name, damages + 1);
+        if self.gets.get(&request).is_some_and(|get| get.is_found)
+            && let Some(get) = self.close_get(request)
+        {
+            self.begin_get(request, get.name, get.pieces, get.damages + 1);
         }
     }
 
-    pub fn close_get(&mut self, request: RequestId) {
-        if let Some(record) = self.gets.remove(&request).and_then(|get| get.chosen) {
-            self.release_value(User::Get(request), record.file());
-        }
+    pub fn close_get(&mut self, request: RequestId) -> Option<Get> {
+        let get = self.gets.remove(&request)?;
+        get.pinned().for_each(|piece| self.release(User::Get(request), piece));
+        Some(get)
     }
 
     pub fn tick_store(&mut self) {

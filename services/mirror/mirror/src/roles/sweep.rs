@@ -1,18 +1,18 @@
 //! The two walks through the cache: one announces pieces to their homes, one passes records on to keepers.
 //!
 //! Both go in the order of the ring, so that one lookup and one datagram serve many items, and both take a
-//! few bounded steps in each tick. A record is sent to a keeper until that one has settled it, and then never
+//! few bounded steps in each tick. A record is sent to a keeper until it gives a verdict, and then never
 //! again. So a stable ring sends no records, and what a keeper evicts stays evicted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::Node;
+use super::Roles;
 use crate::cache::KEEPERS;
 use crate::link::{ANNOUNCE_MS, Member, Purpose, Subject};
 use crate::message::{PIECES_PER_MESSAGE, RECORDS_PER_MESSAGE};
-use crate::{Id, Message, Name, Piece, Reason, Record};
+use crate::{Id, Message, Name, Piece, Reason, Record, Verdict};
 
 const PASS_ON_MS: u64 = 30_000;
 /// A walk is repeated after this time if it has left something open, or if the ring has just changed.
@@ -22,7 +22,7 @@ const RECORDS_PER_STEP: usize = 512;
 const MAX_KNOWN_KEEPERS: usize = 16_384;
 
 #[derive(Default)]
-pub struct Pace {
+pub struct Timetable {
     start_at: u64,
     began: u64,
     /// After a walk the node rests as long as it has walked, however often the ring changes.
@@ -34,7 +34,7 @@ pub struct Pace {
     again_ms: u64,
 }
 
-impl Pace {
+impl Timetable {
     pub fn hurry(&mut self, now: u64) {
         self.start_at = now;
         self.must_repeat = true;
@@ -61,8 +61,8 @@ impl Pace {
 
 #[derive(Default)]
 pub struct Sweeps {
-    pub pieces: Pace,
-    pub records: Pace,
+    pub pieces: Timetable,
+    pub records: Timetable,
     next_piece: Option<(Id, Piece)>,
     next_record: Option<Name>,
     /// The identifiers under which keepers were last sent records.
@@ -77,8 +77,8 @@ impl Sweeps {
         self.keepers.extend(keepers.iter().map(|keeper| (keeper.node, keeper.id)));
     }
 
-    /// Returns a walk's pace, and the key that it has come to.
-    fn walk(&mut self, subject: Subject) -> (&mut Pace, Option<Id>) {
+    /// Returns a walk's timetable, and the key that it has come to.
+    fn walk(&mut self, subject: Subject) -> (&mut Timetable, Option<Id>) {
         match subject {
             Subject::Pieces => (&mut self.pieces, self.next_piece.map(|(key, _)| key)),
             Subject::Records => (&mut self.records, self.next_record.map(|name| name.key())),
@@ -86,7 +86,7 @@ impl Sweeps {
     }
 }
 
-impl Node {
+impl Roles {
     pub fn tick_sweeps(&mut self) {
         let sweeps = &mut self.sweeps;
         if self.routes.successors.is_empty() {
@@ -105,20 +105,20 @@ impl Node {
     }
 
     fn continue_sweep(&mut self, subject: Subject) {
-        if let (pace, Some(key)) = self.sweeps.walk(subject)
-            && pace.steps > 0
-            && !pace.is_locating
+        if let (timetable, Some(key)) = self.sweeps.walk(subject)
+            && timetable.steps > 0
+            && !timetable.is_locating
         {
-            pace.steps -= 1;
-            pace.is_locating = true;
+            timetable.steps -= 1;
+            timetable.is_locating = true;
             self.routes.locate(key, Purpose::Sweep(subject), &mut self.link);
         }
     }
 
     pub fn sweep_located(&mut self, subject: Subject, nodes: &[Member]) {
-        let (pace, Some(first)) = self.sweeps.walk(subject) else { return };
-        pace.is_locating = false;
-        pace.must_repeat |= nodes.is_empty();
+        let (timetable, Some(first)) = self.sweeps.walk(subject) else { return };
+        timetable.is_locating = false;
+        timetable.must_repeat |= nodes.is_empty();
         // After a failed lookup the walk skips a part of the ring.
         let span = nodes.first().map_or(u64::MAX / 64, |owner| first.distance(owner.id));
         let last = Id(first.0.saturating_add(span));
@@ -127,7 +127,7 @@ impl Node {
             Subject::Records => self.pass_on_arc(last, nodes),
         }
         match self.sweeps.walk(subject) {
-            (pace, None) => pace.finish(self.link.now),
+            (timetable, None) => timetable.finish(self.link.now),
             _ => self.continue_sweep(subject),
         }
     }
@@ -160,35 +160,61 @@ impl Node {
                 self.sweeps.next_record = Some(*name);
                 break;
             }
-            if keepers.iter().any(|keeper| !cached.settled.contains(&Some(keeper.id))) {
-                cached.settled =
-                    cached.settled.map(|id| id.filter(|id| keepers.iter().any(|keeper| keeper.id == *id)));
-                open.push((cached.record, cached.settled));
+            if keepers.iter().any(|keeper| !has_answered(&cached.verdicts, keeper.id)) {
+                cached.verdicts = cached
+                    .verdicts
+                    .map(|it| it.filter(|(id, _)| keepers.iter().any(|keeper| keeper.id == *id)));
+                let is_stranded = !is_keeper && !cached.is_recovered && cached.verdicts == [None; KEEPERS];
+                open.push((
+                    cached.record,
+                    cached.verdicts,
+                    is_stranded || self.cache.uncopied.contains(name),
+                ));
             }
         }
-        open.retain(|(record, _)| self.cache.missing_bytes(record.file()) == 0);
+        open.retain(|(record, ..)| self.cache.missing_bytes(record.file()) == 0);
         self.sweeps.records.must_repeat |= !open.is_empty();
         for keeper in keepers {
-            let lacking = open.iter().filter(|(_, settled)| !settled.contains(&Some(keeper.id)));
-            let (repairs, handovers): (Vec<_>, Vec<_>) =
-                lacking.map(|(record, _)| *record).partition(|record| is_keeper && record.writer != own.id);
-            for (records, reason) in [(repairs, Reason::Repair), (handovers, Reason::Handover)] {
+            let lacking = open.iter().filter(|(_, verdicts, _)| !has_answered(verdicts, keeper.id));
+            for reason in [Reason::Repair, Reason::Handover] {
+                let due =
+                    lacking.clone().filter(|(.., is_handover)| *is_handover == (reason == Reason::Handover));
+                let records: Vec<_> = due.map(|(record, ..)| *record).collect();
                 if !records.is_empty() {
-                    self.link.ask(keeper.node, Message::Keep { records, reason });
+                    self.link.ask(keeper.node, Message::Replicate { records, reason });
                 }
             }
         }
     }
 
-    pub fn note_settled(&mut self, keeper: SocketAddr, record: Record) {
+    pub fn note_verdict(&mut self, keeper: SocketAddr, record: Record, verdict: Verdict) {
+        let name = record.name;
+        let Some(cached) = self.cache.records.get_mut(&name) else { return };
+        if cached.record != record || keeper == self.link.own.node {
+            return;
+        }
+        if verdict == Verdict::Kept {
+            self.cache.uncopied.remove(&name);
+        }
         if let Some(&id) = self.sweeps.keepers.get(&keeper)
-            && let Some(cached) = self.cache.records.get_mut(&record.name)
-            && cached.record == record
-            && !cached.settled.contains(&Some(id))
-            && let Some(free) = cached.settled.iter_mut().find(|place| place.is_none())
+            && !has_answered(&cached.verdicts, id)
+            && let Some(free) = cached.verdicts.iter_mut().find(|place| place.is_none())
         {
-            *free = Some(id);
+            *free = Some((id, verdict));
             self.sweeps.records.again_ms = AGAIN_MS;
+            // Only a node that is not a keeper itself gets that many verdicts.
+            if cached.verdicts.iter().all(|it| it.is_some_and(|(_, other)| other == verdict)) {
+                match verdict {
+                    Verdict::Kept if record.writer != self.link.own.id => self.cache.mark_surplus(name),
+                    // No other node could find the value.
+                    Verdict::TooLarge => self.cache.delete_record(name, &mut self.link),
+                    Verdict::Kept | Verdict::Full => {}
+                }
+            }
         }
     }
+}
+
+fn has_answered(verdicts: &[Option<(Id, Verdict)>], keeper: Id) -> bool {
+    verdicts.iter().flatten().any(|(id, _)| *id == keeper)
 }

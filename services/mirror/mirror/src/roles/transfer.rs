@@ -4,15 +4,15 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::Node;
+use super::Roles;
 use crate::link::RETRY_MS;
 use crate::{Effect, Failure, Message, Outcome, PIECE_BYTES, Piece, RequestId, TransferId};
 
 const FETCH_SLOTS: usize = 4;
 const PULL_SLOTS: usize = 8;
-/// Pieces that clients wait for may exceed the slots, up to this number of fetches and of pulls.
+/// Pieces that clients wait for may exceed the slots, up to this number of pulls.
 const URGENT_SLOTS: usize = 32;
-const FETCH_STALL_MS: u64 = 15_000;
+const FETCH_STALL_MS: u64 = 60_000;
 const PULL_STALL_MS: u64 = 5000;
 const MAX_PULL_MS: u64 = 600_000;
 /// After this many failures a piece comes from the origin; or, if the disk fails, is relayed.
@@ -67,16 +67,16 @@ impl Transfers {
     }
 }
 
-impl Node {
+impl Roles {
     /// Returns a request for which the piece can be fetched now, if `promised` more slots count as taken. A
     /// request without any fetch gets a slot for its next piece, so a hanging origin delays no other one.
-    pub fn sponsor(&self, piece: Piece, promised: usize) -> Option<RequestId> {
+    pub fn request_to_fetch(&self, piece: Piece, promised: usize) -> Option<RequestId> {
         let want = self.wants.get(&piece)?;
         let taken = self.transfers.fetches + promised;
         let is_starved =
             |request| self.transfers.running.values().all(|(_, source)| *source != Source::Origin(request));
         want.readers().find(|request| {
-            (taken < FETCH_SLOTS || want.is_urgent && taken < URGENT_SLOTS && is_starved(*request))
+            (taken < FETCH_SLOTS || want.is_urgent && is_starved(*request))
                 && self.reads.get(request).is_some_and(|read| self.link.now >= read.fetch_at)
         })
     }
@@ -90,33 +90,36 @@ impl Node {
     /// Gives the free slots to the wants that wait for one.
     pub fn schedule(&mut self) {
         let now = self.link.now;
-        let waiting = self.wants.iter().filter(|(_, want)| {
+        let waits = |(_, piece): &(_, &Piece)| {
+            let want = &self.wants[*piece];
             want.transfer.is_none()
+                && now >= want.retry_at
                 && (want.is_value || want.is_fetch_parked || want.is_pull_parked || want.needs_no_claim(now))
-        });
-        let mut queue: Vec<_> = waiting.map(|(piece, want)| (!want.is_urgent, want.rank, *piece)).collect();
+        };
+        // All pieces of a value are wanted at once, so that queue can be long.
+        let values = self.queues.values.iter().filter(waits).take(URGENT_SLOTS);
+        let waiting = self.queues.files.iter().filter(waits).chain(values);
+        let mut queue: Vec<_> = waiting.map(|(turn, piece)| (*turn, *piece)).collect();
         queue.sort_unstable();
         let mut promised_fetches = 0;
         let mut promised_pulls = 0;
-        for (_, _, piece) in queue {
-            let sponsor = self.sponsor(piece, promised_fetches);
+        for (_, piece) in queue {
+            let request = self.request_to_fetch(piece, promised_fetches);
             let can_pull = self.has_pull_slot(piece, promised_pulls);
             let Some(want) = self.wants.get_mut(&piece) else { continue };
             if want.is_value {
                 want.sources.retain(|source| !self.link.is_silent(*source));
                 if want.sources.is_empty() {
                     self.abandon(piece);
-                } else if can_pull
-                    && now >= want.retry_at
-                    && let Some(source) = want.sources.pop_front()
-                {
+                    self.is_schedule_due = true;
+                } else if can_pull && let Some(source) = want.sources.pop_front() {
                     self.pull(piece, source);
                 }
-            } else if let Some(request) = sponsor.filter(|_| want.needs_no_claim(now)) {
+            } else if let Some(request) = request.filter(|_| want.needs_no_claim(now)) {
                 self.fetch(piece, request);
                 self.tell_home(piece);
             } else {
-                let wakes_fetch = sponsor.is_some() && core::mem::take(&mut want.is_fetch_parked);
+                let wakes_fetch = request.is_some() && core::mem::take(&mut want.is_fetch_parked);
                 let wakes_pull = can_pull && core::mem::take(&mut want.is_pull_parked);
                 promised_fetches += usize::from(wakes_fetch);
                 promised_pulls += usize::from(wakes_pull);
@@ -183,6 +186,9 @@ impl Node {
 
     pub fn on_finished(&mut self, id: TransferId, result: Result<(), Failure>) {
         let Some(&(piece, source)) = self.transfers.running.get(&id) else { return };
+        if result == Err(Failure::DiskFull) {
+            self.on_disk_full();
+        }
         let Some(transfer) = self.take_transfer(piece) else { return };
         if let Err(failure) = result {
             return self.failed(piece, source, failure);
@@ -197,15 +203,27 @@ impl Node {
         self.arrived(piece, transfer.holder());
     }
 
+    pub fn on_disk_full(&mut self) {
+        let running =
+            self.transfers.running.values().filter_map(|(piece, _)| self.wants[piece].transfer.as_ref());
+        let written =
+            running.map(|transfer| u64::from(transfer.bytes)).chain(self.reservations.values().copied());
+        self.cache.lower_limit(written.sum(), self.link.now);
+    }
+
     fn failed(&mut self, piece: Piece, source: Source, failure: Failure) {
         let Some(want) = self.wants.get_mut(&piece) else { return };
         want.heard = self.link.now;
         match source {
-            _ if failure == Failure::Disk => {
+            _ if matches!(failure, Failure::Disk | Failure::DiskFull) => {
                 want.failures += 1;
-                let before = self.cache.bytes;
-                self.cache.evict(2 * u64::from(want.bytes), &mut self.link);
-                if self.cache.bytes == before || want.failures >= MAX_FAILURES {
+                if want.is_value
+                    && let Source::Peer(holder) = source
+                {
+                    want.retry_at = self.link.now + RETRY_MS;
+                    want.sources.push_back(holder);
+                }
+                if want.failures >= MAX_FAILURES || !self.cache.evict_for(0, &mut self.link) {
                     let readers: Vec<_> = want.readers().collect();
                     readers.into_iter().for_each(|request| self.end_read_soon(request, Outcome::Relay));
                     self.abandon(piece);

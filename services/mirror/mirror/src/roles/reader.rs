@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 
-use super::{MAX_REQUESTS, Node};
+use super::{MAX_REQUESTS, Roles};
 use crate::cache::cost;
 use crate::link::User;
 use crate::{Effect, Failure, File, FileId, Message, Outcome, PIECE_BYTES, Piece, RequestId};
@@ -62,7 +62,7 @@ impl Read {
     }
 }
 
-impl Node {
+impl Roles {
     pub fn on_read(&mut self, request: RequestId, file: File, pieces: Range<u32>, verify: bool) {
         let is_quarantined = self.quarantine.get(&file.id).is_some_and(|until| self.link.now < *until);
         let read = Read {
@@ -117,7 +117,7 @@ impl Node {
 
     /// The reads share half of the cache. The other half keeps what they have passed, for slower peers.
     fn fair_window(&self) -> u32 {
-        (self.cache.max_bytes / 2 / PIECE_BYTES / self.reads.len().max(1) as u64).clamp(1, MAX_WINDOW) as u32
+        (self.cache.limit / 2 / PIECE_BYTES / self.reads.len().max(1) as u64).clamp(1, MAX_WINDOW) as u32
     }
 
     fn widen_window(&mut self, request: RequestId) {
@@ -139,7 +139,7 @@ impl Node {
 
     /// Takes room from those who read ahead, for something that a client waits for.
     pub fn make_room(&mut self, bytes: u64) {
-        if bytes <= self.cache.max_bytes {
+        if bytes <= self.cache.limit {
             self.narrow_windows(self.fair_window(), bytes);
             self.narrow_windows(1, bytes);
         }

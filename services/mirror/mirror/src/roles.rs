@@ -23,13 +23,13 @@ use reader::Read;
 use store::{Get, Put};
 use sweep::Sweeps;
 use transfer::Transfers;
-use want::Want;
+use want::{Queues, Want};
 
 /// The limit for requests of each kind.
 pub const MAX_REQUESTS: usize = 4096;
 
 /// It holds the [`Rules`] as values, so that it is compiled once for all of them.
-pub struct Node {
+pub struct Roles {
     pub link: Link,
     pub routes: Routes,
     pub cache: Cache,
@@ -38,6 +38,7 @@ pub struct Node {
     pub sweeps: Sweeps,
     pub transfers: Transfers,
     pub wants: BTreeMap<Piece, Want>,
+    pub queues: Queues,
     pub is_schedule_due: bool,
     pub reads: BTreeMap<RequestId, Read>,
     /// The relayed reads whose digest the host will report on.
@@ -48,15 +49,14 @@ pub struct Node {
     pub reservations: BTreeMap<RequestId, u64>,
     pub puts: BTreeMap<RequestId, Put>,
     pub gets: BTreeMap<RequestId, Get>,
-    pub copies: BTreeMap<Name, Incoming>,
-    pub last_put_us: u64,
+    pub incoming: BTreeMap<Name, Incoming>,
     pub verifies_before_last_piece: bool,
     pub newer_record_wins: bool,
 }
 
-impl Node {
+impl Roles {
     pub fn new<R: Rules>(config: Config, seed: u64) -> Self {
-        Node {
+        Roles {
             link: Link::new(config.own, seed),
             routes: Routes::default(),
             cache: Cache::new(config.max_bytes, R::spares_pieces_in_use()),
@@ -65,6 +65,7 @@ impl Node {
             sweeps: Sweeps::default(),
             transfers: Transfers::default(),
             wants: BTreeMap::new(),
+            queues: Queues::default(),
             is_schedule_due: false,
             reads: BTreeMap::new(),
             relayed: BTreeMap::new(),
@@ -72,30 +73,34 @@ impl Node {
             reservations: BTreeMap::new(),
             puts: BTreeMap::new(),
             gets: BTreeMap::new(),
-            copies: BTreeMap::new(),
-            last_put_us: 0,
+            incoming: BTreeMap::new(),
             verifies_before_last_piece: R::verifies_before_last_piece(),
             newer_record_wins: R::newer_record_wins(),
         }
     }
 
     pub fn handle(&mut self, event: Event) {
-        let Node { link, cache, holder, .. } = self;
+        let Roles { link, cache, holder, .. } = self;
         match event {
             Event::Tick => self.tick(),
             Event::Seeds(_) | Event::Leave => {}
+            Event::HandOver => self.sweeps.records.hurry(link.now),
             Event::Receive { from, message } => self.receive(from, message),
             Event::RecoveredPiece { piece, bytes } => cache.recover_piece(piece, bytes, link),
             Event::RecoveredRecord(record) => cache.recover_record(record, link),
             Event::Damaged { piece, request } => {
                 cache.delete(piece, link);
                 if let Some(request) = request {
-                    self.read_met_damage(request);
-                    self.get_met_damage(request);
+                    self.repeat_reading(request);
                 }
             }
+            Event::Unreadable(request) => self.repeat_reading(request),
+            Event::DiskFull => self.on_disk_full(),
             Event::Read { request, file, pieces, verify } => self.on_read(request, file, pieces, verify),
-            Event::Delivered(request) => self.on_delivered(request),
+            Event::Delivered(request) => {
+                self.on_delivered(request);
+                self.get_delivered(request);
+            }
             Event::Verified { request, matches } => self.on_verified(request, matches),
             Event::Close(request) => {
                 self.close_read(request);
@@ -110,12 +115,17 @@ impl Node {
             Event::Put { request, name, digest, size, time_us } => {
                 self.on_put(request, Record { name, time_us, writer: self.link.own.id, digest, size });
             }
-            Event::Get { request, name } => self.begin_get(request, name, 0),
+            Event::Get { request, name, pieces } => self.begin_get(request, name, pieces, 0),
         }
     }
 
+    fn repeat_reading(&mut self, request: RequestId) {
+        self.read_met_damage(request);
+        self.get_met_damage(request);
+    }
+
     fn receive(&mut self, from: SocketAddr, message: Message) {
-        let Node { link, cache, home, holder, .. } = self;
+        let Roles { link, cache, home, holder, .. } = self;
         link.heard(from, message.is_answer());
         match message {
             Message::Ring(_) | Message::Pong => {}
@@ -135,9 +145,9 @@ impl Node {
             Message::Slow => holder.called_slow(link),
             Message::Strained { piece } => home.strained(from, piece, link),
             Message::Doubt { file } => cache.delete_file(file, link),
-            Message::Keep { records, reason } => self.on_keep(from, records, reason),
-            Message::Settled { records } => {
-                records.into_iter().for_each(|record| self.on_settled(from, record))
+            Message::Replicate { records, reason } => self.on_replicate(from, records, reason),
+            Message::Verdicts { verdicts } => {
+                verdicts.into_iter().for_each(|(record, verdict)| self.on_verdict(from, record, verdict))
             }
             Message::Copying { name, bytes } => self.on_copying(from, name, bytes),
             Message::Ask { request, name } => self.on_ask(from, request, name),
@@ -147,6 +157,7 @@ impl Node {
 
     fn tick(&mut self) {
         self.link.tick();
+        self.cache.tick(self.link.now);
         self.routes.tick(&mut self.link);
         self.home.tick(self.link.now);
         self.holder.tick(&self.cache, &mut self.link);
@@ -186,13 +197,12 @@ impl Node {
     }
 
     pub fn check(&self) -> Result<(), Violation> {
-        let values = (self.puts.values().map(|put| put.record))
-            .chain(self.gets.values().filter_map(|get| get.chosen))
-            .chain(self.copies.values().map(|copy| copy.record));
+        let values =
+            (self.puts.values().map(|put| put.record)).chain(self.incoming.values().map(|copy| copy.record));
+        let unsent =
+            self.reads.values().flat_map(Read::pinned).chain(self.gets.values().flat_map(Get::pinned));
         let mut pins = BTreeMap::new();
-        for piece in
-            values.flat_map(|record| record.file().pieces()).chain(self.reads.values().flat_map(Read::pinned))
-        {
+        for piece in values.flat_map(|record| record.file().pieces()).chain(unsent) {
             *pins.entry(piece).or_default() += 1;
         }
         let wants = self.wants.values();
@@ -205,6 +215,7 @@ impl Node {
             (self.cache.reserved == reserved, "reserved room belongs to a want or a put"),
             (self.cache.pins == pins, "a piece is pinned once for each user"),
             (self.wants.keys().copied().all(is_needed), "a wanted piece is absent and has a user"),
+            (self.queues.files.len() + self.queues.values.len() == self.wants.len(), "each want is queued"),
             (self.transfers.count() == transfers, "each transfer belongs to one want"),
         ])
     }
