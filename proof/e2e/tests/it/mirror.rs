@@ -13,6 +13,7 @@ mod quirks;
 mod rings;
 mod security;
 mod store;
+mod trickle;
 mod wire;
 
 use quorate_protocol::Random;

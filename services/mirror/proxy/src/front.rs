@@ -8,3 +8,4 @@ mod reply;
 pub mod status;
 mod store;
 mod suspects;
+mod trickle;

@@ -77,6 +77,13 @@ impl Download {
         Download { head: Head::read(&mut stream).unwrap_or_default(), stream }
     }
 
+    /// Waits for the next bytes of the body. `finish` returns only those after them.
+    pub fn take(&mut self, count: usize) -> Vec<u8> {
+        let mut bytes = vec![0; count];
+        self.stream.read_exact(&mut bytes).expect("more of the body");
+        bytes
+    }
+
     pub fn finish(mut self) -> Answer {
         let mut body = Vec::new();
         if let Err(error) = self.stream.read_to_end(&mut body) {

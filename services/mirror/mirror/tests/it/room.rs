@@ -1,6 +1,6 @@
 //! What the store evicts, and what it declines.
 
-use quorate_mirror::{Event, Failure, Outcome, PIECE_BYTES};
+use quorate_mirror::{Event, Failure, File, Outcome, PIECE_BYTES};
 
 use crate::ring::{Ring, name};
 use crate::store::{LARGE, fill};
@@ -42,6 +42,21 @@ fn a_restart_keeps_the_order_of_eviction() {
     ring.recover(before);
     (30..40).for_each(|key| _ = ring.put(0, key, key, 1));
     assert_eq!(ring.get(0, 0..40), Vec::from_iter(20..40));
+}
+
+#[test]
+fn copies_that_were_taken_for_an_absent_keeper_are_evicted_first() {
+    let mut ring = Ring::placed(&[100 * VALUE; 4], 1);
+    (1..=100).for_each(|key| _ = ring.put(3, key, key, 1));
+    let own = ring.hosts[1].records.clone();
+    for side in [1, 0] {
+        ring.hosts[3].side = Some(side);
+        ring.run(90_000);
+    }
+    let surplus = (ring.hosts[1].records.len() - own.len()) as u64;
+    assert!(surplus > 0);
+    ring.download(1..2, File::identified_by(&[], surplus * VALUE));
+    assert_eq!(ring.hosts[1].records, own);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use super::reading::{Reading, Stop};
 use super::reply::{Prefix, Refusal, Reply};
 use super::suspects::{Fault, Suspects};
+use super::trickle::Trickle;
 use crate::node::Node;
 use crate::origin::{Answer, Origins, Question};
 use crate::source::Source;
@@ -135,12 +136,33 @@ impl Downloads {
         let is_unsteady = !is_whole && self.suspects.has(&asked.url, Fault::Changed);
         let Some(file) = file.filter(|_| !is_unsteady) else { return Ok(false) };
         let source = Source::new(self.origins.clone(), self.origin.clone(), probe, &answer, size);
-        match Reading::new(&self.node, source, file, range, digest.filter(|_| is_whole)).run(reply).await {
+        reply.trickle =
+            Trickle::expecting(Bytes::from(first_bytes).slice(range.start.min(given.end) as usize..));
+        let reading = Reading::new(&self.node, source, file, range, digest.filter(|_| is_whole));
+        self.serve_pieces(asked, reading, size, digest, reply).await
+    }
+
+    /// Returns false if the request must be relayed instead.
+    async fn serve_pieces(
+        &self,
+        asked: &Question,
+        reading: Reading<'_>,
+        size: u64,
+        digest: Option<Digest>,
+        reply: &mut Reply,
+    ) -> Result<bool, Refusal> {
+        let result = match reading.run(reply).await {
             Ok(()) => Ok(true),
             Err(Stop::Failed(failure)) => self.recover(asked, failure, size, digest, reply).await,
             Err(Stop::WrongDigest) => Err(self.suspect(asked, Fault::WrongDigest)),
             Err(Stop::Refused(refusal)) => Err(refusal),
+        };
+        if reply.trickle.is_contradicted {
+            return Err(
+                self.suspect(asked, if digest.is_some() { Fault::WrongDigest } else { Fault::Changed })
+            );
         }
+        result
     }
 
     /// Completes an answer without ranges. Returns false if it has not begun, and can simply be relayed.

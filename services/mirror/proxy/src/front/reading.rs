@@ -13,8 +13,8 @@ use crate::node::{Node, Session};
 use crate::pieces::Checked;
 use crate::source::Source;
 
-/// How long the head of the answer waits for the first piece. Clients are more patient with a body.
-const HEAD_DELAY: Duration = Duration::from_secs(2);
+/// The longest that a client hears nothing while it waits for a piece.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// How often in a row the origin may fail a relay.
 const ATTEMPTS: u32 = 4;
 const RETRY_MS: u64 = 250;
@@ -57,8 +57,8 @@ impl<'a> Reading<'a> {
         self.node.step(Event::Read { request, file: self.file, pieces, verify: self.digest.is_some() });
         let mut verified = None;
         loop {
-            let Ok(effect) = tokio::time::timeout(HEAD_DELAY, self.session.effects.recv()).await else {
-                reply.send_head();
+            let Ok(effect) = tokio::time::timeout(MAX_SILENCE, self.session.effects.recv()).await else {
+                reply.keep_alive().await;
                 continue;
             };
             match effect {

@@ -17,6 +17,7 @@ use quorate_budget::Busy;
 use quorate_mirror::PIECE_BYTES;
 use tokio::sync::{mpsc, oneshot};
 
+use super::trickle::Trickle;
 use crate::counters::Counters;
 use crate::crc::Crc;
 use crate::net::{Task, Work};
@@ -72,6 +73,7 @@ impl Prefix {
 pub struct Reply {
     pub status: StatusCode,
     pub headers: HeaderMap,
+    pub trickle: Trickle,
     head: Option<oneshot::Sender<(StatusCode, HeaderMap)>>,
     /// `None` ends the body. If the channel closes without it, the connection is cut.
     chunks: mpsc::Sender<Option<Bytes>>,
@@ -97,6 +99,7 @@ pub async fn respond(
     let task = Task::spawn(write(Reply {
         status: StatusCode::OK,
         headers: HeaderMap::new(),
+        trickle: Trickle::default(),
         head: Some(head_sender),
         chunks: sender,
         sent: Prefix::default(),
@@ -138,16 +141,33 @@ impl Reply {
         self.head.is_none().then_some(self.sent)
     }
 
-    pub fn send_head(&mut self) {
+    fn send_head(&mut self) {
         if let Some(head) = self.head.take() {
             _ = head.send((self.status, std::mem::take(&mut self.headers)));
         }
     }
 
+    /// Sends the head and one more byte, to show a waiting client that its download goes on.
+    pub async fn keep_alive(&mut self) {
+        self.send_head();
+        if let Some(byte) = self.trickle.next_byte() {
+            self.push(Some(byte)).await;
+        }
+    }
+
     pub async fn send(&mut self, bytes: Bytes) {
+        self.send_part(bytes, false).await;
+    }
+
+    async fn send_part(&mut self, bytes: Bytes, precedes_wait: bool) {
         self.counters.to_clients.add(bytes.len());
         self.sent.extend(&bytes);
-        self.push(Some(bytes)).await;
+        self.send_head();
+        for bytes in self.trickle.pass(bytes, precedes_wait) {
+            if !bytes.is_empty() {
+                self.push(Some(bytes)).await;
+            }
+        }
     }
 
     /// Sends what a piece has of a range of its file.
@@ -165,7 +185,7 @@ impl Reply {
             if checked.stored.arrived < self.began {
                 self.counters.from_disk.add(chunk.len());
             }
-            self.send(chunk).await;
+            self.send_part(chunk, u64::from(at) == PIECE_BYTES && base + PIECE_BYTES < range.end).await;
         }
         Ok(())
     }

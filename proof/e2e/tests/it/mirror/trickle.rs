@@ -1,0 +1,53 @@
+//! A client that waits for a piece gets single bytes, so that it does not time out.
+
+use std::sync::{Arc, RwLock};
+
+use super::client::Download;
+use super::node::Node;
+use super::origin::{ETAG, Origin, Reply, range};
+use super::{PIECE, PROBE, SMALL, content, sha256};
+
+const SIZE: usize = PIECE + SMALL;
+
+/// Answers probes from `probed`, and sends each piece only while its gate is open.
+fn gated_origin(gates: Arc<[RwLock<()>; 2]>, probed: Vec<u8>) -> Origin {
+    Origin::start(move |request| match range(request, SIZE).expect("a range") {
+        range if range == (0..PROBE) => Reply::file(request, &probed, ETAG),
+        range => {
+            drop(gates[range.start / PIECE].read());
+            Reply::file(request, &content(1, SIZE), ETAG)
+        }
+    })
+}
+
+#[test]
+fn bytes_arrive_before_the_first_piece_and_between_pieces() {
+    let gates = Arc::<[RwLock<()>; 2]>::default();
+    let origin = gated_origin(gates.clone(), content(1, SIZE));
+    let [first, second] = gates.each_ref().map(|gate| gate.write().expect("a lock"));
+    let node = Node::start(&[&origin.flag()]);
+    let mut download = Download::begin(&node.address(), "GET /file", &[], b"");
+    let mut body = download.take(1);
+    drop(first);
+    // This reaches one byte into the 512 that are held back.
+    body.extend(download.take(PIECE - 512));
+    drop(second);
+    body.extend(download.finish().body);
+    assert!(body == content(1, SIZE));
+}
+
+#[test]
+fn a_wrong_byte_of_the_probe_cuts_the_download() {
+    let gates = Arc::<[RwLock<()>; 2]>::default();
+    let mut probed = content(1, SIZE);
+    let request = format!("GET /v2/image/blobs/sha256:{}", sha256(&probed));
+    probed[0] ^= 1;
+    let origin = gated_origin(gates.clone(), probed.clone());
+    let closed = gates[0].write().expect("a lock");
+    let node = Node::start(&[&origin.flag()]);
+    let mut download = Download::begin(&node.address(), &request, &[], b"");
+    assert_eq!(download.take(1), probed[..1]);
+    drop(closed);
+    assert!(download.finish().body.len() < PROBE);
+    assert_eq!(node.ask(&request, &["Range: bytes=1-"]).status, 502);
+}

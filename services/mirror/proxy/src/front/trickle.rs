@@ -1,0 +1,50 @@
+//! Keeps a client from timing out while it waits for a piece.
+//!
+//! A ring fetches many pieces at once, so behind a slow link the next one can take a minute. Clients give up
+//! after 10 or 15 s of silence. So a waiting client gets single bytes: at first those of the probe, ahead of
+//! their piece, and later the end of the last piece, which was held back.
+
+use bytes::Bytes;
+
+const HELD_BYTES: usize = 512;
+
+#[derive(Default)]
+pub struct Trickle {
+    /// The bytes that the body is expected to continue with.
+    expected: Bytes,
+    /// How many of those the client has already.
+    advanced: usize,
+    held: Bytes,
+    /// The body has turned out not to begin with the bytes that the client has. It gets no more.
+    pub is_contradicted: bool,
+}
+
+impl Trickle {
+    /// `first_bytes` must be less than the whole body, whose end waits for the check of the digest.
+    pub fn expecting(first_bytes: Bytes) -> Trickle {
+        Trickle { expected: first_bytes, ..Trickle::default() }
+    }
+
+    pub fn next_byte(&mut self) -> Option<Bytes> {
+        if !self.held.is_empty() {
+            return Some(self.held.split_to(1));
+        }
+        (self.advanced < self.expected.len()).then(|| {
+            self.advanced += 1;
+            self.expected.slice(self.advanced - 1..self.advanced)
+        })
+    }
+
+    /// Takes the body's next bytes, and returns what is to be sent now.
+    pub fn pass(&mut self, mut bytes: Bytes, holds_end: bool) -> [Bytes; 2] {
+        self.expected.truncate(self.advanced);
+        let overlap = self.advanced.min(bytes.len());
+        self.advanced -= overlap;
+        self.is_contradicted |= self.expected.split_to(overlap) != bytes.split_to(overlap);
+        if self.is_contradicted {
+            return Default::default();
+        }
+        let end = bytes.split_off(bytes.len().saturating_sub(if holds_end { HELD_BYTES } else { 0 }));
+        [std::mem::replace(&mut self.held, end), bytes]
+    }
+}
