@@ -71,3 +71,9 @@ fn every_planted_bug_violates_its_property_in_a_seed_that_passes_without_it() {
         assert_eq!(run(&options(seed), None).failure, None, "without {plant:?}");
     }
 }
+
+/// In this run a reader has many pulls at once. If it blamed their holders, a piece would be fetched again.
+#[test]
+fn a_reader_with_a_crowded_link_calls_no_holder_slow() {
+    assert_eq!(run(&options(7402), None).failure, None);
+}

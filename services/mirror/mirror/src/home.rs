@@ -44,6 +44,10 @@ struct Demand {
     served: u64,
     /// The holder that has last said that it uploads slowly.
     strained: Option<SocketAddr>,
+    /// When a waiter was last chosen for the claim.
+    claimed: Option<u64>,
+    /// A slow holder gets as much time as the origin took, before the piece is fetched again.
+    refetch_at: u64,
 }
 
 /// The holders of pieces, the latest last. A piece that nobody announces for two generations is forgotten.
@@ -135,6 +139,11 @@ impl Home {
 
     pub fn have(&mut self, from: SocketAddr, piece: Piece, link: &mut Link) {
         self.directory.add(piece, from, link.now);
+        if let Some(demand) = self.demands.get_mut(&piece)
+            && let Some(claimed) = demand.claimed.take()
+        {
+            demand.refetch_at = link.now + (link.now - claimed);
+        }
         self.withdraw(from, piece, link);
     }
 
@@ -185,7 +194,7 @@ impl Home {
             holders.retain(|holder| !link.is_silent(*holder));
             is_held = !holders.is_empty();
             demand.tell(piece, holders, link);
-            if holders.iter().any(|holder| Some(*holder) != demand.strained) {
+            if holders.iter().any(|holder| Some(*holder) != demand.strained || now < demand.refetch_at) {
                 return;
             }
         }
@@ -201,6 +210,7 @@ impl Home {
         let can_fetch =
             |_, waiter: &Waiter| waiter.stance.can_fetch && (is_overdue || !waiter.stance.is_slow);
         if let Some(owner) = demand.choose(&can_fetch, link) {
+            demand.claimed = Some(now);
             demand.grant(piece, owner, link);
         }
     }

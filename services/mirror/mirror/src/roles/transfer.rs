@@ -60,6 +60,11 @@ impl Transfers {
         self.running.len()
     }
 
+    /// Returns how long a pull may take just because all running transfers share this node's own link.
+    fn crowded_ms(&self) -> u64 {
+        2 * self.count() as u64 * self.durations.iter().min().unwrap_or(&0)
+    }
+
     fn median_ms(&self) -> Option<u64> {
         let mut sorted = Vec::from(self.durations.clone());
         sorted.sort_unstable();
@@ -273,8 +278,9 @@ impl Roles {
                 && let Some(median) = self.transfers.median_ms()
             {
                 let expected_ms = age * u64::from(want.bytes) / u64::from(transfer.bytes.max(1));
+                let limit_ms = self.transfers.crowded_ms().max(SLOW_FACTOR * median.max(100));
                 // A pull that has no bytes yet is left to the timeouts; otherwise it could move for ever.
-                if transfer.bytes > 0 && age > median && expected_ms > SLOW_FACTOR * median.max(100) {
+                if transfer.bytes > 0 && age > median && expected_ms > limit_ms {
                     transfer.is_slow = true;
                     // If no other pull has ended meanwhile, this node may be the slow one.
                     if let Some(holder) =

@@ -1,6 +1,6 @@
 //! Reads of files.
 
-use quorate_mirror::{Event, Failure, File, Outcome, PIECE_BYTES, TICK_MS};
+use quorate_mirror::{Event, Failure, File, Message, Outcome, PIECE_BYTES, TICK_MS};
 
 use crate::ring::Ring;
 
@@ -75,6 +75,20 @@ fn a_slow_holder_is_left() {
     ring.hosts[0].upload_ms = 60_000;
     ring.download(2..3, file(20));
     assert!(ring.resumed > 0 && ring.now < 3000 && ring.fetches == 20, "{} ms", ring.now);
+}
+
+#[test]
+fn a_slow_holder_is_preferred_to_a_slower_origin() {
+    let mut ring = Ring::new(3, LARGE);
+    ring.fetch_ms = 5000;
+    ring.hosts.iter_mut().for_each(|host| host.upload_ms = 1000);
+    let mut reads = ring.read(0..1, file(1));
+    ring.run(100);
+    let from = ring.hosts[1].mirror.status().own.node;
+    ring.after(0, 0, Event::Receive { from, message: Message::Slow });
+    reads.extend(ring.read(1..3, file(1)));
+    ring.complete(&reads);
+    assert_eq!(ring.fetches, 1);
 }
 
 #[test]
