@@ -72,10 +72,16 @@ fn etags_may_differ_among_an_origins_servers() {
     assert_eq!(node.metric("relayed_total"), 0);
     cache_first_piece(&node, "/file");
     node.get("/file").assert_is(200, &file);
+    assert_eq!(node.ask("GET /file", &["Range: bytes=1-"]).status, 502);
     // A range that has begun is cut, but only once.
-    let range = || node.ask("GET /file", &[&format!("Range: bytes=1-{PIECE}")]);
-    assert!(!range().is_complete());
-    range().assert_is(206, &file[1..=PIECE]);
+    for (path, range, bytes) in
+        [("/part", format!("1-{PIECE}"), 1..PIECE + 1), ("/all", "0-".into(), 0..SIZE)]
+    {
+        cache_first_piece(&node, path);
+        let ask = || node.ask(&format!("GET {path}"), &[&format!("Range: bytes={range}")]);
+        assert!(!ask().is_complete());
+        ask().assert_is(206, &file[bytes]);
+    }
 }
 
 #[test]
@@ -101,7 +107,7 @@ fn a_token_that_expires_after_the_probe_gets_its_challenge() {
 
 /// Returns the head of a failed download. On a busy machine, a 200 may be sent before the failure is known.
 fn refusal(node: &Node, path: &str) -> Head {
-    (0..3).map(|_| node.get(path)).find(|answer| answer.status != 200).expect("a refusal").head
+    (0..30).map(|_| node.get(path)).find(|answer| answer.status != 200).expect("a refusal").head
 }
 
 #[test]

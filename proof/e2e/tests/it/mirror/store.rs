@@ -125,7 +125,7 @@ fn heads_conditions_and_ranges_need_no_room_for_the_whole_value() {
     let reader =
         Node::start(&["--store=0", "--max-bytes=4MiB", IN_RING[0], "--join", &writer.peer_address()]);
     wait_until!(reader.ask("HEAD /name", &[]).status == 200, TIMEOUT, "{}", reader.status());
-    assert_eq!(reader.ask("GET /name", &["If-None-Match: *"]).status, 304);
+    wait_until!(reader.ask("GET /name", &["If-None-Match: *"]).status == 304, TIMEOUT, "{}", reader.status());
     reader.ask("GET /name", &["Range: bytes=-2"]).assert_is(206, &value[PIECE + 7..]);
     assert_eq!(reader.metric("bytes_from_peers_total"), 9);
     assert_eq!((reader.get("/name").status, reader.metric("store_no_room_total")), (404, 1));

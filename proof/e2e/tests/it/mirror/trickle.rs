@@ -43,11 +43,11 @@ fn a_wrong_byte_of_the_probe_cuts_the_download() {
     let request = format!("GET /v2/image/blobs/sha256:{}", sha256(&probed));
     probed[0] ^= 1;
     let origin = gated_origin(gates.clone(), probed.clone());
-    let closed = gates[0].write().expect("a lock");
+    let [first, _second] = gates.each_ref().map(|gate| gate.write().expect("a lock"));
     let node = Node::start(&[&origin.flag()]);
     let mut download = Download::begin(&node.address(), &request, &[], b"");
     assert_eq!(download.take(1), probed[..1]);
-    drop(closed);
+    drop(first);
     assert!(download.finish().body.len() < PROBE);
     assert_eq!(node.ask(&request, &["Range: bytes=1-"]).status, 502);
 }

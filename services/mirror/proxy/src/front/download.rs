@@ -133,7 +133,7 @@ impl Downloads {
             size,
         });
         // If the ETag differs among the origin's servers, the next range would be cut as well.
-        let is_unsteady = !is_whole && self.suspects.has(&asked.url, Fault::Changed);
+        let is_unsteady = reply.status != StatusCode::OK && self.suspects.has(&asked.url, Fault::Changed);
         let Some(file) = file.filter(|_| !is_unsteady) else { return Ok(false) };
         let source = Source::new(self.origins.clone(), self.origin.clone(), probe, &answer, size);
         reply.trickle =
@@ -181,6 +181,10 @@ impl Downloads {
         if reply.sent().is_none() {
             return Ok(false);
         }
+        // The client may give up and resume while the bytes that it has are compared.
+        if failure == Failure::Changed {
+            self.suspect(asked, Fault::Changed);
+        }
         // A range could continue in another version than that of the client's other ranges.
         if reply.status == StatusCode::OK
             && let Ok(answer) = self.origins.ask(&self.origin, Method::GET, asked.clone()).await
@@ -189,13 +193,10 @@ impl Downloads {
             && identity::digest(asked.url.path(), &answer.headers) == digest
             && check_if_match(asked, &answer).is_ok()
         {
-            match self.pass_on(asked, answer, digest, reply).await {
-                Err(_) if failure == Failure::Changed => {}
-                result => return result.map(|()| true),
-            }
+            return self.pass_on(asked, answer, digest, reply).await.map(|()| true);
         }
         Err(match failure {
-            Failure::Changed => self.suspect(asked, Fault::Changed),
+            Failure::Changed => Fault::Changed.refusal(),
             Failure::Denied => {
                 Refusal::new(StatusCode::BAD_GATEWAY, "the origin no longer accepts the credentials")
             }
@@ -252,6 +253,7 @@ impl Downloads {
             }
             if !chunk.is_empty() {
                 reply.send(chunk).await;
+                reply.check_prefix()?;
             }
         }
         if digest.is_some_and(|digest| hash.finalize()[..] != digest.0) {

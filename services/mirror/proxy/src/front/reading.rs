@@ -147,6 +147,7 @@ impl<'a> Reading<'a> {
                 self.verify(&self.hash)?;
             }
             reply.send(chunk).await;
+            reply.check_prefix().map_err(Stop::Refused)?;
         }
     }
 }

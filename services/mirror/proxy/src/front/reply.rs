@@ -159,6 +159,14 @@ impl Reply {
         self.send_part(bytes, false).await;
     }
 
+    /// Fails if the body does not begin with the bytes that the client has got ahead of it.
+    pub fn check_prefix(&self) -> Result<(), Refusal> {
+        match self.trickle.is_contradicted {
+            true => Err(Refusal::new(StatusCode::BAD_GATEWAY, "the file does not begin as its probe did")),
+            false => Ok(()),
+        }
+    }
+
     async fn send_part(&mut self, bytes: Bytes, precedes_wait: bool) {
         self.counters.to_clients.add(bytes.len());
         self.sent.extend(&bytes);
@@ -187,7 +195,7 @@ impl Reply {
             }
             self.send_part(chunk, u64::from(at) == PIECE_BYTES && base + PIECE_BYTES < range.end).await;
         }
-        Ok(())
+        self.check_prefix()
     }
 
     /// Sends a whole body of the mirror's own.
