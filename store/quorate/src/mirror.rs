@@ -41,6 +41,8 @@ Examples:
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     group = ArgGroup::new("ports").required(true).multiple(true),
+    override_usage = "quorate mirror [OPTIONS] <--origin PORT=URL|--store PORT>\n       \
+        quorate mirror status",
     after_help = EXAMPLES
 )]
 pub(crate) struct Mirror {

@@ -113,7 +113,8 @@ fn a_full_disk_fails_puts_and_no_download() {
     node.get(&blob_path(&file)).assert_is(200, &file);
     assert_eq!(put(), 507);
     disk.free();
-    wait_until!(put() == 201, TIMEOUT, "{}", node.status());
+    // The mirror keeps its lowered limit for a minute.
+    wait_until!(put() == 201, std::time::Duration::from_secs(60) + TIMEOUT, "{}", node.status());
 }
 
 #[test]
