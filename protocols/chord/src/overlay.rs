@@ -12,7 +12,7 @@
 //! | `upkeep` | admission of joiners, prompt stabilisation, the roll call of successors |
 //! | `search` | lookups that get past dead and slow nodes |
 //!
-//! The host chooses a random identifier at each start. After a pause it must skip the ticks that it has
+//! The host chooses a new identifier at each start. After a pause it must skip the ticks that it has
 //! missed. Otherwise requests time out while their answers wait in the socket.
 
 mod addresses;

@@ -11,7 +11,7 @@
 //! | `web` | all that is parsed or decided about HTTP, without I/O |
 //!
 //! Invariants:
-//! 1. No byte of an origin's file reaches a client before the origin has allowed that very request.
+//! 1. No byte of an origin's file reaches a client before the origin has allowed that request's probe.
 //! 2. A client's headers and query go to the origin only: never to a peer, the disk or the log.
 //! 3. An answer that cannot be completed with the right bytes is cut before its last byte.
 //! 4. A request or transfer holds a few chunks in memory, never a whole piece.
