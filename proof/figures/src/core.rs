@@ -7,6 +7,8 @@
 //! differences is a method of [`Rules`], so the same core can be measured both ways. This crate's other
 //! modules about consensus do not use the type of a particular core.
 
+use std::cell::Cell;
+
 use quorate_paxos::Paxos;
 use quorate_protocol::{Index, Random};
 use quorate_raft::{Body, Message, Raft, Rules, Term};
@@ -17,11 +19,17 @@ use crate::election::{Election, ElectionResult, elect};
 use crate::experiment::ExperimentCore;
 use crate::fsync::{Timing, one_at_a_time};
 
+thread_local! {
+    /// The width of the range of timeouts in this thread's election, in ticks. It is thread-local because the
+    /// methods of [`Rules`] take no `self` that could hold it.
+    static SPREAD: Cell<u32> = const { Cell::new(0) };
+}
+
 /// The rules of Raft's basic algorithm. An election timeout is the shortest timeout plus a random time that
 /// is uniform over `SPREAD` ticks.
-struct Basic<const SPREAD: u32>;
+struct Basic;
 
-impl<const SPREAD: u32> Rules for Basic<SPREAD> {
+impl Rules for Basic {
     fn pre_vote() -> bool {
         false
     }
@@ -31,16 +39,16 @@ impl<const SPREAD: u32> Rules for Basic<SPREAD> {
     }
 
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
-        spread(election_ticks, SPREAD, random)
+        spread(election_ticks, SPREAD.get(), random)
     }
 }
 
 /// The rules of the core as shipped, including PreVote, but with timeouts drawn as in [`Basic`].
-struct PreVoting<const SPREAD: u32>;
+struct PreVoting;
 
-impl<const SPREAD: u32> Rules for PreVoting<SPREAD> {
+impl Rules for PreVoting {
     fn timeout(election_ticks: u32, random: &mut Random) -> u32 {
-        spread(election_ticks, SPREAD, random)
+        spread(election_ticks, SPREAD.get(), random)
     }
 }
 
@@ -56,11 +64,12 @@ pub(crate) enum Variant {
     PreVote,
 }
 
-/// Runs one election with timeouts spread over `SPREAD` ticks.
-pub(crate) fn election<const SPREAD: u32>(variant: Variant, setup: &Election, seed: u64) -> ElectionResult {
+/// Runs one election with timeouts spread over `ticks`.
+pub(crate) fn election(ticks: u32, variant: Variant, setup: &Election, seed: u64) -> ElectionResult {
+    SPREAD.set(ticks);
     match variant {
-        Variant::Basic => elect::<Raft<Basic<SPREAD>>>(setup, seed),
-        Variant::PreVote => elect::<Raft<PreVoting<SPREAD>>>(setup, seed),
+        Variant::Basic => elect::<Raft<Basic>>(setup, seed),
+        Variant::PreVote => elect::<Raft<PreVoting>>(setup, seed),
     }
 }
 

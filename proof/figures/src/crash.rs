@@ -35,7 +35,7 @@ use quorate_protocol::Random;
 
 use crate::Effort;
 use crate::core::{Variant, election};
-use crate::election::{Election, ElectionResult};
+use crate::election::Election;
 use crate::report::{Report, Row};
 use crate::stats::{Times, trials};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
@@ -63,11 +63,10 @@ struct Timeouts {
     name: &'static str,
     least_ticks: u32,
     range_ticks: u32,
-    trial: fn(Variant, &Election, u64) -> ElectionResult,
 }
 
-const fn timeouts<const RANGE: u32>(name: &'static str, least_ticks: u32) -> Timeouts {
-    Timeouts { name, least_ticks, range_ticks: RANGE, trial: election::<RANGE> }
+const fn timeouts(name: &'static str, least_ticks: u32, range_ticks: u32) -> Timeouts {
+    Timeouts { name, least_ticks, range_ticks }
 }
 
 impl Timeouts {
@@ -83,20 +82,20 @@ impl Timeouts {
 }
 
 const UPPER: [Timeouts; 6] = [
-    timeouts::<0>("150–150 ms", 600),
-    timeouts::<4>("150–151 ms", 600),
-    timeouts::<20>("150–155 ms", 600),
-    timeouts::<100>("150–175 ms", 600),
-    timeouts::<200>("150–200 ms", 600),
-    timeouts::<600>("150–300 ms", 600),
+    timeouts("150–150 ms", 600, 0),
+    timeouts("150–151 ms", 600, 4),
+    timeouts("150–155 ms", 600, 20),
+    timeouts("150–175 ms", 600, 100),
+    timeouts("150–200 ms", 600, 200),
+    timeouts("150–300 ms", 600, 600),
 ];
 
 const LOWER: [Timeouts; 5] = [
-    timeouts::<48>("12–24 ms", 48),
-    timeouts::<100>("25–50 ms", 100),
-    timeouts::<200>("50–100 ms", 200),
-    timeouts::<400>("100–200 ms", 400),
-    timeouts::<600>("150–300 ms", 600),
+    timeouts("12–24 ms", 48, 48),
+    timeouts("25–50 ms", 100, 100),
+    timeouts("50–100 ms", 200, 200),
+    timeouts("100–200 ms", 400, 400),
+    timeouts("150–300 ms", 600, 600),
 ];
 
 /// Measures downtimes, in milliseconds.
@@ -115,7 +114,7 @@ fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Tim
     let interval = u64::from(timeouts.least_ticks) * TICK / 2;
     let trial = |seed: u64| {
         let crashed = Random::new(!seed).below(interval);
-        let elected = (timeouts.trial)(variant, &setup, seed).elected?;
+        let elected = election(timeouts.range_ticks, variant, &setup, seed).elected?;
         Some(elected.saturating_sub(crashed) as f64 / MS as f64)
     };
     Times::new(trials(n, trial))

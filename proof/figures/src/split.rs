@@ -58,7 +58,7 @@ pub(crate) fn measured(variant: Variant, down: u64, ratio: f64, n: u64) -> f64 {
         uneven_logs: false,
         time_limit: 100 * u64::from(RANGE) * TICK,
     };
-    let split = trials(n, |seed| election::<RANGE>(variant, &setup, seed).split);
+    let split = trials(n, |seed| election(RANGE, variant, &setup, seed).split);
     split.iter().filter(|split| **split).count() as f64 / n as f64
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn times(variant: Variant, down: u64, n: u64) -> Times {
         uneven_logs: false,
         time_limit: 60_000 * MS,
     };
-    let elected = trials(n, |seed| election::<RANGE>(variant, &setup, seed).elected);
+    let elected = trials(n, |seed| election(RANGE, variant, &setup, seed).elected);
     Times::new(elected.into_iter().map(|at| at.map(|at| at as f64 / MS as f64)))
 }
 

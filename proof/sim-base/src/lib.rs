@@ -9,11 +9,13 @@
 //! | [`story`] | trace hash, transcripts, trace files, diagrams |
 //! | [`verdict`] | properties, statistics, failures |
 //! | [`settings`] | the settings of a run, which are drawn from its seed or set by flags |
+//! | [`cores`] | one type for all consensus cores |
 //! | [`plant`] | the table of planted bugs |
 //! | [`faults`] | the table of fault classes |
 #![forbid(unsafe_code)]
 
 pub mod base;
+pub mod cores;
 pub mod draw;
 pub mod faults;
 pub mod panics;

@@ -1,7 +1,6 @@
 //! Joins the caches and their clients to a cluster of simulated nodes.
 
 use quorate_group::FIRST_GROUP;
-use quorate_protocol::Consensus;
 use quorate_sim_base::base::event::{Event, NodeEvent};
 use quorate_sim_base::base::{Base, SimNode, simulation};
 use quorate_sim_base::settings::options::Options;
@@ -14,12 +13,12 @@ use crate::journal::JournalService;
 use crate::world::World;
 
 /// The simulated world of a cache, which `--protocol caches` selects.
-pub struct CachesWorld<C: Consensus> {
-    cluster: Cluster<C>,
+pub struct CachesWorld {
+    cluster: Cluster,
     world: World,
 }
 
-impl<C: Consensus> CachesWorld<C> {
+impl CachesWorld {
     pub fn new(options: &Options, trace: Trace) -> Self {
         let mut cluster = Cluster::new(options, trace);
         for node in &mut cluster.base.nodes {
@@ -66,10 +65,10 @@ impl<C: Consensus> CachesWorld<C> {
     }
 }
 
-impl<C: Consensus> simulation::World for CachesWorld<C> {
-    type Node = Node<C>;
+impl simulation::World for CachesWorld {
+    type Node = Node;
 
-    fn base(&mut self) -> &mut Base<Node<C>> {
+    fn base(&mut self) -> &mut Base<Node> {
         &mut self.cluster.base
     }
 

@@ -10,7 +10,8 @@ use std::ops::Range;
 use quorate_files::folder::Origin;
 use quorate_files::{Error, Task};
 use quorate_protocol::codec::Reader;
-use quorate_protocol::{Consensus, NodeId, Random};
+use quorate_protocol::{NodeId, Random};
+use quorate_sim_base::cores::CoreType;
 use quorate_sim_base::settings::options::Options;
 use quorate_sim_nodes::node::Node;
 use quorate_sim_nodes::node::bucket::BucketService;
@@ -47,8 +48,8 @@ const RESTART_US: u64 = 1_000;
 const SILENT_US: u64 = 1_000_000;
 
 /// The simulated world of the object store, which `--protocol files` and `--protocol topics` select.
-pub struct FilesWorld<C: Consensus> {
-    cluster: Cluster<C>,
+pub struct FilesWorld {
+    cluster: Cluster,
     sim: Sim,
     executor: Executor,
     /// The main task, which directs the run. It is held here until the first member has started, and then
@@ -62,9 +63,9 @@ pub struct FilesWorld<C: Consensus> {
     has_recovered: bool,
 }
 
-impl<C: Consensus> FilesWorld<C> {
+impl FilesWorld {
     pub fn new(options: &Options, trace: Trace) -> Self {
-        let env = Env::new(options.random(), options.swarm(), options, C::CAPS, trace);
+        let env = Env::new(options.random(), options.swarm(), options, CoreType::current().caps, trace);
         let founders = 0..env.swarm.nodes;
         Self::found(env, founders, |sim| Box::pin(recovery::direct(sim)))
     }
@@ -211,7 +212,13 @@ impl<C: Consensus> FilesWorld<C> {
         swarm.timing.tail_percent = 0;
         swarm.nodes = place + 1;
         let options = Options { plant: env.plant, ..Options::default() };
-        let other = Env::new(world.random.fork(), swarm, &options, C::CAPS, Trace::new(false, |_| None));
+        let other = Env::new(
+            world.random.fork(),
+            swarm,
+            &options,
+            CoreType::current().caps,
+            Trace::new(false, |_| None),
+        );
         let other = Self::found(other, place..place + 1, |sim| Box::pin(refounding::direct(sim)));
         let folder = refounding::beside(world.member(id).folder.clone(), &mut world.random);
         other.sim.world().member(id).folder = folder;
@@ -310,10 +317,10 @@ impl<C: Consensus> FilesWorld<C> {
     }
 }
 
-impl<C: Consensus> World for FilesWorld<C> {
-    type Node = Node<C>;
+impl World for FilesWorld {
+    type Node = Node;
 
-    fn base(&mut self) -> &mut Base<Node<C>> {
+    fn base(&mut self) -> &mut Base<Node> {
         &mut self.cluster.base
     }
 
@@ -373,7 +380,7 @@ impl<C: Consensus> World for FilesWorld<C> {
 }
 
 /// Breaks the reference cycles: tasks and members refer to the world that holds them.
-impl<C: Consensus> Drop for FilesWorld<C> {
+impl Drop for FilesWorld {
     fn drop(&mut self) {
         self.executor.clear();
         self.sim.world().members.clear();

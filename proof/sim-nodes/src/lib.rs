@@ -17,4 +17,4 @@ pub mod load;
 pub mod node;
 pub mod world;
 
-use quorate_sim_base::{base, draw, faults, plant, protocol, settings, story, verdict};
+use quorate_sim_base::{base, cores, draw, faults, plant, protocol, settings, story, verdict};

@@ -44,13 +44,14 @@ use bytes::Bytes;
 use quorate_group::FIRST_GROUP;
 use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Encode, Writer};
-use quorate_protocol::{Consensus, NodeId, Random, Role};
+use quorate_protocol::{NodeId, Random, Role};
 use quorate_wal::{Injection, MemoryDisk, WalError};
 
 use crate::base::env::Env;
 use crate::base::event::NodeEvent;
 use crate::base::notice::Notice;
 use crate::base::{SimNode, Stall};
+use crate::cores::CoreType;
 use crate::faults::{Fault, FaultClass};
 use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
@@ -65,7 +66,7 @@ use service::NewService;
 const RECENT_BYTES: u64 = 4096;
 
 /// A simulated node, which may be up, down or lost. See the [module](self).
-pub struct Node<C: Consensus> {
+pub struct Node {
     /// The node's index in the list of all nodes. Its id is `place + 1`.
     pub place: usize,
     pub life: u64,
@@ -78,10 +79,10 @@ pub struct Node<C: Consensus> {
     next_tick: u64,
     lost: bool,
     down: Option<Durable>,
-    up: Option<Box<Host<C>>>,
+    up: Option<Box<Host>>,
 }
 
-impl<C: Consensus> Node<C> {
+impl Node {
     /// Creates a node of the site `group` (0 unless the run tests atomic commit), with an empty log and
     /// `checkpoint` as its state.
     pub fn new(place: usize, group: usize, checkpoint: MemoryStorage, env: &mut Env) -> Self {
@@ -109,7 +110,7 @@ impl<C: Consensus> Node<C> {
     }
 
     /// Returns the process, if the node is up.
-    pub fn host(&self) -> Option<&Host<C>> {
+    pub fn host(&self) -> Option<&Host> {
         self.up.as_deref()
     }
 
@@ -132,7 +133,7 @@ impl<C: Consensus> Node<C> {
     }
 
     /// Lets an operator act on the process, if the node is up.
-    pub fn operate(&mut self, env: &mut Env, act: impl FnOnce(&mut Host<C>, &mut Env)) {
+    pub fn operate(&mut self, env: &mut Env, act: impl FnOnce(&mut Host, &mut Env)) {
         if let Some(host) = &mut self.up {
             act(host, env);
             host.deliver_mail(env);
@@ -163,7 +164,8 @@ impl<C: Consensus> Node<C> {
         self.disk_faults.begin_life();
         record!(env, TraceEvent::Start { node: self.id().0, life: self.life });
         may_crash_in_recovery(&self.disk_faults, env);
-        let opened = durable.open(self.place, C::NAME, C::CAPS.sparse_log, env);
+        let opened =
+            durable.open(self.place, CoreType::current().name, CoreType::current().caps.sparse_log, env);
         self.count_disk_faults(env);
         match opened {
             Ok(opened) => {
@@ -234,7 +236,7 @@ impl<C: Consensus> Node<C> {
         self.end(*host, power, down_us, env);
     }
 
-    fn end(&mut self, host: Host<C>, power: bool, down_us: u64, env: &mut Env) {
+    fn end(&mut self, host: Host, power: bool, down_us: u64, env: &mut Env) {
         record!(env, TraceEvent::Crash { node: self.id().0, power, down_us });
         env.stats.count(if power { Fault::PowerCut } else { Fault::Kill });
         if power && host.process.is_writing() {
@@ -300,7 +302,7 @@ impl<C: Consensus> Node<C> {
     }
 }
 
-impl<C: Consensus> SimNode for Node<C> {
+impl SimNode for Node {
     fn life(&self) -> u64 {
         self.life
     }

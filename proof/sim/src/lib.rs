@@ -33,7 +33,7 @@
 mod live;
 mod run;
 
-use quorate_sim_base::{base, faults, panics, plant, protocol, settings, story, verdict};
+use quorate_sim_base::{base, cores, faults, panics, plant, protocol, settings, story, verdict};
 use quorate_sim_nodes::{chord, label, node, world};
 
 pub use faults::actions::ActionId;

@@ -5,7 +5,6 @@ pub mod explore;
 pub mod shrink;
 
 use quorate_chord::Rules;
-use quorate_protocol::Consensus;
 
 use crate::base::simulation::simulate;
 use crate::chord::ChordWorld;
@@ -16,14 +15,14 @@ use crate::verdict::report::Report;
 use crate::world::commit::CommitWorld;
 use crate::world::consensus::ConsensusWorld;
 use crate::world::operations::OperationsWorld;
-use crate::{label, panics, plant};
+use crate::{cores, label, panics, plant};
 
 /// Runs one world. `sink` receives every event.
 pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
     panics::keeping(|| match options.consensus() {
-        Protocol::Raft => run_replicas::<plant::raft::Correct, plant::raft::Planted>(options, sink),
-        Protocol::Paxos => run_replicas::<plant::paxos::Correct, plant::paxos::Planted>(options, sink),
-        Protocol::Zab => run_replicas::<plant::zab::Correct, plant::zab::Planted>(options, sink),
+        protocol @ (Protocol::Raft | Protocol::Paxos | Protocol::Zab) => {
+            cores::with(protocol, options.plant, || run_replicas(options, sink))
+        }
         Protocol::Chord => match options.plant {
             Some(plant) => plant::with(plant, || run_chord::<plant::chord::Broken>(options, sink)),
             None => run_chord::<plant::chord::Corrected>(options, sink),
@@ -38,29 +37,22 @@ pub fn run(options: &Options, sink: Option<Sink<'_>>) -> Report {
     })
 }
 
-fn run_replicas<Correct: Consensus, Planted: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
-    match options.plant {
-        Some(plant) => plant::with(plant, || run_core::<Planted>(options, sink)),
-        None => run_core::<Correct>(options, sink),
-    }
-}
-
-fn run_core<C: Consensus>(options: &Options, sink: Option<Sink<'_>>) -> Report {
+fn run_replicas(options: &Options, sink: Option<Sink<'_>>) -> Report {
     let trace = Trace::new(sink.is_some(), label::reader(options.consensus()));
     match options.sites() {
         #[cfg(not(target_arch = "wasm32"))]
         None if options.protocol.has_files() => {
-            simulate(quorate_sim_files::FilesWorld::<C>::new(options, trace), options, sink)
+            simulate(quorate_sim_files::FilesWorld::new(options, trace), options, sink)
         }
         #[cfg(not(target_arch = "wasm32"))]
         None if options.protocol == Protocol::Caches => {
-            simulate(quorate_sim_caches::CachesWorld::<C>::new(options, trace), options, sink)
+            simulate(quorate_sim_caches::CachesWorld::new(options, trace), options, sink)
         }
-        Some(_) => simulate(CommitWorld::<C>::new(options, trace), options, sink),
+        Some(_) => simulate(CommitWorld::new(options, trace), options, sink),
         None if options.swarm().operations > 0 => {
-            simulate(OperationsWorld::<C>::new(options, trace), options, sink)
+            simulate(OperationsWorld::new(options, trace), options, sink)
         }
-        None => simulate(ConsensusWorld::<C>::new(options, trace), options, sink),
+        None => simulate(ConsensusWorld::new(options, trace), options, sink),
     }
 }
 

@@ -90,7 +90,7 @@ pub fn may_move_freely(directory: &Directory, env: &Env) -> bool {
         || env.plant == Some(Plant::MoveWithoutGeneration)
 }
 
-impl<C: Consensus> Host<C> {
+impl Host {
     /// Returns a group's entry in this node's copy of the directory.
     pub(super) fn listed(&self, group: GroupId) -> Option<&DirectoryEntry> {
         self.first()

@@ -12,7 +12,7 @@ use quorate_group::{FIRST_GROUP, GroupId, Target, membership};
 use quorate_keyspace::request::encode_request_by;
 use quorate_kv::{Command, GroupKind, Principal};
 use quorate_protocol::codec::{Malformed, Reader};
-use quorate_protocol::{Consensus, Event, Index, Levels, NodeId, Role};
+use quorate_protocol::{Event, Index, Levels, NodeId, Role};
 use quorate_wire::{FrameDecoder, Packet, PeerRequest};
 
 use super::directory::Follower;
@@ -29,6 +29,7 @@ use crate::base::env::Env;
 use crate::base::event::{NodeEvent, Request, Waiter};
 use crate::base::network::PacketState;
 use crate::base::notice::Notice;
+use crate::cores::AnyMessage;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
@@ -36,15 +37,15 @@ use crate::story::trace::log;
 const LEVEL_TICKS: u64 = 20;
 
 /// The process on a simulated node, with its replicas. See the [module](self).
-pub struct Host<C: Consensus> {
+pub struct Host {
     pub process: Process,
-    pub replicas: BTreeMap<GroupId, Replica<C>>,
+    pub replicas: BTreeMap<GroupId, Replica>,
     pub(super) directory: Follower,
     pub(super) transactions: PendingTxns,
     incoming: Incoming,
 }
 
-impl<C: Consensus> Host<C> {
+impl Host {
     pub fn start(
         place: usize,
         life: u64,
@@ -78,7 +79,7 @@ impl<C: Consensus> Host<C> {
     }
 
     /// Returns the replica of the first group.
-    pub fn first(&self) -> &Replica<C> {
+    pub fn first(&self) -> &Replica {
         &self.replicas[&FIRST_GROUP]
     }
 
@@ -90,19 +91,19 @@ impl<C: Consensus> Host<C> {
     }
 
     /// Calls `act` with the replica of `group`, if this node has such a replica.
-    pub fn with(&mut self, group: GroupId, env: &mut Env, act: impl FnOnce(&mut Replica<C>, &mut Cx<'_>)) {
+    pub fn with(&mut self, group: GroupId, env: &mut Env, act: impl FnOnce(&mut Replica, &mut Cx<'_>)) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             act(replica, &mut Cx { group, process: &mut self.process, env });
         }
     }
 
-    pub fn each(&mut self, env: &mut Env, mut act: impl FnMut(&mut Replica<C>, &mut Cx<'_>)) {
+    pub fn each(&mut self, env: &mut Env, mut act: impl FnMut(&mut Replica, &mut Cx<'_>)) {
         for (&group, replica) in &mut self.replicas {
             act(replica, &mut Cx { group, process: &mut self.process, env });
         }
     }
 
-    pub fn step(&mut self, group: GroupId, input: Input<C::Message>, env: &mut Env) {
+    pub fn step(&mut self, group: GroupId, input: Input<AnyMessage>, env: &mut Env) {
         self.with(group, env, |replica, cx| replica.step(input, cx));
     }
 
@@ -198,10 +199,10 @@ impl<C: Consensus> Host<C> {
 }
 
 /// The handling of packets from other nodes.
-impl<C: Consensus> Host<C> {
+impl Host {
     /// Returns false if `from` was removed from the cluster and belongs to no group on this node any more.
     fn accepts_from(&self, from: NodeId) -> bool {
-        let is_member = |replica: &Replica<C>| {
+        let is_member = |replica: &Replica| {
             replica.status().membership.contains(from) || membership(replica.meta()).contains(from)
         };
         !self.first().meta().members.is_removed(from.0) || self.replicas.values().any(is_member)
@@ -281,12 +282,12 @@ impl<C: Consensus> Host<C> {
         &mut self,
         group: GroupId,
         from: usize,
-        message: C::Message,
+        message: AnyMessage,
         image: Option<Vec<Bytes>>,
         env: &mut Env,
     ) {
         self.with(group, env, |replica, cx| {
-            if let Some(id) = C::carries_snapshot(&message) {
+            if let Some(id) = message.carries_snapshot() {
                 let Some(chunks) = image else {
                     return log!(
                         cx.env,

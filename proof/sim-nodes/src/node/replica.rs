@@ -26,20 +26,21 @@ use super::shard::ShardService;
 use crate::base::event::NodeEvent;
 use crate::base::network::PacketState;
 use crate::base::notice::Notice;
+use crate::cores::{AnyCore, AnyMessage};
 use crate::plant;
 use crate::story::event::TraceEvent;
 
 /// The states of the replicas are compared whenever this many entries have been applied.
 const COMPARE_EVERY: u64 = 32;
 
-pub struct Replica<C: Consensus> {
-    pub orderer: Orderer<C>,
+pub struct Replica {
+    pub orderer: Orderer<AnyCore>,
     pub service: Box<dyn Service>,
     pub role: Role,
     pub leader: Option<NodeId>,
     /// True if the replica has begun a leadership transfer since it last became the leader.
     has_transferred: bool,
-    outbox: Outbox<C::Message>,
+    outbox: Outbox<AnyMessage>,
     /// Committed entries that are not applied yet, and the role changes that came after them, in order.
     backlog: VecDeque<Work>,
     is_apply_scheduled: bool,
@@ -60,7 +61,7 @@ pub(super) fn service_of(kind: GroupKind, cx: &Cx<'_>) -> Box<dyn Service> {
     }
 }
 
-impl<C: Consensus> Replica<C> {
+impl Replica {
     /// Starts a replica from the group's checkpoint and the data recovered from the log. If `leads_first` is
     /// true, the replica tries to become the first leader of a new group.
     pub fn start(
@@ -76,7 +77,8 @@ impl<C: Consensus> Replica<C> {
         cx.process.journals.insert(cx.group, journal);
         cx.env.checks.restarted(cx.id(), &found);
         let found = plant::recovered(cx.env.plant, found);
-        let core = C::recover(config(cx.process.id(), cx.group, cx.env), found, cx.env.random.host.fork());
+        let core =
+            AnyCore::recover(config(cx.process.id(), cx.group, cx.env), found, cx.env.random.host.fork());
         service.work(Work::Restore(checkpoint), cx);
         Replica {
             orderer: Orderer::new(core, limits(cx.group, leads_first, cx.env)),
@@ -144,7 +146,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    pub fn step(&mut self, input: Input<C::Message>, cx: &mut Cx<'_>) {
+    pub fn step(&mut self, input: Input<AnyMessage>, cx: &mut Cx<'_>) {
         let mut outputs = Vec::new();
         self.orderer.step(Input::MachineActive(self.service.is_active()), &mut outputs);
         self.orderer.step(input, &mut outputs);
@@ -156,7 +158,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    fn carry_out(&mut self, outputs: &mut Vec<Output<C::Message>>, cx: &mut Cx<'_>) {
+    fn carry_out(&mut self, outputs: &mut Vec<Output<AnyMessage>>, cx: &mut Cx<'_>) {
         let mut has_written = false;
         for output in outputs.drain(..) {
             has_written |= matches!(output, Output::Core(Effect::Write { .. }));
@@ -181,7 +183,7 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    fn on_effect(&mut self, effect: Effect<C::Message>, cx: &mut Cx<'_>) {
+    fn on_effect(&mut self, effect: Effect<AnyMessage>, cx: &mut Cx<'_>) {
         match effect {
             Effect::Write { seq, ops } => {
                 cx.env.checks.written(cx.id(), self.status().promised, seq, &ops);
@@ -204,10 +206,10 @@ impl<C: Consensus> Replica<C> {
         }
     }
 
-    fn send(&mut self, to: NodeId, message: &C::Message, cx: &mut Cx<'_>) {
+    fn send(&mut self, to: NodeId, message: &AnyMessage, cx: &mut Cx<'_>) {
         let altered = plant::altered_message(cx.env.plant, message, || self.status().commit);
         let frame = super::process::frame(cx.group, altered.as_ref().unwrap_or(message));
-        match C::carries_snapshot(message) {
+        match message.carries_snapshot() {
             Some(id) => self.images.send(place_of(to), id, frame, cx),
             None => cx.env.transmit(cx.process.place, place_of(to), frame, PacketState::Intact),
         }

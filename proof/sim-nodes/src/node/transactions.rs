@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use quorate_commit::TxnId;
 use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_keyspace::transactions::{Begin, Outgoing, TxnMessage, group_of};
+use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
-use quorate_protocol::{Consensus, NodeId};
 use quorate_wire::PeerRequest;
 
 use super::host::Host;
@@ -23,7 +23,7 @@ pub struct PendingTxn {
     until_us: u64,
 }
 
-impl<C: Consensus> Host<C> {
+impl Host {
     pub(super) fn transact(&mut self, waiter: Waiter, begin: Begin, env: &mut Env) {
         let (begin, until_us) =
             (Begin { client: self.process.id(), ..begin }, env.now + env.swarm.load.patience_us);

@@ -4,7 +4,7 @@
 //! whose replicas are on the nodes of one site.
 
 use quorate_group::GroupId;
-use quorate_protocol::{Consensus, Membership, NodeId, Random};
+use quorate_protocol::{Membership, NodeId, Random};
 
 use super::operator::Operator;
 use super::recovery::Recovery;
@@ -12,6 +12,7 @@ use crate::base::Base;
 use crate::base::env::Env;
 use crate::base::event::{Event, FaultAction, NodeEvent};
 use crate::base::notice::Notice;
+use crate::cores::CoreType;
 use crate::faults::{FaultClass, Group, with_fault_classes};
 use crate::load::Load;
 use crate::node::Node;
@@ -22,8 +23,8 @@ use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
 /// The simulated nodes that hold replicas, and their operators. See the [module](self).
-pub struct Cluster<C: Consensus> {
-    pub base: Base<Node<C>>,
+pub struct Cluster {
+    pub base: Base<Node>,
     /// The simulated operator of each site. Without atomic commit, all nodes form one site.
     pub operators: Vec<Operator>,
     pub recovery: Recovery,
@@ -59,7 +60,7 @@ macro_rules! inject {
             $text:literal $counters:tt;)* }
         settings $settings:tt
     ) => {
-        impl<C: Consensus> Cluster<C> {
+        impl Cluster {
             /// Injects a fault that applies only to nodes with replicas, and not to nodes of Chord.
             fn inject(&mut self, class: FaultClass, node: usize, random: &mut Random) {
                 match class {
@@ -72,11 +73,11 @@ macro_rules! inject {
 }
 with_fault_classes!(inject);
 
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     pub fn new(options: &Options, trace: Trace) -> Self {
-        let mut env = Env::new(options.random(), options.swarm(), options, C::CAPS, trace);
+        let mut env = Env::new(options.random(), options.swarm(), options, CoreType::current().caps, trace);
         let size = env.swarm.nodes / env.swarm.groups;
-        let mut nodes: Vec<Node<C>> = Vec::new();
+        let mut nodes: Vec<Node> = Vec::new();
         let mut operators = Vec::new();
         for group in 0..env.swarm.groups {
             let places = nodes.len()..nodes.len() + size;
@@ -146,7 +147,7 @@ impl<C: Consensus> Cluster<C> {
     }
 
     /// Returns the running processes of one site. `group` is the number of the site, not a `GroupId`.
-    pub fn hosts(&self, group: usize) -> impl Iterator<Item = &Host<C>> {
+    pub fn hosts(&self, group: usize) -> impl Iterator<Item = &Host> {
         let env = &self.base.env;
         let members = self.base.nodes.iter().filter(move |node| env.group_of(node.place) == group);
         members.filter_map(Node::host)
@@ -154,7 +155,7 @@ impl<C: Consensus> Cluster<C> {
 
     /// Returns the running replicas of `group` on the nodes of `site`. For the site's main log, pass
     /// [`FIRST_GROUP`](quorate_group::FIRST_GROUP).
-    pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
+    pub fn replicas(&self, site: usize, group: GroupId) -> impl Iterator<Item = (NodeId, &Replica)> {
         self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))
     }
 

@@ -5,8 +5,6 @@
 //! snapshots and the simulated operator. The records of a site go through the log like any command, and its
 //! state is part of checkpoints and snapshots.
 
-use quorate_protocol::Consensus;
-
 use super::cluster::Cluster;
 use crate::base::Base;
 use crate::base::event::Event;
@@ -19,12 +17,12 @@ use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
 /// The simulated world in which sites run atomic commit. See the [module](self).
-pub struct CommitWorld<C: Consensus> {
-    cluster: Cluster<C>,
+pub struct CommitWorld {
+    cluster: Cluster,
     clients: TransactionClients,
 }
 
-impl<C: Consensus> CommitWorld<C> {
+impl CommitWorld {
     pub fn new(options: &Options, trace: Trace) -> Self {
         let mut cluster = Cluster::new(options, trace);
         let env = &mut cluster.base.env;
@@ -34,10 +32,10 @@ impl<C: Consensus> CommitWorld<C> {
     }
 }
 
-impl<C: Consensus> World for CommitWorld<C> {
-    type Node = Node<C>;
+impl World for CommitWorld {
+    type Node = Node;
 
-    fn base(&mut self) -> &mut Base<Node<C>> {
+    fn base(&mut self) -> &mut Base<Node> {
         &mut self.cluster.base
     }
 

@@ -1,7 +1,5 @@
 //! The world of a consensus protocol: one group of replicas that serves a store.
 
-use quorate_protocol::Consensus;
-
 use super::cluster::Cluster;
 use crate::base::Base;
 use crate::base::event::Event;
@@ -13,13 +11,13 @@ use crate::node::Node;
 use crate::settings::options::Options;
 use crate::story::trace::Trace;
 
-/// A simulated group of replicas that runs the consensus protocol `C`; see the [module](self).
-pub struct ConsensusWorld<C: Consensus> {
-    cluster: Cluster<C>,
+/// A simulated group of replicas that runs a consensus protocol; see the [module](self).
+pub struct ConsensusWorld {
+    cluster: Cluster,
     load: StoreLoad,
 }
 
-impl<C: Consensus> ConsensusWorld<C> {
+impl ConsensusWorld {
     pub fn new(options: &Options, trace: Trace) -> Self {
         let mut cluster = Cluster::new(options, trace);
         let env = &mut cluster.base.env;
@@ -30,10 +28,10 @@ impl<C: Consensus> ConsensusWorld<C> {
     }
 }
 
-impl<C: Consensus> World for ConsensusWorld<C> {
-    type Node = Node<C>;
+impl World for ConsensusWorld {
+    type Node = Node;
 
-    fn base(&mut self) -> &mut Base<Node<C>> {
+    fn base(&mut self) -> &mut Base<Node> {
         &mut self.cluster.base
     }
 

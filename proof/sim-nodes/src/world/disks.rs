@@ -1,6 +1,6 @@
 //! Injects disk faults. Only faults that the log can detect are injected; see [`crate::node::disk_faults`].
 
-use quorate_protocol::{Consensus, Random};
+use quorate_protocol::Random;
 use quorate_wal::Injection;
 
 use super::cluster::{Cluster, max_damaged};
@@ -14,7 +14,7 @@ use crate::story::trace::log;
 const SECTOR_BYTES: u64 = 512;
 
 /// Faults that make a single disk operation fail.
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     /// Makes one of the next disk operations fail.
     fn arm(&mut self, node: usize, after: u64, operations: Operations, verdict: Injection, fault: Fault) {
         self.base.nodes[node].disk_faults.arm(DiskFault { operations, after, verdict, fault });
@@ -73,7 +73,7 @@ impl<C: Consensus> Cluster<C> {
 }
 
 /// Faults that make a disk full or slow for a while.
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     fn draw_duration_us(&self, random: &mut Random) -> u64 {
         let election_us = self.base.env.swarm.election_us();
         random.between(election_us / 4, 5 * election_us)
@@ -104,7 +104,7 @@ impl<C: Consensus> Cluster<C> {
 }
 
 /// Faults that damage the data on a disk.
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     /// Returns true if the disk of this node may be damaged now. No more voters may be damaged at a time than
     /// the others can compensate for; with majority quorums, that is a minority.
     fn may_damage(&self, node: usize) -> bool {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_group::FIRST_GROUP;
 use quorate_kv::{MemberChange, Meta, Storage};
-use quorate_protocol::{Consensus, Levels};
+use quorate_protocol::Levels;
 
 use super::cluster::Cluster;
 use super::operator::Operator;
@@ -13,7 +13,7 @@ use crate::base::Base;
 use crate::base::env::Env;
 use crate::node::Node;
 
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     /// Creates a cluster at the newest level, whose first members are the nodes with the indexes in
     /// `founders`. Nodes with lower indexes never start.
     pub fn for_files(mut env: Env, founders: Range<usize>) -> Self {

@@ -13,7 +13,7 @@ use quorate_kv::{
     AuthChange, Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, KeyRange, Members,
     NodeSettings, Permission, PermissionKind, Placement, Publish,
 };
-use quorate_protocol::{Consensus, Random, Role, Status};
+use quorate_protocol::{Random, Role, Status};
 
 use super::cluster::{Cluster, max_damaged};
 use crate::base::routes::SCRATCH;
@@ -23,7 +23,7 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::record;
 use crate::verdict::rights::{GUEST, ROOT};
 
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     pub(super) fn operate_keyspaces(&mut self) {
         let Some(meta) = self.most_advanced(0).map(|host| host.first().meta().clone()) else { return };
         let env = &mut self.base.env;

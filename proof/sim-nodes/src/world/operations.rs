@@ -21,12 +21,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_group::cluster::assessment::{State, Survey};
 use quorate_group::cluster::report::{MemberReport, ReplicaReport};
 use quorate_group::{FIRST_GROUP, GroupId};
-use quorate_protocol::{Consensus, NodeId, Random};
+use quorate_protocol::{NodeId, Random};
 
 use super::cluster::Cluster;
 use crate::base::Base;
 use crate::base::event::{Event, NodeEvent};
 use crate::base::simulation::World;
+use crate::cores::CoreType;
 use crate::node::Node;
 use crate::node::host::Host;
 use crate::node::ids::place_of;
@@ -48,8 +49,8 @@ enum Next {
 }
 
 /// The simulated world that tests an operator's commands. See the [module](self).
-pub struct OperationsWorld<C: Consensus> {
-    cluster: Cluster<C>,
+pub struct OperationsWorld {
+    cluster: Cluster,
     writer: Writer,
     random: Random,
     /// The number of steps taken. The random steps are followed by two more: the first starts all members,
@@ -72,7 +73,7 @@ pub struct OperationsWorld<C: Consensus> {
     is_over: bool,
 }
 
-impl<C: Consensus> OperationsWorld<C> {
+impl OperationsWorld {
     pub fn new(options: &Options, trace: Trace) -> Self {
         let mut cluster = Cluster::new(options, trace);
         let env = &mut cluster.base.env;
@@ -183,17 +184,19 @@ impl<C: Consensus> OperationsWorld<C> {
     }
 }
 
-fn report<C: Consensus>(host: &Host<C>) -> MemberReport {
-    let replicas =
-        host.replicas.iter().map(|(id, replica)| (*id, ReplicaReport::of(&replica.status(), C::CAPS)));
+fn report(host: &Host) -> MemberReport {
+    let replicas = host
+        .replicas
+        .iter()
+        .map(|(id, replica)| (*id, ReplicaReport::of(&replica.status(), CoreType::current().caps)));
     let replicas = replicas.filter(|(_, report)| !report.membership.is_empty()).collect();
     MemberReport { replicas, ..MemberReport::default() }
 }
 
-impl<C: Consensus> World for OperationsWorld<C> {
-    type Node = Node<C>;
+impl World for OperationsWorld {
+    type Node = Node;
 
-    fn base(&mut self) -> &mut Base<Node<C>> {
+    fn base(&mut self) -> &mut Base<Node> {
         &mut self.cluster.base
     }
 

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use quorate_group::{FIRST_GROUP, GroupId, Target};
 use quorate_kv::{Command, Member, MemberChange, Members, MemoryStorage, State};
-use quorate_protocol::{Consensus, Membership, NodeId, Random, Role};
+use quorate_protocol::{Membership, NodeId, Random, Role};
 
 use super::cluster::{Cluster, max_damaged};
 use crate::base::event::{Event, FaultAction, NodeEvent};
@@ -94,8 +94,8 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
 }
 
 /// The operator's queries.
-impl<C: Consensus> Cluster<C> {
-    pub(super) fn most_advanced(&self, group: usize) -> Option<&Host<C>> {
+impl Cluster {
+    pub(super) fn most_advanced(&self, group: usize) -> Option<&Host> {
         self.hosts(group).max_by_key(|host| host.first().meta().applied_index)
     }
 
@@ -151,7 +151,7 @@ impl<C: Consensus> Cluster<C> {
 }
 
 /// The operator's periodic work.
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     pub(super) fn schedule_operators(&mut self) {
         let delay = self.base.env.swarm.election_us() / 2;
         self.base.env.schedule(delay, Event::Nemesis(FaultAction::Operate));
@@ -290,7 +290,7 @@ impl<C: Consensus> Cluster<C> {
 }
 
 /// The operator's actions that are triggered by the nemesis, the simulator's fault injector.
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     pub(super) fn change_membership(&mut self, node: usize, random: &mut Random) {
         let group = self.base.env.group_of(node);
         let settled = self.settled_membership(group).filter(|_| self.operators[group].is_done());

@@ -11,11 +11,12 @@
 //! keyspace must elect another one, even if no request wakes it.
 
 use quorate_group::{FIRST_GROUP, GroupId};
-use quorate_protocol::{Consensus, NodeId, Role};
+use quorate_protocol::{NodeId, Role};
 
 use super::cluster::{Cluster, max_damaged};
 use crate::base::event::Event;
 use crate::base::{SimNode, Stall};
+use crate::cores::CoreType;
 use crate::faults::Faults;
 use crate::load::Load;
 use crate::node::ids::{node_id, place_of};
@@ -67,7 +68,7 @@ impl Recovery {
     }
 }
 
-impl<C: Consensus> Cluster<C> {
+impl Cluster {
     /// Ends all faults of links, processes and logs.
     pub fn repair(&mut self) {
         self.recovery.has_begun = true;
@@ -213,7 +214,8 @@ impl<C: Consensus> Cluster<C> {
             let (status, index) = (replica.status(), replica.meta().applied_index);
             // In a sparse log, a replica need not have applied its last entry: after the last chosen slot, an
             // acceptor may forever keep a value that no other acceptor has accepted.
-            let is_done = index == status.commit.0 && (index == status.last.index.0 || C::CAPS.sparse_log);
+            let is_done = index == status.commit.0
+                && (index == status.last.index.0 || CoreType::current().caps.sparse_log);
             (is_done && !replica.service.is_active()).then_some(index)
         };
         let first = members.first().and_then(applied);
@@ -227,7 +229,7 @@ impl<C: Consensus> Cluster<C> {
         true
     }
 
-    fn keyspace_replicas(&self) -> impl Iterator<Item = (NodeId, &Replica<C>)> {
+    fn keyspace_replicas(&self) -> impl Iterator<Item = (NodeId, &Replica)> {
         self.base.env.directory.iter().flat_map(|(_, listed)| self.replicas(0, listed.id))
     }
 

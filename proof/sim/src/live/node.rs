@@ -52,7 +52,7 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-impl<C: Consensus> Shown for Node<C> {
+impl Shown for Node {
     fn state(&self) -> Option<u64> {
         let host = self.host()?;
         let status = host.first().status();
@@ -100,7 +100,7 @@ impl<C: Consensus> Shown for Node<C> {
     }
 }
 
-fn log_of<C: Consensus>(host: &Host<C>, shown: &mut Vec<LogId>) -> String {
+fn log_of(host: &Host, shown: &mut Vec<LogId>) -> String {
     let status = host.first().status();
     let first = status.last.index.0.saturating_sub(SHOWN).max(status.base.index.0) + 1;
     let entries = host.first().orderer.core().entries(Index(first), status.last.index);

@@ -6,7 +6,6 @@
 use quorate_chord::{Id, Manner, Rules};
 use quorate_commit::{Age, SiteId, TxnId};
 use quorate_kv::{Command, KeyRange, Put, Range};
-use quorate_protocol::Consensus;
 
 use super::act::Act;
 use super::node::Shown;
@@ -43,7 +42,7 @@ fn send(node: usize, number: u64, label: Label, request: Request, env: &mut Env)
     env.schedule(REQUEST_US, Event::Node { node, life: None, event });
 }
 
-impl<C: Consensus> Visitable for ConsensusWorld<C> {
+impl Visitable for ConsensusWorld {
     fn request(&mut self, act: &Act, number: u64) -> bool {
         let (node, request) = match act {
             Act::Put { node, key, value } => {
@@ -61,7 +60,7 @@ impl<C: Consensus> Visitable for ConsensusWorld<C> {
     }
 }
 
-impl<C: Consensus> Visitable for CommitWorld<C> {
+impl Visitable for CommitWorld {
     fn request(&mut self, act: &Act, number: u64) -> bool {
         let Act::Transfer { from, to, amount } = *act else { return false };
         let Base { env, nodes } = self.base();

@@ -11,7 +11,7 @@ use quorate_kv::{
     Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, MemberChange, NodeSettings,
     Placement, Rebuild, Recovery,
 };
-use quorate_protocol::{Consensus, Levels, NodeId};
+use quorate_protocol::{Levels, NodeId};
 
 use super::OperationsWorld;
 use crate::base::SimNode;
@@ -31,7 +31,7 @@ const MAX_MEMBERS: usize = 6;
 /// The downtime of a stopped member. It is longer than any run, so the member never restarts by itself.
 const STOPPED_US: u64 = u64::MAX / 4;
 
-impl<C: Consensus> OperationsWorld<C> {
+impl OperationsWorld {
     /// Creates the groups that are missing, and publishes the client URLs of new members.
     pub(super) fn complete_cluster(&mut self) {
         let Some(meta) = self.cluster.most_advanced(0).map(|host| host.first().meta().clone()) else {
@@ -122,7 +122,7 @@ impl<C: Consensus> OperationsWorld<C> {
         self.cluster.base.nodes.iter().any(Node::is_leader)
     }
 
-    fn node(&self, member: u64) -> &Node<C> {
+    fn node(&self, member: u64) -> &Node {
         &self.cluster.base.nodes[place_of(NodeId(member))]
     }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_group::{FIRST_GROUP, GroupId};
-use quorate_protocol::Consensus;
 
 use super::writes::{has, propose};
 use crate::world::cluster::Cluster;
@@ -18,13 +17,13 @@ pub struct Writer {
     pub served: BTreeSet<GroupId>,
 }
 
-fn any_has<C: Consensus>(cluster: &Cluster<C>, group: GroupId, round: u64) -> bool {
+fn any_has(cluster: &Cluster, group: GroupId, round: u64) -> bool {
     cluster.replicas(0, group).any(|(_, replica)| has(replica, round))
 }
 
 impl Writer {
     /// Records which groups have applied the previous test write, and proposes the next one to every group.
-    pub fn round<C: Consensus>(&mut self, cluster: &mut Cluster<C>) {
+    pub fn round(&mut self, cluster: &mut Cluster) {
         let last = self.rounds;
         self.rounds += 1;
         let listed = cluster.base.env.directory.iter().map(|(_, entry)| entry.id);
@@ -39,18 +38,14 @@ impl Writer {
 
     /// Forgets the writes to `group` that are on none of its running replicas. Rebuilding the group from
     /// these survivors cannot bring such writes back.
-    pub fn keep_surviving<C: Consensus>(&mut self, cluster: &Cluster<C>, group: GroupId) {
+    pub fn keep_surviving(&mut self, cluster: &Cluster, group: GroupId) {
         self.acknowledged.entry(group).or_default().retain(|round| any_has(cluster, group, *round));
     }
 
     /// Returns an acknowledged write that one of these groups lacks. In each group, only the replica with the
     /// highest applied index is examined. If the group was rebuilt from survivors, that is the rebuilt
     /// replica. So other replicas that still have their old state cannot hide a loss.
-    pub fn first_missing<C: Consensus>(
-        &self,
-        cluster: &Cluster<C>,
-        groups: &BTreeSet<GroupId>,
-    ) -> Option<(GroupId, u64)> {
+    pub fn first_missing(&self, cluster: &Cluster, groups: &BTreeSet<GroupId>) -> Option<(GroupId, u64)> {
         groups.iter().find_map(|group| {
             let (_, newest) = cluster.replicas(0, *group).max_by_key(|(_, it)| it.meta().applied_index)?;
             let round = self.acknowledged.get(group)?.iter().find(|round| !has(newest, **round))?;

@@ -5,7 +5,7 @@ use quorate_files::{self as files, Condition, Content, NewObject, Operation, buc
 use quorate_group::GroupId;
 use quorate_kv::{Command, Put};
 use quorate_protocol::codec::Writer;
-use quorate_protocol::{Consensus, Event, Role};
+use quorate_protocol::{Event, Role};
 use quorate_streams::record::{self, Record};
 use quorate_streams::{self as streams, Append, Data, Found, PartitionId, Seek, TopicId, batch};
 
@@ -18,7 +18,7 @@ use crate::world::cluster::Cluster;
 const PARTITION: PartitionId = PartitionId { topic: TopicId(1), index: 0 };
 
 /// Proposes the test write with the number `round` at the group's leader, if it has one.
-pub fn propose<C: Consensus>(cluster: &mut Cluster<C>, group: GroupId, round: u64) {
+pub fn propose(cluster: &mut Cluster, group: GroupId, round: u64) {
     let Some((leader, replica)) = cluster.replicas(0, group).find(|(_, it)| it.role == Role::Leader) else {
         return;
     };
@@ -44,7 +44,7 @@ pub fn propose<C: Consensus>(cluster: &mut Cluster<C>, group: GroupId, round: u6
 }
 
 /// Returns true if the replica has applied the test write with the number `round`.
-pub fn has<C: Consensus>(replica: &Replica<C>, round: u64) -> bool {
+pub fn has(replica: &Replica, round: u64) -> bool {
     let store = replica.service.store();
     let key = round.to_string();
     if replica.service::<BucketService>().is_some() {
