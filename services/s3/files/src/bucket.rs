@@ -9,14 +9,17 @@
 //! is the periodic command that begins the bucket's next epoch.
 
 mod change;
+mod documents;
 mod expiry;
 mod export;
 mod import;
 mod keys;
 mod listing;
+mod locks;
 mod multipart;
 mod nulls;
 mod read;
+mod receipts;
 mod usage;
 mod versions;
 
@@ -30,14 +33,19 @@ use quorate_volumes::FENCE_EPOCHS;
 
 use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
-use crate::object::Versioning;
 use change::Change;
+pub(crate) use change::decode;
+pub(crate) use documents::{LOCK, QUOTA};
 pub use export::HOLD_EPOCHS;
 pub use read::query;
 
 /// The number of sweeps for which history is kept. During that time, a listing can fetch further pages at the
 /// revision of its first page.
 const KEPT_SWEEPS: usize = 2;
+
+/// The number of ranges for the ids of versions and uploads. Each spans 2^32 revisions, and a bucket may run
+/// on into the next. Together they take less than half of all sequence numbers.
+const ID_RANGES: u32 = 1 << 21;
 
 /// The group kind of buckets. It has no volatile state.
 #[derive(Debug)]
@@ -104,12 +112,14 @@ pub fn apply<S: Storage>(
 
 impl Change<'_> {
     fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
-        let is_restoring = self.before.is_restoring();
-        if is_restoring && !command.is_allowed_in_restore() {
+        if self.before.is_restoring() && !command.is_allowed_in_restore() {
             return Err(Error::Restoring);
         }
         match command {
             Command::Change(operations) => return self.operate(operations).map(Outcome::Changed),
+            Command::ChangeOnce { token, operations } => {
+                return self.operate_once(token, operations).map(Outcome::Changed);
+            }
             Command::DeleteEach(deletes) => return self.delete_each(deletes).map(Outcome::Deleted),
             Command::BeginUpload { key, attributes } => {
                 return self.begin_upload(&key, attributes).map(Outcome::Upload);
@@ -127,24 +137,17 @@ impl Change<'_> {
             Command::ReleaseHold(revision) => self.remove(keys::hold(revision)),
             Command::PutPart { key, upload, part } => self.put_part(&key, upload, part)?,
             Command::Abort { key, upload } => _ = self.end_upload(&key, upload)?,
-            Command::SetVersioning(versioning) => {
-                self.settings.versioning = match (self.settings.versioning, versioning) {
-                    (Versioning::Enabled | Versioning::Suspended, Versioning::Off) => Versioning::Suspended,
-                    _ => versioning,
-                }
-            }
+            Command::SetVersioning(versioning) => self.set_versioning(versioning)?,
+            Command::SetLock(lock) => self.set_lock(lock)?,
+            Command::SetQuota(bytes) => self.set_system_document(QUOTA, bytes),
             Command::SetLifecycle(rules) => self.put(keys::LIFECYCLE.into(), &rules),
-            Command::SetDocument { name, text: Some(text) } => self.put(keys::document(&name), &text),
-            Command::SetDocument { name, text: None } => self.remove(keys::document(&name)),
-            Command::Open if self.settings.created_ms == 0 => self.settings.created_ms = self.time_ms,
-            Command::Open => {}
-            // A bucket that is being restored may be closed even if it is not empty: the backup still has all
-            // its content.
-            Command::Close if is_restoring => self.settings.is_closed = true,
-            Command::Close if self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]) => {
-                return Err(Error::BucketNotEmpty);
+            Command::SetDocument { name, text } => self.set_document(&name, text)?,
+            Command::ReplaceDocument { name, expected, text } => {
+                self.replace_document(&name, expected.as_ref(), text)?
             }
-            Command::Close => self.settings.is_closed = true,
+            Command::Open => self.open(),
+            Command::OpenAs { group } => self.open_as(group)?,
+            Command::Close => self.close()?,
             Command::Reserve(blob) => {
                 self.check_fence(blob)?;
                 self.put(keys::reservation(blob), &self.settings.epoch.clone());
@@ -154,6 +157,33 @@ impl Change<'_> {
             Command::ExpireUpload { key, upload, now_ms } => self.expire_upload(&key, upload, now_ms)?,
         }
         Ok(Outcome::Done)
+    }
+
+    fn open(&mut self) {
+        if self.settings.created_ms == 0 {
+            self.settings.created_ms = self.time_ms;
+        }
+    }
+
+    fn open_as(&mut self, group: u32) -> Result<(), Error> {
+        self.open();
+        let base = u64::from(group % ID_RANGES) << 32;
+        // Sequence numbers must never fall.
+        if base > self.before.base_revision()? {
+            self.put(keys::BASE_REVISION.into(), &base);
+        }
+        Ok(())
+    }
+
+    fn close(&mut self) -> Result<(), Error> {
+        // A bucket that is being restored may be closed even if it is not empty: the backup still has all its
+        // content.
+        if !self.before.is_restoring() && (self.has_any(&[keys::LATEST]) || self.has_any(&[keys::NONCURRENT]))
+        {
+            return Err(Error::BucketNotEmpty);
+        }
+        self.settings.is_closed = true;
+        Ok(())
     }
 
     fn build_indexes(&mut self) -> Result<Outcome, Error> {

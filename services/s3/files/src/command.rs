@@ -11,6 +11,7 @@ use quorate_volumes::BlobId;
 use crate::backup::{Import, Imported};
 use crate::error::Error;
 use crate::lifecycle::Rule;
+use crate::lock::{Clearance, Lock, Retention};
 use crate::object::{Attributes, Checksum, Content, Part, VersionId, Versioning};
 
 /// A condition on a key's latest version. A delete marker counts as no object.
@@ -57,7 +58,7 @@ pub enum Operation {
     },
     Delete(Delete),
     /// Renames an object: deletes `from` and puts its content at `to`, without copying any blob. The
-    /// condition `source` applies to `from`, and `condition` to `to`.
+    /// condition `source` applies to `from`, and `condition` to `to`. A lock stays with the old version.
     Rename {
         from: String,
         to: String,
@@ -90,6 +91,60 @@ pub enum Operation {
     },
     /// Checks that versioning is enabled, so that a delete leaves a version behind. Needs level 6.
     CheckVersioning,
+    /// Like `CheckUnchanged`, for any version, and also compares the [ACL](crate::system::ACL). This and the
+    /// following operations need level 6.
+    CheckAttributes {
+        key: String,
+        version: Option<VersionId>,
+        sequence: u64,
+        tags: Vec<(String, String)>,
+        acl: Option<String>,
+    },
+    /// Sets or removes a [system attribute](crate::system) that concerns neither the lock nor the content.
+    SetSystemAttribute {
+        key: String,
+        version: Option<VersionId>,
+        name: String,
+        value: Option<String>,
+    },
+    SetRetention {
+        key: String,
+        version: Option<VersionId>,
+        retention: Option<Retention>,
+        clearance: Clearance,
+    },
+    SetLegalHold {
+        key: String,
+        version: Option<VersionId>,
+        is_on: bool,
+    },
+    /// Deletes a version whose retention has expired or is bypassed. `Delete` refuses every version that has
+    /// a retention, so that ordinary deletes need not read the members' clocks.
+    DeleteRetained {
+        delete: Delete,
+        clearance: Clearance,
+    },
+}
+
+impl Operation {
+    fn needs_level_6(&self) -> bool {
+        match self {
+            Operation::Put { object, .. } => object.attributes.has_system(),
+            Operation::Delete(_)
+            | Operation::Rename { .. }
+            | Operation::RenameFolder { .. }
+            | Operation::Check { .. } => false,
+            _ => true,
+        }
+    }
+}
+
+/// Identifies a request that a client may repeat. The bucket stores both fields, so they should be digests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    pub id: Bytes,
+    /// The request's parameters, which must be the same in a repetition.
+    pub request: Bytes,
 }
 
 /// Turns a multipart upload into an object. Repeating the command succeeds as long as that object is still
@@ -186,6 +241,27 @@ pub enum Command {
         origin: Bytes,
         step: Import,
     },
+    /// Like `SetDocument`, but fails unless the document is still `expected`.
+    ReplaceDocument {
+        name: String,
+        expected: Option<Bytes>,
+        text: Option<Bytes>,
+    },
+    /// Enables object lock for good, and sets or removes the default retention.
+    SetLock(Lock),
+    /// Limits the bucket's [bytes](crate::Query::Bytes). A command that does not add to them always passes.
+    SetQuota(Option<u64>),
+    /// Like `Change`, but if a change with this token has succeeded, only returns its results. Without
+    /// operations, the token is looked up and not recorded.
+    ChangeOnce {
+        token: Token,
+        operations: Vec<Operation>,
+    },
+    /// Like `Open`. It also moves the ids of versions and uploads to a range that depends on the id of the
+    /// bucket's group, so that an id from a deleted bucket means nothing in a new one of the same name.
+    OpenAs {
+        group: u32,
+    },
 }
 
 impl Command {
@@ -199,22 +275,42 @@ impl Command {
                 | Command::PutPart { .. }
                 | Command::Complete(_)
                 | Command::Open
+                | Command::OpenAs { .. }
+                | Command::ChangeOnce { .. }
                 | Command::ExpireVersions { .. }
         )
     }
 
-    /// Returns true if the command may add data, and is therefore refused when disks are full.
+    /// Returns true if the command serves a client, and a replica of release 0.3 would not apply it
+    /// correctly. Expiry, indexing and backups check the level before they begin.
+    pub(crate) fn needs_level_6(&self) -> bool {
+        match self {
+            Command::Change(operations) => operations.iter().any(Operation::needs_level_6),
+            Command::BeginUpload { attributes, .. } => attributes.has_system(),
+            Command::ReplaceDocument { .. }
+            | Command::SetLock(_)
+            | Command::SetQuota(_)
+            | Command::ChangeOnce { .. }
+            | Command::OpenAs { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns true if the command may add data, and is therefore refused when disks are full. Locks and
+    /// permissions can still be changed then.
     pub fn is_growth(&self) -> bool {
         match self {
-            Command::Change(operations) => operations.iter().any(|operation| {
-                !matches!(
-                    operation,
-                    Operation::Delete(_)
-                        | Operation::Check { .. }
-                        | Operation::CheckUnchanged { .. }
-                        | Operation::CheckVersioning
-                )
-            }),
+            Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
+                operations.iter().any(|operation| {
+                    matches!(
+                        operation,
+                        Operation::Put { .. }
+                            | Operation::Rename { .. }
+                            | Operation::RenameFolder { .. }
+                            | Operation::SetTags { .. }
+                    )
+                })
+            }
             Command::Import { step, .. } => matches!(step, Import::Blob { .. } | Import::Page { .. }),
             command => {
                 matches!(
@@ -284,7 +380,13 @@ layout!(enum Operation "operation: unknown kind" {
     6 => CheckUnchanged { key, sequence, tags },
     7 => SetTags { key, version, tags },
     8 => CheckVersioning,
+    9 => CheckAttributes { key, version, sequence, tags, acl },
+    10 => SetSystemAttribute { key, version, name, value },
+    11 => SetRetention { key, version, retention, clearance },
+    12 => SetLegalHold { key, version, is_on },
+    13 => DeleteRetained { delete, clearance },
 });
+layout!(struct Token { id, request });
 layout!(struct Completion { key, upload, parts, etag, checksum, condition });
 layout!(struct Candidate { key, sequence, successor });
 layout!(enum Command "command of a bucket: unknown kind" {
@@ -309,6 +411,11 @@ layout!(enum Command "command of a bucket: unknown kind" {
     31 => RenewHold(revision),
     32 => ReleaseHold(revision),
     33 => Import { origin, step },
+    40 => ReplaceDocument { name, expected, text },
+    41 => SetLock(lock),
+    42 => SetQuota(bytes),
+    43 => ChangeOnce { token, operations },
+    44 => OpenAs { group },
 });
 layout!(struct Proposal { origin, request, time_ms, command });
 layout!(struct Changed { version, is_delete_marker, modified_ms, moved });

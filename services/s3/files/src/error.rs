@@ -53,6 +53,16 @@ pub enum Error {
     Restoring,
     /// A backup's hold has expired. A hold keeps sweeps from removing the blobs of the revision being saved.
     HoldExpired,
+    /// A retention or a legal hold protects the version.
+    Locked,
+    /// The bucket has no object lock configuration.
+    NoLock,
+    LockNeedsVersioning,
+    QuotaExceeded,
+    /// The [token](crate::Token) has been used for another request.
+    TokenReused,
+    /// The command may not change the document or attribute of this name.
+    ReservedName,
 }
 
 impl fmt::Display for Error {
@@ -88,6 +98,12 @@ impl fmt::Display for Error {
                 "the bucket is being restored: let `quorate restore` finish, repeat it, or delete the bucket"
             }
             Error::HoldExpired => "the revision that was being saved is no longer kept: repeat the backup",
+            Error::Locked => "the version is protected by object lock",
+            Error::NoLock => "object lock is not enabled for the bucket",
+            Error::LockNeedsVersioning => "a bucket with object lock must have versioning enabled",
+            Error::QuotaExceeded => "the bucket would exceed its quota: delete versions and uploads, or raise the quota",
+            Error::TokenReused => "the client token has been used for a request with other parameters",
+            Error::ReservedName => "the name of the document or attribute is reserved",
             Error::Damaged => "a record of the bucket cannot be decoded",
             Error::UploadExpired
             | Error::Full
@@ -160,6 +176,12 @@ impl From<Error> for quorate_volumes::Error {
             | Error::InvalidKey
             | Error::Restoring
             | Error::HoldExpired
+            | Error::Locked
+            | Error::NoLock
+            | Error::LockNeedsVersioning
+            | Error::QuotaExceeded
+            | Error::TokenReused
+            | Error::ReservedName
             | Error::UnexpectedResponse => Self::UnexpectedResponse,
         }
     }
@@ -193,4 +215,10 @@ layout!(enum Error "error: unknown kind" {
     26 => UnexpectedResponse,
     30 => Restoring,
     31 => HoldExpired,
+    40 => Locked,
+    41 => NoLock,
+    42 => LockNeedsVersioning,
+    43 => QuotaExceeded,
+    44 => TokenReused,
+    45 => ReservedName,
 });

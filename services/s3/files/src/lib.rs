@@ -26,19 +26,23 @@ mod error;
 mod host;
 mod lifecycle;
 mod limits;
+mod lock;
 mod member;
 mod message;
 mod object;
 mod query;
+pub mod system;
 
 pub use backup::{Import, Imported, Saved};
 pub use command::{
     Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
+    Token,
 };
 pub use error::Error;
 pub use host::{BucketHost, Call, Host};
 pub use lifecycle::Rule;
-pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RENAMED};
+pub use limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES, MAX_OPERATIONS, MAX_PAGE, MAX_RECEIPTS, MAX_RENAMED};
+pub use lock::{Clearance, DefaultRetention, Lock, Period, Retention, RetentionMode};
 pub use member::{Bucket, Download, Losses, ObjectStore, Options, Writer};
 pub use message::{Request, Response};
 pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
@@ -47,6 +51,7 @@ pub use quorate_volumes::{
     Blob, BlobId, BlockId, DiskState, FreeSpace, Health, MemberState, Removal, Report, ScrubPosition,
     Severity, Task, folder,
 };
+pub use system::{ObjectPart, plaintext_size};
 
 #[deprecated(since = "0.4.0", note = "renamed to `ObjectStore`")]
 pub type Files = ObjectStore;

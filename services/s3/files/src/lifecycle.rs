@@ -11,7 +11,7 @@ use quorate_protocol::layout;
 
 use crate::object::Summary;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The number of days after which a multipart upload is aborted, unless a lifecycle rule applies to it.
 const DEFAULT_UPLOAD_DAYS: u32 = 7;

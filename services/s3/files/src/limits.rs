@@ -10,6 +10,9 @@ pub const MAX_OPERATIONS: usize = 1000;
 /// The maximum number of objects that one command renames.
 pub const MAX_RENAMED: usize = 10_000;
 
+/// The number of [tokens](crate::Token) that a bucket remembers.
+pub const MAX_RECEIPTS: u32 = 10_000;
+
 /// The maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 2 << 20;
 

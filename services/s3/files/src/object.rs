@@ -42,7 +42,8 @@ pub struct Checksum {
     pub value: String,
 }
 
-/// The attributes that a client gives an object. This crate interprets only the tags.
+/// The attributes of an object. This crate interprets only the tags and the [system
+/// attributes](crate::system).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     pub headers: Vec<(String, String)>,

@@ -3,7 +3,7 @@
 //! An expiry command contains only a list of candidates for deletion, and a time. Its proposer has checked
 //! that the clocks of a majority of the members have reached that time. A candidate is deleted only if it is
 //! *due* (has expired) at that time, judged by the rules, tags and versions that the bucket has *when the
-//! command is applied*. Other candidates are skipped without an error.
+//! command is applied*. Other candidates, and locked versions, are skipped without an error.
 
 use alloc::vec::Vec;
 
@@ -12,6 +12,7 @@ use super::keys;
 use crate::command::{Candidate, Condition};
 use crate::error::Error;
 use crate::lifecycle::{Rank, Rule, is_upload_due};
+use crate::lock::Clearance;
 use crate::object::{Object, Summary, Upload};
 
 impl Change<'_> {
@@ -28,6 +29,7 @@ impl Change<'_> {
     /// the command.
     pub fn expire_versions(&mut self, candidates: Vec<Candidate>, now_ms: u64) -> Result<(), Error> {
         let rules = self.before.rules()?;
+        let clearance = Clearance { reached_ms: now_ms, bypasses_governance: false };
         let expire = |change: &mut Self, candidate: Candidate| {
             let name = candidate.key.as_bytes();
             match change.before.due(&rules, &candidate, now_ms)? {
@@ -39,7 +41,10 @@ impl Change<'_> {
                 }
                 // Erasing the record is enough. It is a noncurrent version, or a delete marker without older
                 // versions, so no other version has to become the latest.
-                Some(stored) => change.erase(name, stored)?,
+                Some(stored) => match change.erase(name, stored, clearance) {
+                    Err(Error::Locked) => {}
+                    result => result?,
+                },
                 None => {}
             }
             Ok(())

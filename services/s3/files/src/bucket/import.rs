@@ -45,6 +45,7 @@ impl Command {
             self,
             Command::Import { .. }
                 | Command::Open
+                | Command::OpenAs { .. }
                 | Command::Close
                 | Command::Reserve(_)
                 | Command::Sweep
@@ -59,9 +60,9 @@ impl View<'_> {
     }
 
     /// Returns the offset that is added to a revision to form the sequence number of an object's version. It
-    /// is 0 unless the bucket was restored from a backup.
+    /// is set when the bucket is opened, and a restore may raise it.
     pub fn base_revision(&self) -> Result<u64, Error> {
-        Ok(self.get(keys::RESTORED)?.unwrap_or(0))
+        Ok(self.get::<u64>(keys::RESTORED)?.max(self.get(keys::BASE_REVISION)?).unwrap_or(0))
     }
 
     /// Returns those of the backup's `blobs` that the restore has not uploaded yet.
@@ -78,6 +79,8 @@ impl Change<'_> {
         let mut restore = match finished.or(self.get(keys::RESTORING)?) {
             Some(restore) if restore.origin == origin => restore,
             None if step == Import::Begin && self.is_blank() => {
+                // Begin the count of bytes now, so that a restored quota is in force from the start.
+                self.count_section()?;
                 Restore { base_revision: 0, origin, pages: 0 }
             }
             _ => return Err(Error::BucketExists),
@@ -123,7 +126,7 @@ impl Change<'_> {
             Saved::Version { key, mut object, is_current } => {
                 check_key(key.as_bytes())?;
                 self.replace_blobs(&mut object.content)?;
-                if object.content.size() != object.summary.size {
+                if object.attributes.size_of(&object.content) != object.summary.size {
                     return Err(Error::Damaged);
                 }
                 self.refer(object.content.blobs(), 1);

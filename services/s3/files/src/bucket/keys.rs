@@ -14,7 +14,10 @@
 //! | `b`, blob's id, number of blocks | how many records refer to the blob |
 //! | `r`, blob's id | the epoch in which a slow upload last renewed its reservation |
 //! | `l` | the lifecycle rules |
-//! | `d`, name | a document: a setting that is opaque to this crate, such as a policy |
+//! | `d`, name | a [document](super::documents), such as a policy |
+//! | `a` | the offset of the bucket's range of sequence numbers |
+//! | `t`, token | the [receipt](super::receipts) of a change |
+//! | `w`; `w`, slot | the next slot in the ring of receipts; the token in a slot |
 //! | `h`, revision | the epoch in which a backup last renewed its *hold*, which keeps that revision readable |
 //! | `e` | how many holds have expired |
 //! | `f`, `q` | the restore that is in progress, and the one that has finished |
@@ -38,6 +41,8 @@ pub const USAGE: &[u8] = b"c";
 pub const EXPIRED_HOLDS: &[u8] = b"e";
 pub const RESTORING: &[u8] = b"f";
 pub const RESTORED: &[u8] = b"q";
+pub const BASE_REVISION: &[u8] = b"a";
+pub const NEXT_SLOT: &[u8] = b"w";
 pub const LATEST: u8 = b'o';
 pub const NONCURRENT: u8 = b'v';
 pub const UPLOAD: u8 = b'u';
@@ -46,6 +51,7 @@ pub const RESERVATION: u8 = b'r';
 pub const DOCUMENT: u8 = b'd';
 pub const HOLD: u8 = b'h';
 pub const RESTORED_BLOB: u8 = b'm';
+const RECEIPT: u8 = b't';
 const NULL: u8 = b'n';
 pub const PART: u8 = b'p';
 
@@ -109,6 +115,14 @@ pub fn part(upload: u64, number: u32) -> Vec<u8> {
 
 pub fn document(name: &str) -> Vec<u8> {
     [&[DOCUMENT], name.as_bytes()].concat()
+}
+
+pub fn receipt(token: &[u8]) -> Vec<u8> {
+    [&[RECEIPT], token].concat()
+}
+
+pub fn slot(number: u32) -> Vec<u8> {
+    [NEXT_SLOT, &number.to_be_bytes()].concat()
 }
 
 fn with_id(table: u8, id: BlobId) -> Vec<u8> {

@@ -56,12 +56,15 @@ impl Change<'_> {
             return Ok(self.changed(&latest.summary));
         }
         let (begun, uploaded) = self.end_upload(&key, upload)?;
-        let blob = |(number, etag): (u32, _)| {
+        let named = |(number, etag): (u32, _)| {
             let part = &uploaded[uploaded.binary_search_by_key(&number, |part| part.number).ok()?];
-            (part.etag == etag).then_some(part.blob)
+            (part.etag == etag).then_some(part)
         };
-        let blobs = parts.into_iter().map(blob).collect::<Option<_>>().ok_or(Error::InvalidPart)?;
-        let attributes = Attributes { checksum, ..begun.attributes };
+        let parts: Vec<&Part> =
+            parts.into_iter().map(named).collect::<Option<_>>().ok_or(Error::InvalidPart)?;
+        let blobs = parts.iter().map(|part| part.blob).collect();
+        let mut attributes = Attributes { checksum, ..begun.attributes };
+        attributes.record_parts(&parts);
         let object = NewObject { etag, attributes, content: Content::Parts { upload, blobs } };
         self.write(key.as_bytes(), Some(object), &condition)
     }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use quorate_protocol::layout;
 
 use super::change::{Change, View, decode};
+use super::documents::QUOTA;
 use super::keys;
 use crate::command::Outcome;
 use crate::error::Error;
@@ -70,6 +71,10 @@ impl Change<'_> {
     }
 
     /// Adjusts the count of bytes for the records that the command has written or removed.
+    ///
+    /// # Errors
+    /// Fails if the count grows, and ends above the bucket's quota. A restore is exempt, because a bucket may
+    /// have been above its quota when it was saved.
     pub fn count_writes(&mut self) -> Result<(), Error> {
         let has_size = |key: &&[u8]| key.first().is_some_and(|table| TABLES.contains(table));
         let Some(Usage { bytes: before, uncounted }) = self.get(keys::USAGE)? else { return Ok(()) };
@@ -78,6 +83,12 @@ impl Change<'_> {
         for key in self.written().filter(has_size).filter(is_counted) {
             bytes = bytes.wrapping_sub(size(key, self.before.value(key))?);
             bytes = bytes.wrapping_add(size(key, self.value(key))?);
+        }
+        if bytes > before
+            && self.system_document::<u64>(QUOTA)?.is_some_and(|quota| bytes > quota)
+            && !self.before.is_restoring()
+        {
+            return Err(Error::QuotaExceeded);
         }
         if bytes != before {
             self.put(keys::USAGE.into(), &Usage { bytes, uncounted });

@@ -8,7 +8,8 @@
 //! | suspended | is the null version; a delete writes a delete marker | stays, but an earlier null version is removed |
 //!
 //! Apart from these cases, a version is removed only by a delete that names it, and only if the delete's
-//! condition holds for it when the command is applied.
+//! condition holds for it when the command is applied. Every removal goes through [`Change::erase`], which
+//! refuses a locked version.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,7 +21,9 @@ use super::keys;
 use crate::command::{Changed, Condition, Delete, NewObject, Operation};
 use crate::error::Error;
 use crate::limits::{MAX_KEY_BYTES, MAX_OPERATIONS, MAX_RENAMED};
+use crate::lock::Clearance;
 use crate::object::{Attributes, Content, Object, Summary, VersionId, Versioning};
+use crate::system::{ACL, is_replaceable};
 
 /// An object version, with its key in the store.
 type Stored = (Vec<u8>, Object);
@@ -54,7 +57,8 @@ impl Change<'_> {
             Operation::Put { key, object, condition } => {
                 change.write(key.as_bytes(), Some(object), &condition)
             }
-            Operation::Delete(delete) => change.delete(&delete),
+            Operation::Delete(delete) => change.delete(&delete, Clearance::default()),
+            Operation::DeleteRetained { delete, clearance } => change.delete(&delete, clearance),
             Operation::Rename { from, to, source, condition } => {
                 change.rename(from.as_bytes(), to.as_bytes(), &source, &condition)
             }
@@ -66,6 +70,21 @@ impl Change<'_> {
                 condition.check(latest.as_ref()).map(|()| Changed::default())
             }
             Operation::SetTags { key, version, tags } => change.set_tags(&key, version, tags),
+            Operation::SetSystemAttribute { name, .. } if !is_replaceable(&name) => Err(Error::ReservedName),
+            Operation::SetSystemAttribute { key, version, name, value } => {
+                change.edit(&key, version, |attributes| attributes.set_system(&name, value))
+            }
+            Operation::SetRetention { key, version, retention, clearance } => {
+                change.set_retention(&key, version, retention, clearance)
+            }
+            Operation::SetLegalHold { key, version, is_on } => change.set_legal_hold(&key, version, is_on),
+            Operation::CheckAttributes { key, version, sequence, tags, acl } => {
+                let (_, Object { summary, attributes, .. }) = change.find_object(&key, version)?;
+                let is_unchanged = summary.sequence == sequence
+                    && attributes.tags == tags
+                    && attributes.system(ACL) == acl.as_deref();
+                is_unchanged.then(Changed::default).ok_or(Error::PreconditionFailed)
+            }
             Operation::CheckVersioning => {
                 let is_enabled = change.settings.versioning == Versioning::Enabled;
                 is_enabled.then(Changed::default).ok_or(Error::PreconditionFailed)
@@ -81,7 +100,7 @@ impl Change<'_> {
     /// Executes each delete independently. A delete that is refused has written nothing,
     /// so the others can continue.
     pub fn delete_each(&mut self, deletes: Vec<Delete>) -> Result<Vec<(Changed, Option<Error>)>, Error> {
-        self.each(deletes, |change, delete| match change.delete(&delete) {
+        self.each(deletes, |change, delete| match change.delete(&delete, Clearance::default()) {
             Ok(changed) => Ok((changed, None)),
             Err(Error::Damaged) => Err(Error::Damaged),
             Err(error) => Ok((Changed::default(), Some(error))),
@@ -116,24 +135,28 @@ impl Change<'_> {
     pub fn write(
         &mut self,
         name: &[u8],
-        new: Option<NewObject>,
+        mut new: Option<NewObject>,
         condition: &Condition,
     ) -> Result<Changed, Error> {
         check_key(name)?;
         let (key, versioning) = (keys::latest(name), self.settings.versioning);
         let old: Option<Object> = self.get(&key)?;
         condition.check(old.as_ref().map(|old| &old.summary))?;
+        if let Some(new) = &mut new {
+            self.lock_new_version(&mut new.attributes)?;
+        }
         if let Some(old) = old {
-            self.remove(key.clone());
-            match old.summary.is_null && versioning != Versioning::Enabled {
-                true => self.refer(old.content.blobs(), -1),
-                false => self.put_noncurrent(name, &old)?,
+            if old.summary.is_null && versioning != Versioning::Enabled {
+                self.erase(name, (key.clone(), old), Clearance::default())?;
+            } else {
+                self.remove(key.clone());
+                self.put_noncurrent(name, &old)?;
             }
         }
         if versioning == Versioning::Suspended
             && let Some(null) = self.find(name, VersionId::Null)?
         {
-            self.erase(name, null)?;
+            self.erase(name, null, Clearance::default())?;
         }
         let object = self.version_of(new);
         self.refer(object.content.blobs(), 1);
@@ -154,7 +177,7 @@ impl Change<'_> {
         });
         let summary = Summary {
             sequence: self.sequence(),
-            size: content.size(),
+            size: attributes.size_of(&content),
             modified_ms: self.time_ms,
             etag,
             is_null: self.settings.versioning != Versioning::Enabled,
@@ -178,7 +201,11 @@ impl Change<'_> {
         sequence.map_or(Ok(None), |sequence| at(self, keys::noncurrent(name, sequence)))
     }
 
-    pub fn erase(&mut self, name: &[u8], (key, object): Stored) -> Result<(), Error> {
+    /// Removes a version for good. If it is locked, fails without having written anything.
+    pub fn erase(&mut self, name: &[u8], (key, object): Stored, clearance: Clearance) -> Result<(), Error> {
+        if object.attributes.is_locked(clearance) {
+            return Err(Error::Locked);
+        }
         self.refer(object.content.blobs(), -1);
         if key != keys::latest(name) {
             return self.remove_noncurrent(name, &object.summary);
@@ -187,14 +214,21 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn delete(&mut self, Delete { key, version, condition }: &Delete) -> Result<Changed, Error> {
+    fn delete(
+        &mut self,
+        Delete { key, version, condition }: &Delete,
+        clearance: Clearance,
+    ) -> Result<Changed, Error> {
         let name = key.as_bytes();
         let Some(version) = *version else { return self.write(name, None, condition) };
         let found = self.find(name, version)?;
         condition.check(found.as_ref().map(|(_, object)| &object.summary))?;
-        let Some(found) = found else { return Ok(Changed { version: Some(version), ..Changed::default() }) };
+        let Some(found) = found else {
+            let version = (self.settings.versioning != Versioning::Off).then_some(version);
+            return Ok(Changed { version, ..Changed::default() });
+        };
         let changed = self.changed(&found.1.summary);
-        self.erase(name, found)?;
+        self.erase(name, found, clearance)?;
         // If the key has no latest object now, promote its newest remaining version,
         // unless that is a delete marker.
         if self.get::<Summary>(&keys::latest(name))?.is_none()
@@ -217,8 +251,10 @@ impl Change<'_> {
         if from == to {
             return Err(Error::Overlap);
         }
-        let Object { summary, attributes, content } =
+        let Object { summary, mut attributes, content } =
             self.get(&keys::latest(from))?.ok_or(Error::NoSuchKey)?;
+        attributes.set_retention(None);
+        attributes.set_legal_hold(None);
         self.write(from, None, source)?;
         let changed =
             self.write(to, Some(NewObject { etag: summary.etag, attributes, content }), condition)?;
@@ -250,16 +286,32 @@ impl Change<'_> {
         version: Option<VersionId>,
         tags: Vec<(String, String)>,
     ) -> Result<Changed, Error> {
+        self.edit(name, version, |attributes| attributes.tags = tags)
+    }
+
+    /// Changes the attributes of a version in place.
+    pub fn edit(
+        &mut self,
+        name: &str,
+        version: Option<VersionId>,
+        edit: impl FnOnce(&mut Attributes),
+    ) -> Result<Changed, Error> {
+        let (key, mut object) = self.find_object(name, version)?;
+        edit(&mut object.attributes);
+        self.put(key, &object);
+        Ok(self.changed(&object.summary))
+    }
+
+    /// Returns the named version, or else the latest. A delete marker counts as no object.
+    pub fn find_object(&mut self, name: &str, version: Option<VersionId>) -> Result<Stored, Error> {
         let latest = keys::latest(name.as_bytes());
-        let (key, mut object) = match version {
+        let (key, object) = match version {
             Some(version) => self.find(name.as_bytes(), version)?.ok_or(Error::NoSuchVersion)?,
             None => self.get(&latest)?.map(|object| (latest, object)).ok_or(Error::NoSuchKey)?,
         };
         if object.summary.is_delete_marker {
             return Err(Error::NoSuchKey);
         }
-        object.attributes.tags = tags;
-        self.put(key, &object);
-        Ok(self.changed(&object.summary))
+        Ok((key, object))
     }
 }

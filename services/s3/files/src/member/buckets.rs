@@ -14,12 +14,15 @@ use quorate_volumes::Hints;
 use quorate_volumes::tasks::within;
 
 use super::store::ObjectStore;
+use crate::bucket::{LOCK, QUOTA, decode};
 use crate::command::{Changed, Command, Condition, Operation, Outcome};
 use crate::error::Error;
 use crate::lifecycle::Rule;
+use crate::lock::Lock;
 use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
 use crate::query::{Answer, Entry, List, Page, Query};
+use crate::system::ACL;
 
 /// How long a request keeps trying replicas.
 const TIMEOUT_MS: u64 = 5_000;
@@ -97,7 +100,10 @@ impl ObjectStore {
         self.volumes.create_group(GroupKind::Bucket, name.into(), replicas).await?;
         // The bucket exists at this point. `Open` waits for its first leader, so that the client's next
         // request does not have to wait.
-        _ = async { self.bucket(name).await?.execute(Command::Open).await }.await;
+        if let Ok(mut bucket) = self.bucket(name).await {
+            let open = if bucket.level() < 6 { Command::Open } else { Command::OpenAs { group: bucket.id } };
+            _ = bucket.execute(open).await;
+        }
         Ok(())
     }
 
@@ -119,6 +125,26 @@ impl ObjectStore {
         // there. If the removal fails, the next request for the bucket repeats it.
         let removed = self.host().change_directory(DirectoryChange::Remove { id: bucket.id }).await;
         removed.map_err(|_| Error::OutcomeUnknown)
+    }
+}
+
+impl Bucket {
+    /// Returns the id of the bucket's group. It can change until the bucket has answered through this handle.
+    pub fn id(&self) -> u32 {
+        self.id
+    }
+
+    /// Returns the cluster's level.
+    pub fn level(&self) -> u32 {
+        self.store.host().level()
+    }
+
+    /// Returns the time for a [`Clearance`](crate::Clearance).
+    ///
+    /// # Errors
+    /// Fails if no majority of the members answers.
+    pub async fn reached_ms(&self) -> Result<u64, Error> {
+        Ok(self.store.volumes.reached_ms().await?)
     }
 }
 
@@ -189,6 +215,21 @@ impl Bucket {
         ask!(self, Query::Document(name.into()), Answer::Document(text) => text)
     }
 
+    pub async fn lock(&mut self) -> Result<Option<Lock>, Error> {
+        decode(self.document(LOCK).await?)
+    }
+
+    pub async fn quota(&mut self) -> Result<Option<u64>, Error> {
+        decode(self.document(QUOTA).await?)
+    }
+
+    /// Sets or removes the quota. A quota is in force when this returns, because the bytes have been counted.
+    pub async fn set_quota(&mut self, bytes: Option<u64>) -> Result<(), Error> {
+        self.execute(Command::SetQuota(bytes)).await?;
+        while self.execute(Command::BuildIndexes).await? == Outcome::Unfinished {}
+        Ok(())
+    }
+
     /// Executes a [`Command::Change`] of one operation.
     pub async fn change(&mut self, operation: Operation) -> Result<Changed, Error> {
         match self.execute(Command::Change([operation].into())).await? {
@@ -204,6 +245,22 @@ impl Bucket {
         match self.store.host().level() {
             ..6 => Operation::Check { key, condition: Condition::Sequence(sequence) },
             _ => Operation::CheckUnchanged { key, sequence, tags: object.attributes.tags.clone() },
+        }
+    }
+
+    /// Like [`check_unchanged`](Self::check_unchanged), for the version that was read, including its ACL.
+    /// Below cluster level 6, a version that was read by its id is not checked.
+    pub fn check_attributes(&self, key: &str, version: Option<VersionId>, object: &Object) -> Operation {
+        match (self.level(), version) {
+            (..6, None) => self.check_unchanged(key, object),
+            (..6, Some(_)) => Operation::Check { key: key.into(), condition: Condition::Always },
+            _ => Operation::CheckAttributes {
+                key: key.into(),
+                version,
+                sequence: object.summary.sequence,
+                tags: object.attributes.tags.clone(),
+                acl: object.attributes.system(ACL).map(String::from),
+            },
         }
     }
 
@@ -235,6 +292,9 @@ impl Bucket {
     }
 
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
+        if self.level() < 6 && command.needs_level_6() {
+            return Err(Error::NotAllUpgraded);
+        }
         if command.is_growth() && self.entry().is_some_and(|group| !self.store.volumes.has_space_in(&group)) {
             return Err(Error::Full);
         }

@@ -13,7 +13,7 @@ use quorate_volumes::Severity;
 use super::buckets::Bucket;
 use crate::command::{Candidate, Command};
 use crate::error::Error;
-use crate::lifecycle::{Rank, Rule, is_upload_due};
+use crate::lifecycle::{DAY_MS, Rank, Rule, is_upload_due};
 use crate::limits::MAX_PAGE;
 use crate::object::{Summary, VersionId};
 use crate::query::{Entry, List};
@@ -31,7 +31,7 @@ fn page_after((after, after_version): (String, Option<VersionId>)) -> List {
 /// The next newer version of the object that is being examined. A listing has each key's versions from newest
 /// to oldest, so a version's successor is already known. The successor's `modified_ms` is the time at which
 /// the examined version became noncurrent. Noncurrent versions that are about to expire do not count as
-/// successors.
+/// successors, unless a lock may keep them.
 struct Successor {
     key: String,
     sequence: u64,
@@ -57,7 +57,8 @@ impl Bucket {
             self.store.host().log(Severity::Warning, message);
             return Ok(());
         }
-        let now_ms = self.store.volumes.reached_ms().await?;
+        // As in S3, things expire at the first midnight UTC after they have become due.
+        let now_ms = self.reached_ms().await? / DAY_MS * DAY_MS;
         if has_uploads {
             self.expire_uploads(&rules, now_ms).await?;
         }
@@ -82,6 +83,7 @@ impl Bucket {
     }
 
     async fn expire_versions(&mut self, rules: &[Rule], now_ms: u64) -> Result<(), Error> {
+        let has_lock = self.lock().await?.is_some();
         let (mut next, mut successor) = (Some(Default::default()), None::<Successor>);
         while let Some(place) = next {
             let page = self.versions(page_after(place)).await?;
@@ -106,7 +108,7 @@ impl Bucket {
                     let successor = newer.map(|newer| newer.sequence);
                     candidates.push(Candidate { key: key.clone(), sequence, successor });
                 }
-                if !is_due || newer.is_none() {
+                if !is_due || has_lock || newer.is_none() {
                     let noncurrent = newer.map_or(0, |newer| newer.noncurrent.saturating_add(1));
                     successor = Some(Successor { key: key.clone(), sequence, modified_ms, noncurrent });
                 }

@@ -80,6 +80,11 @@ impl ObjectStore {
         &self.options
     }
 
+    /// Returns the cluster's level.
+    pub fn level(&self) -> u32 {
+        self.host().level()
+    }
+
     /// See [`Volumes::on_directory`].
     pub fn on_directory(&self) {
         self.volumes.on_directory();

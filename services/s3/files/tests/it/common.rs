@@ -1,8 +1,8 @@
 //! A bucket in memory.
 
 use quorate_files::{
-    Answer, Attributes, Blob, BlobId, Command, Condition, Content, Error, NewObject, Operation, Outcome,
-    Query, bucket,
+    Answer, Attributes, Blob, BlobId, Command, Condition, Content, Error, NewObject, Object, Operation,
+    Outcome, Query, bucket,
 };
 use quorate_kv::{MemoryStorage, State};
 
@@ -35,6 +35,13 @@ impl Bucket {
 
     pub fn query(&self, query: Query) -> Result<Answer, Error> {
         bucket::query(&self.0, &query)
+    }
+
+    pub fn object(&self, key: &str) -> Object {
+        match self.query(Query::Object { key: key.into(), version: None }) {
+            Ok(Answer::Object(object)) => object,
+            other => panic!("{key}: {other:?}"),
+        }
     }
 
     /// Returns the nonces of the blobs that the bucket lists, in ascending order.

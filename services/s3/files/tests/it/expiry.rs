@@ -206,13 +206,14 @@ fn wrong_clocks_of_a_minority_expire_nothing_early_whoever_writes_and_sweeps() {
                 cluster.world().down.extend(down);
                 cluster.execute(writer, write()).unwrap();
                 cluster.execute(writer, begin_upload()).unwrap();
-                cluster.pass_days(6);
+                // The seven days have passed, but not the midnight after them.
+                cluster.pass_days(7);
                 cluster.world().down.clear();
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 cluster.world().down.extend(down);
                 assert_eq!(cluster.sweep(sweeper), Ok(()));
                 assert_eq!((cluster.versions().len(), cluster.uploads()), (1, 1), "{case}");
-                // If the cluster has three members and none is down, expiry must happen on day 7. In the
+                // If the cluster has three members and none is down, expiry must happen on day 8. In the
                 // other cases a wrong clock may delay it by up to a year.
                 cluster.pass_days(if clocks.len() == 3 && down.is_empty() { 1 } else { 366 });
                 assert_eq!(cluster.sweep(sweeper), Ok(()));

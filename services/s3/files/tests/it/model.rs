@@ -100,10 +100,8 @@ impl Model {
                     }),
                 }
             }
-            Operation::CheckUnchanged { .. } | Operation::SetTags { .. } | Operation::CheckVersioning => {
-                unreachable!("none of these is drawn")
-            }
             Operation::Check { key, condition } => self.clone().write(key, None, condition, sequence),
+            _ => unreachable!("no other operation is drawn"),
         }
     }
 
