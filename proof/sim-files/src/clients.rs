@@ -4,6 +4,7 @@
 //! A request runs as a task of its member, as it does in the real server, and ends if that member's process
 //! ends. A bucket that does not exist counts as an empty one in the history.
 
+mod locks;
 mod versions;
 
 use std::ops::Range;
@@ -153,6 +154,7 @@ impl Request {
             92..98 => self.put().await,
             98..100 => self.delete_bucket().await,
             100..110 => self.delete().await,
+            110..135 if self.sim.settings.store.has_locks => self.tend_locks().await,
             _ => self.tend_lifecycle().await,
         };
         if result == Err(Error::NoSuchBucket) {

@@ -20,7 +20,7 @@ pub const LEAP_MS: u64 = 25 * 3_600_000;
 
 /// How long before its due time an object version or multipart upload may expire. This allows for the skew of
 /// healthy clocks.
-const TOLERANCE_MS: u64 = 60_000;
+pub const TOLERANCE_MS: u64 = 60_000;
 
 /// The number of days after which a multipart upload expires if no lifecycle rule applies to it.
 const UPLOAD_DAYS: u32 = 7;
@@ -44,7 +44,14 @@ pub struct Lifecycle<'a> {
     pub now_ms: u64,
 }
 
-impl Lifecycle<'_> {
+impl<'a> Lifecycle<'a> {
+    /// Returns the rules as of the last midnight that all healthy clocks have passed. What has become due
+    /// since then need not have expired yet.
+    pub fn at_last_midnight(rules: &'a [Rule], now_ms: u64) -> Self {
+        let midnight_ms = now_ms.saturating_sub(5 * TOLERANCE_MS) / DAY_MS * DAY_MS;
+        Lifecycle { rules, now_ms: midnight_ms.saturating_sub(TOLERANCE_MS) }
+    }
+
     fn has_reached(&self, time_ms: u64) -> bool {
         self.now_ms + TOLERANCE_MS >= time_ms
     }
@@ -86,6 +93,10 @@ impl Lifecycle<'_> {
                 }
             }
         })
+    }
+
+    fn may_be_locked(&self, version: &Version) -> bool {
+        version.is_held || version.retention.is_some_and(|it| self.now_ms < it.until_ms + TOLERANCE_MS)
     }
 
     fn is_upload_due(&self, upload: &Upload, began_ms: u64) -> bool {
@@ -131,7 +142,9 @@ impl Lifecycle<'_> {
     /// due whether its age counts from the actual time of its write or from the time in its record.
     pub fn overdue(&self, records: &Records) -> Option<String> {
         let version = records.versions.iter().find_map(|(key, versions)| {
-            let rank = (0..versions.len()).find(|rank| self.is_due(key, versions, *rank, latest))?;
+            let mut unlocked =
+                (0..versions.len()).filter(|rank| *rank == 0 || !self.may_be_locked(&versions[*rank]));
+            let rank = unlocked.find(|rank| self.is_due(key, versions, *rank, latest))?;
             Some(format!("version {rank} of {key}, of {versions:?},"))
         });
         let is_due = |upload: &&Upload| self.is_upload_due(upload, upload.began_ms.max(upload.recorded_ms));

@@ -12,6 +12,7 @@ use quorate_kv::{self as kv, GroupKind, MemoryStorage, State};
 
 use super::executor::channel;
 use super::expiry::Lifecycle;
+use super::locks;
 use super::records::Records;
 use super::requests::Sent;
 use super::world::{BucketGroup, Order, Sim, World, note};
@@ -84,6 +85,7 @@ impl World {
                 open_since: Some(stamp),
                 records: Records::default(),
                 rules: Vec::new(),
+                default_retention: None,
                 named: Default::default(),
                 hidden_sweeps: 0,
             });
@@ -114,6 +116,9 @@ impl World {
         if let (Command::SetLifecycle(rules), true) = (&command, is_ok) {
             group.rules.clone_from(rules);
         }
+        if let (Command::SetLock(lock), true) = (&command, is_ok) {
+            group.default_retention = lock.default;
+        }
         if is_ok && command == Command::Close {
             group.open_since = None;
             self.count("buckets deleted");
@@ -124,11 +129,15 @@ impl World {
         {
             self.fail("AppliedOnce", format!("request {request} was applied twice: {command:?}"));
         }
+        self.check_locks(id, &command, &before);
         let name = self.buckets[&id].name.clone();
         match &command {
             _ if request_of(&command).is_some() => {}
             Command::Close => {}
             Command::Abort { upload, .. } if self.history.aborted.contains(&(name, *upload)) => {}
+            Command::Change(operations) if operations.contains(&Operation::Delete(tag_of_deletes())) => {
+                self.record_effect(id, &before)
+            }
             Command::DeleteEach(deletes) if deletes.contains(&tag_of_deletes()) => {
                 self.record_effect(id, &before)
             }
@@ -138,6 +147,14 @@ impl World {
             }
         }
         self.check_records(id);
+    }
+
+    fn check_locks(&mut self, id: u32, command: &Command, before: &Records) {
+        let group = &self.buckets[&id];
+        let kept = locks::check_kept(command, before, &group.records, self.true_ms());
+        if let Err(detail) = kept.and(locks::check_default(group.default_retention, before, &group.records)) {
+            self.fail("LockHeld", format!("in bucket {id}, {detail}"));
+        }
     }
 
     fn check_expiry(&mut self, id: u32, before: &Records) {

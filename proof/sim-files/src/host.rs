@@ -177,7 +177,7 @@ impl World {
         member.open().sync(appended).inspect_err(|error| member.folder.report(error)).map_err(from_disk)
     }
 
-    fn wall_ms(&self, id: u64) -> u64 {
+    pub fn wall_ms(&self, id: u64) -> u64 {
         // A task may read the clock while it is dropped, after its member is gone.
         let Some(member) = self.members.get(&id) else { return self.true_ms() };
         (self.true_ms() + member.skew_ms).saturating_add_signed(member.clock_error_ms)

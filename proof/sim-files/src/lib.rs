@@ -19,6 +19,7 @@
 //! | `topics` | shards and their clients, which `--protocol topics` adds to this world |
 //! | `groups` | commands and queries, and the checks of what is committed |
 //! | `requests` | what each request of a client has sent |
+//! | `locks` | which versions must stay |
 //! | `copies`, `expiry` | how many copies each block has, and must have; which objects may expire |
 //! | `world`, `member`, `records` | the state that all these share |
 //! | `settings`, `executor` | the settings of a run, tasks in virtual time |
@@ -30,6 +31,7 @@
 //! | RemovalSafe | removing a member that responds leaves every block on such a majority |
 //! | ForeignKept | a cluster removes no block that belongs to another cluster |
 //! | ExpiryDue | a version or upload expires only when its bucket's rules make it due, by the simulation's true time, whatever the members' clocks say |
+//! | LockHeld | by the true time, no command removes a locked version or weakens its retention, and a new version gets the whole default retention |
 //! | StatusTrue | members that report no missing blocks have all their blocks |
 //! | BlobsListed | a bucket lists exactly the blobs that its records name |
 //! | MoveComplete | when a move settles, the new replicas have every block that was committed before they joined |
@@ -64,6 +66,7 @@ mod expiry;
 mod folder;
 mod groups;
 mod host;
+mod locks;
 mod member;
 mod nemesis;
 mod operator;

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 
 use quorate_files::bucket::query;
-use quorate_files::{Answer, Blob, List, MAX_PAGE, Query, Summary};
+use quorate_files::{Answer, Blob, List, MAX_PAGE, Query, Retention, Summary};
 use quorate_kv::{MemoryStorage, State};
 
 #[derive(Clone, Debug)]
 pub struct Version {
     pub summary: Summary,
     pub tags: Vec<(String, String)>,
+    pub retention: Option<Retention>,
+    pub is_held: bool,
     /// The true time of the write. The time in `summary` comes from a member's clock, which may be wrong.
     pub written_ms: u64,
 }
@@ -46,7 +48,13 @@ impl Records {
                 records.blobs.extend(object.content.blobs());
                 let known = self.version(&key, entry.summary.sequence);
                 let written_ms = known.map_or(proposed_ms, |known| known.written_ms);
-                let version = Version { summary: entry.summary, tags: object.attributes.tags, written_ms };
+                let version = Version {
+                    summary: entry.summary,
+                    retention: object.attributes.retention(),
+                    is_held: object.attributes.legal_hold() == Some(true),
+                    tags: object.attributes.tags,
+                    written_ms,
+                };
                 records.versions.entry(key).or_default().push(version);
             }
         }
@@ -61,6 +69,10 @@ impl Records {
             }
         }
         records
+    }
+
+    pub fn all_versions(&self) -> impl Iterator<Item = (&String, &Version)> {
+        self.versions.iter().flat_map(|(key, versions)| versions.iter().map(move |version| (key, version)))
     }
 
     pub fn of(&self, key: &str) -> &[Version] {

@@ -188,7 +188,7 @@ impl World {
 
     fn check_expired(&self) -> Verdict {
         for (id, bucket) in &self.buckets {
-            let lifecycle = Lifecycle { rules: &bucket.rules, now_ms: self.true_ms() };
+            let lifecycle = Lifecycle::at_last_midnight(&bucket.rules, self.true_ms());
             if let Some(what) = lifecycle.overdue(&bucket.records) {
                 return Err((
                     "Liveness",

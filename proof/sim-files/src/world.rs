@@ -116,6 +116,7 @@ pub struct BucketGroup {
     pub records: Records,
     /// The lifecycle rules, as clients have set them.
     pub rules: Vec<Rule>,
+    pub default_retention: Option<quorate_files::DefaultRetention>,
     /// The blocks that the bucket's records refer to, each with the moment of the first such reference.
     pub named: BTreeMap<BlockId, Moment>,
     /// Under [`Plant::CommitWithoutFence`], the number of `Sweep` commands that were reported as done but

@@ -405,6 +405,8 @@ bugs! {
         "a member starts on any folder that has its cluster's id";
     OwnClockTrusted: "own-clock-trusted", FILES, "the property ExpiryDue",
         "a member takes its own clock for the cluster's time";
+    UnlockedByOwnClock: "unlocked-by-own-clock", FILES, "the property LockHeld",
+        "a retention expires by the clock of the member that serves the request";
     HangUnnoticed: "hang-unnoticed", FILES, "the property Prompt",
         "a member that is connected is taken to answer";
     UnknownTakenForNone: "unknown-taken-for-none", FILES, "the property StatusTrue",

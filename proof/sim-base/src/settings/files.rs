@@ -54,6 +54,8 @@ pub struct Store {
     pub has_versions: bool,
     /// Whether buckets have lifecycle rules. If so, the clocks leap ahead by days, so that objects expire.
     pub has_lifecycle: bool,
+    /// Whether buckets that have versions and lifecycle rules also have object lock.
+    pub has_locks: bool,
     /// Whether an operator runs a scrub and a sweep at the end of the run. Otherwise the members' periodic
     /// background work must suffice.
     pub is_attended: bool,
@@ -80,6 +82,8 @@ impl Store {
             dead_ms: one_of(random, &[500, 3_000, 60_000]),
             has_versions: random.percent(if has_lifecycle { 75 } else { 20 }),
             has_lifecycle,
+            // This uses a generator of its own, so that the recorded seeds keep their other settings.
+            has_locks: Random::new(random.clone().next_u64()).percent(40),
             is_attended,
             has_one_victim,
             has_topics: false,

@@ -45,6 +45,9 @@ impl Request {
         if self.sim.settings.store.has_versions {
             bucket.execute(Command::SetVersioning(Versioning::Enabled)).await?;
         }
+        if self.sim.settings.store.has_locks {
+            self.set_lock(&mut bucket).await?;
+        }
         self.set_rules(&mut bucket).await
     }
 
@@ -60,7 +63,10 @@ impl Request {
                 return self.delete_versions(&mut bucket, noncurrent).await;
             }
         };
-        bucket.execute(Command::SetVersioning(versioning)).await.map(drop)
+        match bucket.execute(Command::SetVersioning(versioning)).await {
+            Err(Error::LockNeedsVersioning) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Does one of three things: changes the bucket's lifecycle rules, changes the tags of a version, or

@@ -39,6 +39,7 @@ fn no_property_is_violated() {
         "starts without all blocks",
         "versions expired",
         "uploads expired",
+        "changes refused by locks",
         "members removed",
         "removals refused",
         "folders refused",
@@ -72,12 +73,12 @@ const PLANTED: &[(Plant, &str, u64)] = &[
     (Plant::AckBeforeSync, "Durable", 4),
     (Plant::OneAckSuffices, "Durable", 7),
     (Plant::SweptTooEarly, "Durable", 38),
-    (Plant::CommitWithoutFence, "Durable", 38),
+    (Plant::CommitWithoutFence, "Durable", 24),
     (Plant::ReservationIgnored, "Available", 54),
     (Plant::GarbageKept, "NoGarbage", 1),
     (Plant::RemovedTooSoon, "CopiesKept", 110),
-    (Plant::SettledEarly, "MoveComplete", 1),
-    (Plant::ChecksumNotChecked, "ReadWhole", 85),
+    (Plant::SettledEarly, "MoveComplete", 3),
+    (Plant::ChecksumNotChecked, "ReadWhole", 137),
     (Plant::StaleRead, "Linearizability", 2),
     (Plant::StaleDirectory, "BucketFound", 1),
     (Plant::ConditionNotChecked, "Linearizability", 2),
@@ -85,16 +86,17 @@ const PLANTED: &[(Plant, &str, u64)] = &[
     (Plant::RenameInSteps, "Linearizability", 112),
     (Plant::CommandRepeated, "AppliedOnce", 7),
     (Plant::ReadErrorDropsBlock, "CopiesKept", 40),
-    (Plant::StartDropsPacks, "CopiesKept", 32),
+    (Plant::StartDropsPacks, "CopiesKept", 13),
     (Plant::RemovalUnconfirmed, "RemovalSafe", 828),
-    (Plant::RankNotChecked, "ExpiryDue", 0),
+    (Plant::RankNotChecked, "ExpiryDue", 9),
     (Plant::ForeignFolderTaken, "ForeignKept", 24),
     (Plant::OwnClockTrusted, "ExpiryDue", 33),
+    (Plant::UnlockedByOwnClock, "LockHeld", 33),
     (Plant::HangUnnoticed, "Prompt", 21),
     (Plant::UnknownTakenForNone, "StatusTrue", 3),
 ];
 
-/// Returns the options of a run with a planted bug. Two of the bugs show only in a rare race, so they get
+/// Returns the options of a run with a planted bug. Some of the bugs show only in a rare race, so they get
 /// settings that make the race frequent.
 fn planted(seed: u64, plant: Plant) -> Options {
     let mut options = Options { plant: Some(plant), ..options(seed) };
@@ -109,9 +111,10 @@ fn planted(seed: u64, plant: Plant) -> Options {
             // Retain many log entries, so that followers need no snapshots under this load. A replica that
             // installs a snapshot never learns the outcome of the commands that the snapshot covers. Its
             // requests would fail, which would violate the property `Available`.
-            "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,\
+            "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,files.has_locks=0,\
              load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
+        Plant::UnlockedByOwnClock => "files.has_lifecycle=1,files.has_versions=1,files.has_locks=1",
         _ => "",
     };
     options.plan.set(settings).expect("settings");
