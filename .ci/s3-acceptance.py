@@ -42,12 +42,19 @@ def main(folder: str) -> int:
     arguments = parse_arguments()
     isolate(folder)
     from s3_acceptance import (
+        acls,
+        answers,
         buckets,
         clients,
         denials,
         documents,
+        encryption,
         extensions,
+        forms,
+        object_fields,
+        locks,
         objects,
+        policy_conditions,
         rights,
         sources,
         wire,
@@ -73,7 +80,9 @@ def main(folder: str) -> int:
         )
         return not failure
 
-    modules = [wire, clients, objects, buckets, rights, denials, documents, sources, extensions]
+    modules = [wire, locks, clients, objects, buckets, rights, policy_conditions, acls, denials, documents, sources, extensions]
+    modules += [answers, forms]
+    modules += [encryption, object_fields]
     named = [(check, {check.__name__, it.__name__.split(".")[-1]}) for it in modules for check in it.CHECKS]
     if unknown := set(arguments.checks).difference(*(names for _, names in named)):
         sys.exit(f"there is no check {', '.join(unknown)}")

@@ -85,3 +85,20 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
     writer.write_all(&[b'\n'; CAPACITY]).expect("there is room");
     (reader, writer)
 }
+
+/// Writes a script into `folder` that runs the program with its clock a year ahead. Without libfaketime,
+/// reports the test as skipped and returns `None`.
+pub fn program_a_year_ahead(folder: &std::path::Path) -> Option<std::path::PathBuf> {
+    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    if !std::path::Path::new(&library).exists() {
+        quorate_harness::skip("libfaketime is not installed");
+        return None;
+    }
+    let script = folder.join("ahead");
+    let variables = format!("LD_PRELOAD={library} FAKETIME=+365d DONT_FAKE_MONOTONIC=1");
+    let text = format!("#!/bin/sh\nexec env {variables} '{}' \"$@\"\n", program());
+    std::fs::write(&script, text).expect("written");
+    let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(&script, permissions).expect("executable");
+    Some(script)
+}

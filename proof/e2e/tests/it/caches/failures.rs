@@ -1,7 +1,6 @@
 //! A cache whose leader is killed, paused, restarted or drained, or has a wrong clock.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use super::client::{Redis, retry};
 use super::{leader, placement, setup, start};
-use crate::common::program;
+use crate::common::program_a_year_ahead;
 
 quorate_harness::under_each_protocol!(no_acknowledged_write_is_lost, maintenance_causes_no_error);
 
@@ -135,16 +134,8 @@ fn a_resumed_leader_answers_nothing_stale() {
 
 #[test]
 fn a_leader_whose_clock_is_a_year_ahead_expires_nothing() {
-    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
-    if !std::path::Path::new(&library).exists() {
-        return quorate_harness::skip("libfaketime is not installed");
-    }
     let mut cluster = Cluster::prepare(setup(3));
-    let wrapper = cluster.home().join("ahead");
-    let variables = format!("LD_PRELOAD={library} FAKETIME=+365d DONT_FAKE_MONOTONIC=1");
-    std::fs::write(&wrapper, format!("#!/bin/sh\nexec env {variables} '{}' \"$@\"\n", program()))
-        .expect("written");
-    std::fs::set_permissions(&wrapper, PermissionsExt::from_mode(0o755)).expect("executable");
+    let Some(wrapper) = program_a_year_ahead(cluster.home()) else { return };
     cluster.start_all();
     super::create(&cluster, "--no-password");
     retry(&cluster, 0, "SET before 1 EX 3600");

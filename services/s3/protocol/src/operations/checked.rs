@@ -2,10 +2,10 @@
 //! prepare the operation, and the checks verify that this state is unchanged. The checks and the operation
 //! run as one command, so no other change can come between them.
 
-use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome};
-use s3s::{S3Result, s3_error};
+use quorate_files::{Bucket, Changed, Command, Error, Operation, Outcome, Token};
+use s3s::{S3Error, S3Result, s3_error};
 
-use crate::error::{OrS3, from_files};
+use crate::error::from_files;
 
 pub struct Checked {
     pub checks: Vec<Operation>,
@@ -13,21 +13,34 @@ pub struct Checked {
 }
 
 impl Checked {
-    /// Executes the checks and the operation as one command. If a check fails, the client is told to try
-    /// again. `has_condition` says that the client has set a condition of its own. A failure of that
-    /// condition looks the same as a failed check, so the error is then returned unchanged.
-    pub async fn execute(mut self, bucket: &mut Bucket, has_condition: bool) -> S3Result<Changed> {
-        let may_repeat = !self.checks.is_empty() && !has_condition;
-        // Deleting a missing object succeeds, so for a delete `NoSuchKey` must come from one of the checks.
-        let is_delete = matches!(self.operation, Operation::Delete(_));
-        self.checks.push(self.operation);
-        let changed = || s3_error!(SlowDown, "the object or its bucket has changed: try again");
-        match bucket.execute(Command::Change(self.checks)).await {
-            Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
-            Ok(_) => Err(from_files(Error::Damaged)),
-            Err(Error::PreconditionFailed) if may_repeat => Err(changed()),
-            Err(Error::NoSuchKey) if may_repeat && is_delete => Err(changed()),
-            Err(error) => Err(from_files(error)),
+    /// Runs the command, and [explains](Self::explain) a failure.
+    pub async fn execute(self, bucket: &mut Bucket, has_condition: bool) -> S3Result<Changed> {
+        self.run(bucket, None).await.map_err(|error| self.explain(error, has_condition))
+    }
+
+    /// Runs the checks and the operation as one command. With a token, a repetition changes nothing.
+    pub async fn run(&self, bucket: &mut Bucket, token: Option<Token>) -> Result<Changed, Error> {
+        let operations = self.checks.iter().chain([&self.operation]).cloned().collect();
+        let command = match token {
+            Some(token) => Command::ChangeOnce { token, operations },
+            None => Command::Change(operations),
+        };
+        match bucket.execute(command).await? {
+            Outcome::Changed(mut changes) => changes.pop().ok_or(Error::UnexpectedResponse),
+            _ => Err(Error::UnexpectedResponse),
         }
+    }
+
+    /// If a check has failed, tells the client to try again. `has_condition` says that the client has set a
+    /// condition of its own. A failure of that condition looks the same as a failed check, so the error is
+    /// then returned unchanged.
+    pub fn explain(&self, error: Error, has_condition: bool) -> S3Error {
+        // Deleting a missing object succeeds, so for a delete `NoSuchKey` must come from one of the checks.
+        let is_delete = matches!(self.operation, Operation::Delete(_) | Operation::DeleteRetained { .. });
+        let is_of_check = error == Error::PreconditionFailed || (error == Error::NoSuchKey && is_delete);
+        if is_of_check && !self.checks.is_empty() && !has_condition {
+            return s3_error!(SlowDown, "the object or its bucket has changed: try again");
+        }
+        from_files(error)
     }
 }

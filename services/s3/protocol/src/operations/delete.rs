@@ -3,12 +3,20 @@
 //! The command deletes the keys that the client has named, and evaluates their conditions. Some permissions
 //! depend on the state: a caller may be allowed to delete a version only while it is noncurrent, or an object
 //! only while versioning is enabled. Such a delete gets a command of its own, which also checks that state.
+//!
+//! A version with a retention is refused at first. Only then are the members' clocks read, and the delete is
+//! repeated with their time. So other deletes pay nothing for object lock.
+
+use std::collections::HashSet;
 
 use futures_util::future::join_all;
-use quorate_files::{Changed, Command, Condition, Delete, Error, Operation, Outcome};
+use quorate_files::{
+    Bucket, Changed, Clearance, Command, Condition, Delete, Error, MAX_KEY_BYTES, Operation, Outcome,
+};
 use s3s::dto::{self, DeleteObjectInput, DeleteObjectOutput, DeleteObjectsOutput, ETag};
 use s3s::dto::{DeletedObject, ObjectIdentifier};
-use s3s::{S3Error, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+use tokio::sync::OnceCell;
 
 use super::Call;
 use super::checked::Checked;
@@ -18,49 +26,78 @@ use crate::conditions::{if_match, of_write_headers};
 use crate::error::{OrS3, from_files};
 use crate::text::{parse_version, version_text};
 
-/// The maximum number of *guarded* deletes that a request runs at once. A delete is guarded if its permission
-/// depends on the bucket's state. It then needs a command of its own, which checks that state. Concurrent
-/// commands share their writes to the log.
-const GUARDED_WINDOW: usize = 64;
+/// The maximum number of commands that a request runs at once. They share their writes to the log.
+const WINDOW: usize = 64;
 
-fn action(delete: &Delete) -> Action {
-    Action::DeleteObject.of_version(delete.version.is_some())
+/// The time that a majority of the clocks has reached. It is read at most once for a request.
+type Reached = OnceCell<Result<u64, Error>>;
+
+/// A delete that the caller may perform.
+struct Permitted {
+    bucket: Bucket,
+    delete: Delete,
+    /// Checks the state on which the permission depends. The delete's command must include it.
+    guard: Option<Operation>,
+    bypasses_governance: bool,
+    /// The result of the first attempt, if that was made together with other deletes.
+    attempt: Option<Result<Changed, Error>>,
 }
 
-/// Checks that the caller may perform a delete. If the permission depends on the bucket's state, returns an
-/// operation that checks that state. The delete's command must include this operation.
-async fn permit(rights: &Rights<'_>, delete: &Delete) -> S3Result<Option<Operation>> {
-    if delete.version.is_none() {
-        return rights.check_delete(Resource::Object(&delete.key)).await;
+impl Permitted {
+    async fn finish(self, reached: &Reached) -> S3Result<Changed> {
+        let Permitted { mut bucket, delete, guard, bypasses_governance, attempt } = self;
+        let has_condition = delete.condition != Condition::Always;
+        let mut checked =
+            Checked { checks: Vec::from_iter(guard), operation: Operation::Delete(delete.clone()) };
+        let attempt = match attempt {
+            Some(result) => result,
+            None => checked.run(&mut bucket, None).await,
+        };
+        if attempt != Err(Error::Locked) {
+            return attempt.map_err(|error| checked.explain(error, has_condition));
+        }
+        let reached_ms = reached.get_or_init(|| bucket.reached_ms()).await.or_s3()?;
+        let clearance = Clearance { reached_ms, bypasses_governance };
+        checked.operation = Operation::DeleteRetained { delete, clearance };
+        checked.execute(&mut bucket, has_condition).await
     }
-    let condition = rights.check_version(Action::DeleteObject, &delete.key, delete.version).await?;
-    Ok((condition != Condition::Always).then(|| Operation::Check { key: delete.key.clone(), condition }))
 }
 
-async fn delete_one(rights: &Rights<'_>, delete: Delete, guard: Option<Operation>) -> S3Result<Changed> {
-    let mut bucket = rights.open(action(&delete), Resource::Object(&delete.key)).await?;
-    let has_condition = delete.condition != Condition::Always;
-    let checked = Checked { checks: guard.into_iter().collect(), operation: Operation::Delete(delete) };
-    checked.execute(&mut bucket, has_condition).await
-}
-
-async fn delete_each(rights: &Rights<'_>, deletes: Vec<Delete>) -> S3Result<Vec<S3Result<Changed>>> {
-    let Some(first) = deletes.first() else { return Ok(Vec::new()) };
-    let mut bucket = rights.open(action(first), Resource::Object(&first.key)).await?;
-    let Outcome::Deleted(results) = bucket.execute(Command::DeleteEach(deletes)).await.or_s3()? else {
-        return Err(from_files(Error::Damaged));
+/// Attempts all deletes that have no guard in one command.
+async fn attempt_together(all: &mut [S3Result<Permitted>]) -> S3Result {
+    let mut batch: Vec<_> = all.iter_mut().flatten().filter(|it| it.guard.is_none()).collect();
+    let command = Command::DeleteEach(batch.iter().map(|it| it.delete.clone()).collect());
+    let Some(first) = batch.first_mut() else { return Ok(()) };
+    let Outcome::Deleted(results) = first.bucket.execute(command).await.or_s3()? else {
+        return Err(from_files(Error::UnexpectedResponse));
     };
-    Ok(results.into_iter().map(|(changed, error)| error.map_or(Ok(changed), Err).or_s3()).collect())
+    for (permitted, (changed, error)) in batch.into_iter().zip(results) {
+        permitted.attempt = Some(error.map_or(Ok(changed), Err));
+    }
+    Ok(())
 }
 
 impl Call<'_> {
+    async fn permit_delete(&self, rights: &Rights<'_>, delete: Delete) -> S3Result<Permitted> {
+        let Delete { key, version, condition } = &delete;
+        let rights = rights.deleting(*version, condition);
+        let guard = if version.is_some() {
+            let condition = rights.check_version(Action::DeleteObject, key, *version).await?;
+            (condition != Condition::Always).then(|| Operation::Check { key: key.clone(), condition })
+        } else {
+            rights.check_delete(Resource::Object(key)).await?
+        };
+        let bucket =
+            rights.open(Action::DeleteObject.of_version(version.is_some()), Resource::Object(key)).await?;
+        let bypasses_governance = self.bypasses_governance(&rights, key)?;
+        Ok(Permitted { bucket, delete, guard, bypasses_governance, attempt: None })
+    }
+
     pub async fn delete_object(&self, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
         let rights = self.gate.rights(self.caller(), &input.bucket).await?;
-        let (version, condition) =
-            (parse_version(input.version_id.as_deref())?, of_write_headers(&self.headers)?);
-        let delete = Delete { key: input.key, version, condition };
-        let guard = permit(&rights, &delete).await?;
-        let changed = delete_one(&rights, delete, guard).await?;
+        let version = parse_version(input.version_id.as_deref())?;
+        let delete = Delete { key: input.key, version, condition: of_write_headers(&self.headers)? };
+        let changed = self.permit_delete(&rights, delete).await?.finish(&Reached::new()).await?;
         Ok(DeleteObjectOutput {
             delete_marker: changed.is_delete_marker.then_some(true),
             version_id: changed.version.map(version_text),
@@ -70,29 +107,34 @@ impl Call<'_> {
 
     /// Serves `DeleteObjects`. The XML schema limits the number of objects in `named`, so they fit into one
     /// command.
-    pub async fn delete_objects(&self, bucket: &str, named: dto::Delete) -> S3Result<DeleteObjectsOutput> {
+    pub async fn delete_objects(
+        &self,
+        bucket: &str,
+        mut named: dto::Delete,
+    ) -> S3Result<DeleteObjectsOutput> {
         let rights = self.gate.rights(self.caller(), bucket).await?;
-        let (mut deletes, mut permitted, mut results) = (Vec::new(), Vec::new(), Vec::new());
-        let mut guarded = Vec::new();
-        for object in named.objects {
-            match prepare(&rights, &object).await {
-                Ok((delete, None)) => {
-                    deletes.push(delete);
-                    permitted.push(object);
-                }
-                Ok((delete, guard)) => {
-                    let rights = &rights;
-                    guarded.push(async move { (object, delete_one(rights, delete, guard).await) });
-                }
-                Err(error) => results.push((object, Err(error))),
+        // An object that is named twice gets one delete marker, and one entry in the answer.
+        let mut seen = HashSet::new();
+        named.objects.retain(|it| {
+            it.e_tag.is_some() || parse(it).is_err() || seen.insert((it.key.clone(), it.version_id.clone()))
+        });
+        let mut permits = Vec::new();
+        for object in &named.objects {
+            match async { self.permit_delete(&rights, parse(object)?).await }.await {
+                Err(error) if concerns_all(&error) => return Err(error),
+                permit => permits.push(permit),
             }
         }
-        while !guarded.is_empty() {
-            results.extend(join_all(guarded.drain(..guarded.len().min(GUARDED_WINDOW))).await);
+        attempt_together(&mut permits).await?;
+        let reached = &Reached::new();
+        let mut results = Vec::new();
+        while !permits.is_empty() {
+            let window = permits.drain(..permits.len().min(WINDOW));
+            results.extend(join_all(window.map(|permit| async move { permit?.finish(reached).await })).await);
         }
-        results.extend(permitted.into_iter().zip(delete_each(&rights, deletes).await?));
-        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
-        for (object, result) in results {
+        let mut deleted = Vec::new();
+        let mut errors = Vec::new();
+        for (object, result) in named.objects.into_iter().zip(results) {
             match result {
                 Err(error) => errors.push(describe_error(object, &error)),
                 Ok(_) if named.quiet == Some(true) => {}
@@ -103,7 +145,24 @@ impl Call<'_> {
     }
 }
 
-async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(Delete, Option<Operation>)> {
+/// Returns true for an error that fails the whole request, before anything is deleted.
+fn concerns_all(error: &S3Error) -> bool {
+    matches!(
+        error.code(),
+        S3ErrorCode::NoSuchBucket
+            | S3ErrorCode::ServiceUnavailable
+            | S3ErrorCode::InvalidArgument
+            | S3ErrorCode::UserKeyMustBeSpecified
+    )
+}
+
+fn parse(object: &ObjectIdentifier) -> S3Result<Delete> {
+    if object.key.is_empty() {
+        return Err(s3_error!(UserKeyMustBeSpecified, "a Key is empty"));
+    }
+    if object.key.len() > MAX_KEY_BYTES {
+        return Err(s3_error!(KeyTooLongError, "a key has at most {MAX_KEY_BYTES} bytes"));
+    }
     if object.size.is_some() || object.last_modified_time.is_some() {
         return Err(s3_error!(NotImplemented, "the only condition of a delete is its ETag"));
     }
@@ -113,10 +172,9 @@ async fn prepare(rights: &Rights<'_>, object: &ObjectIdentifier) -> S3Result<(De
         // A weak ETag matches nothing, as in the header `If-Match`.
         Some(ETag::Weak(_)) => Condition::Matches(Vec::new()),
     };
-    let delete =
-        Delete { key: object.key.clone(), version: parse_version(object.version_id.as_deref())?, condition };
-    let guard = permit(rights, &delete).await?;
-    Ok((delete, guard))
+    let version =
+        parse_version(object.version_id.as_deref()).map_err(|_| from_files(Error::NoSuchVersion))?;
+    Ok(Delete { key: object.key.clone(), version, condition })
 }
 
 fn describe(object: ObjectIdentifier, changed: Changed) -> DeletedObject {

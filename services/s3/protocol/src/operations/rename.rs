@@ -7,18 +7,22 @@
 //! renamed and `+` is taken as a literal plus, the command also checks that no object has the same name with
 //! spaces instead.
 
-use quorate_files::{Bucket, Condition, Error, Operation};
+use bytes::Bytes;
+use quorate_files::{Bucket, Changed, Command, Condition, Operation, Outcome, Token};
+use ring::digest::{SHA256, digest};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
 use super::Call;
 use super::checked::Checked;
 use super::source::{Readings, find_readings, with_spaces};
-use crate::access::Rights;
+use crate::access::{Move, Rights};
 use crate::action::{Action, Resource};
 use crate::conditions::{if_match, of_write_headers};
 use crate::error::OrS3;
 use crate::request::Target;
 use crate::text::{header, percent_decode, set_header, version_text};
+
+const MAX_TOKEN_BYTES: usize = 64;
 
 fn is_folder(from: &str, to: &str) -> bool {
     from.ends_with('/') && to.ends_with('/')
@@ -28,33 +32,28 @@ fn resource(key: &str, is_folder: bool) -> Resource<'_> {
     if is_folder { Resource::Folder(key) } else { Resource::Object(key) }
 }
 
-/// Checks the rights for a rename. Returns the bucket, and the rename operation with the checks that must run
-/// in the same command. A rename reads and deletes its source, and writes its destination. Tags move with the
-/// object.
+/// A rename that the caller may perform.
+pub struct Prepared {
+    pub bucket: Bucket,
+    pub rename: Checked,
+    /// True if the permission depends on the source's record, such as on its tags.
+    pub has_read_source: bool,
+}
+
 pub async fn prepare(
     rights: &Rights<'_>,
     (from, mut source): (&str, Condition),
     (to, condition): (&str, Condition),
-) -> S3Result<(Bucket, Checked)> {
+) -> S3Result<Prepared> {
     let is_folder = is_folder(from, to);
-    let (old, new) = (resource(from, is_folder), resource(to, is_folder));
-    rights.check(Action::GetObject, old)?;
-    let mut checks = Vec::from_iter(rights.check_delete(old).await?);
-    let mut bucket = rights.open(Action::PutObject, new).await?;
-    let tags = rights.check_not_denied(Action::GetObjectTagging, old);
-    if let Err(denial) = tags.and_then(|()| rights.check_not_denied(Action::PutObjectTagging, new)) {
-        // The caller lacks the right to move tags, so only a single object without tags may be renamed. The
-        // rename command checks that the object has not been replaced or tagged meanwhile.
-        let object = match bucket.object(from, None).await {
-            Err(Error::NoSuchKey) => None,
-            object => Some(object.or_s3()?),
-        };
-        let untagged = object.filter(|it| !is_folder && it.attributes.tags.is_empty()).ok_or(denial)?;
-        source.check(Some(&untagged.summary)).or_s3()?;
-        source = Condition::Sequence(untagged.summary.sequence);
-        checks.push(bucket.check_unchanged(from, &untagged));
+    let Move { bucket, checks, source: read } =
+        rights.check_rename(resource(from, is_folder), resource(to, is_folder), &condition).await?;
+    if let Some(summary) = &read {
+        source.check(Some(summary)).or_s3()?;
+        source = Condition::Sequence(summary.sequence);
     }
-    let (from, to) = (from.into(), to.into());
+    let from = from.into();
+    let to = to.into();
     let operation = match (is_folder, source, condition) {
         (false, source, condition) => Operation::Rename { from, to, source, condition },
         (true, Condition::Always, condition @ (Condition::Always | Condition::Absent)) => {
@@ -67,15 +66,33 @@ pub async fn prepare(
             ));
         }
     };
-    Ok((bucket, Checked { checks, operation }))
+    Ok(Prepared { bucket, rename: Checked { checks, operation }, has_read_source: read.is_some() })
 }
 
 /// Returns the key of the object to rename. Clients may send `source` with or without the bucket's name in
-/// front.
-fn source_key<'a>(source: &'a str, bucket: &str) -> &'a str {
-    let source = source.strip_prefix('/').unwrap_or(source);
-    let key = source.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/'));
-    key.filter(|key| !key.is_empty()).unwrap_or(source)
+/// front. After a leading slash, the first of several segments must be the bucket.
+fn source_key<'a>(source: &'a str, bucket: &str) -> Option<&'a str> {
+    let path = source.strip_prefix('/').unwrap_or(source);
+    match path.split_once('/').filter(|(_, key)| !key.is_empty()) {
+        Some((name, key)) if name == bucket => Some(key),
+        Some(_) if source.starts_with('/') => None,
+        _ => (!path.is_empty()).then_some(path),
+    }
+}
+
+/// Returns the result of an earlier rename with this token, if there was one.
+async fn recall(rights: &Rights<'_>, to: Resource<'_>, token: Option<Token>) -> S3Result<Option<Changed>> {
+    let Some(token) = token.filter(|_| rights.may(Action::PutObject, to)) else { return Ok(None) };
+    let mut bucket = rights.open_if_may(Action::PutObject, to).await?;
+    match bucket.execute(Command::ChangeOnce { token, operations: Vec::new() }).await.or_s3()? {
+        Outcome::Changed(mut changes) => Ok(changes.pop()),
+        _ => Ok(None),
+    }
+}
+
+fn digest_of(fields: &[Option<&str>]) -> Bytes {
+    let text = serde_json::Value::from(fields).to_string();
+    Bytes::copy_from_slice(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
 /// Decides whether `+` in the source's name means a space (`spaced`) or a plus (`literal`). Fails if objects
@@ -99,29 +116,67 @@ async fn choose<'a>(
 }
 
 impl Call<'_> {
+    /// Returns the request's client token. Each access key has its own tokens. Below cluster level 6 a token
+    /// cannot be stored, and it cannot be refused either, because Amazon's SDKs add one to every rename.
+    fn client_token(&self, target: &Target) -> S3Result<Option<Token>> {
+        let value = |name| header(&self.headers, name);
+        let Some(token) = value("x-amz-client-token") else { return Ok(None) };
+        if !(1..=MAX_TOKEN_BYTES).contains(&token.len()) || !token.bytes().all(|it| it.is_ascii_graphic()) {
+            return Err(s3_error!(
+                InvalidArgument,
+                "x-amz-client-token must have 1 to {MAX_TOKEN_BYTES} visible ASCII characters"
+            ));
+        }
+        let access_key = self.credentials.as_ref().map(|it| it.access_key.as_str());
+        let request = digest_of(&[
+            Some(&target.key),
+            value("x-amz-rename-source"),
+            value("x-amz-rename-source-if-match"),
+            value("if-match"),
+            value("if-none-match"),
+        ]);
+        Ok(self
+            .gate
+            .require_level_6("a client token")
+            .is_ok()
+            .then(|| Token { id: digest_of(&[access_key, Some(token)]), request }))
+    }
+
     pub async fn rename(&self, target: &Target) -> S3Result<S3Response<Body>> {
         let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let named = header(&self.headers, "x-amz-rename-source").unwrap_or_default();
-        let key =
-            |named: &str| source_key(&percent_decode(named).unwrap_or_default(), &target.bucket).to_owned();
-        let (spaced, literal) = (key(&with_spaces(named)), key(named));
-        if spaced.is_empty() {
+        let key = |named: &str| source_key(&percent_decode(named)?, &target.bucket).map(String::from);
+        let Some((spaced, literal)) = key(&with_spaces(named)).zip(key(named)) else {
             return Err(s3_error!(
                 InvalidArgument,
-                "x-amz-rename-source must be /bucket/key, percent-encoded"
+                "x-amz-rename-source must be /{}/key, percent-encoded: a rename stays within its bucket",
+                target.bucket
             ));
-        }
+        };
+        let token = self.client_token(target)?;
         let of_source =
             header(&self.headers, "x-amz-rename-source-if-match").map_or(Condition::Always, if_match);
         let to = (target.key.as_str(), of_write_headers(&self.headers)?);
         let is_folder = is_folder(&spaced, &target.key);
         let has_condition = of_source != Condition::Always || to.1 != Condition::Always;
-        let from = choose(&rights, &spaced, &literal, is_folder).await?;
-        let (mut bucket, mut rename) = prepare(&rights, (from, of_source), to).await?;
-        if from != spaced && !is_folder {
-            rename.checks.push(Operation::Check { key: spaced.clone(), condition: Condition::Absent });
-        }
-        let changed = rename.execute(&mut bucket, has_condition).await?;
+        let prepared = async {
+            let from = choose(&rights, &spaced, &literal, is_folder).await?;
+            let mut prepared = prepare(&rights, (from, of_source), to).await?;
+            if from != spaced && !is_folder {
+                prepared
+                    .rename
+                    .checks
+                    .push(Operation::Check { key: spaced.clone(), condition: Condition::Absent });
+            }
+            Ok::<_, s3s::S3Error>(prepared)
+        };
+        let changed = match prepared.await {
+            Ok(Prepared { mut bucket, rename, .. }) => {
+                rename.run(&mut bucket, token).await.map_err(|error| rename.explain(error, has_condition))?
+            }
+            // The preparation may have failed only because an earlier attempt has moved the source.
+            Err(error) => recall(&rights, resource(&target.key, is_folder), token).await?.ok_or(error)?,
+        };
         let mut response = S3Response::new(Body::empty());
         response.headers.insert("x-quorate-renamed", changed.moved.into());
         if let Some(version) = changed.version {
@@ -137,10 +192,17 @@ mod tests {
 
     #[test]
     fn a_source_comes_with_its_bucket_or_without() {
-        for source in ["/web/a/b", "web/a/b", "/a/b", "a/b"] {
-            assert_eq!(source_key(source, "web"), "a/b");
+        for (source, key) in [
+            ("/web/a/b", "a/b"),
+            ("web/a/b", "a/b"),
+            ("a/b", "a/b"),
+            ("/a", "a"),
+            ("/web/web/a", "web/a"),
+            ("website/a", "website/a"),
+            ("web/", "web/"),
+        ] {
+            assert_eq!(source_key(source, "web"), Some(key));
         }
-        assert_eq!(source_key("/web/web/a", "web"), "web/a");
-        assert_eq!(source_key("website/a", "web"), "website/a");
+        assert_eq!(["/other/x", "/", ""].map(|source| source_key(source, "web")), [None; 3]);
     }
 }

@@ -38,9 +38,9 @@ pub async fn find_readings(
     let action = Action::GetObject.of_version(version.is_some());
     // If the caller may read neither name, look up nothing, so that the result does not
     // reveal which of them exists.
-    let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.can(action, *name));
+    let readable = [spaced, literal].into_iter().find(|name| spaced != literal && rights.may(action, *name));
     let Some(readable) = readable else { return Ok(Readings::Spaced) };
-    let mut bucket = rights.open(action, readable).await?;
+    let mut bucket = rights.open_if_may(action, readable).await?;
     if !is_present(&mut bucket, literal, version).await? {
         return Ok(Readings::Spaced);
     }

@@ -8,28 +8,27 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_files::{
-    Attributes, Bucket, Changed, Command, Condition, Content, Delete, Error, MAX_OPERATIONS,
-};
-use quorate_files::{NewObject, Operation, Outcome};
+use bytes::Bytes;
+use http::HeaderMap;
+use quorate_files::{Bucket, Changed, Command, Condition, Delete, Error, MAX_OPERATIONS, Operation, Outcome};
+use quorate_s3_policy::check_unique_names;
 use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
 use serde_core::de::IgnoredAny;
 use serde_json::{Deserializer, Map, Value};
 
 use super::Call;
-use super::copy::check_copied_tags;
-use super::read::{Found, find};
 use super::rename;
 use super::write::{as_headers, from_body};
 use crate::access::Rights;
 use crate::action::{Action, Resource};
-use crate::attributes::{METADATA_PREFIX, stored_headers};
-use crate::checksum::Verifier;
+use crate::attributes::METADATA_PREFIX;
 use crate::conditions::{if_match, of_write};
 use crate::error::{OrS3, from_files};
-use crate::json::check_unique_names;
 use crate::request::{MAX_DOCUMENT_BYTES, Target};
 use crate::text::{set_header, version_text};
+
+/// The request's headers with this prefix apply to every object that the transaction puts or copies.
+const ENCRYPTION_PREFIX: &str = "x-amz-server-side-encryption";
 
 const MAX_ATTEMPTS: usize = 4;
 
@@ -50,7 +49,7 @@ struct Step {
 
 #[derive(Debug, PartialEq)]
 enum Kind {
-    Put(NewObject),
+    Put(HeaderMap, Bytes),
     /// `Copy` and `Rename` hold the key of the source, and the condition that the source must meet.
     Copy(String, Condition),
     Rename(String, Condition),
@@ -78,7 +77,7 @@ impl Fields {
         Ok(self.optional("source_if_match")?.as_deref().map_or(Condition::Always, if_match))
     }
 
-    fn object(&mut self, most_bytes: usize) -> S3Result<NewObject> {
+    fn put(&mut self, most_bytes: usize) -> S3Result<Kind> {
         let data = STANDARD.decode(self.required("data")?);
         let data = data.map_err(|_| s3_error!(InvalidArgument, "\"data\" is not base64"))?;
         if data.len() > most_bytes {
@@ -95,11 +94,7 @@ impl Fields {
                 headers.push((format!("{METADATA_PREFIX}{name}"), value.as_str().ok_or_else(wrong)?.into()));
             }
         }
-        let attributes =
-            Attributes { headers: stored_headers(&as_headers(headers)?)?, ..Attributes::default() };
-        let mut verifier = Verifier::default();
-        verifier.update(&data);
-        Ok(NewObject { etag: verifier.finish(None)?.0, attributes, content: Content::Inline(data.into()) })
+        Ok(Kind::Put(as_headers(headers)?, data.into()))
     }
 }
 
@@ -110,7 +105,7 @@ impl Step {
         };
         let mut fields = Fields(fields);
         let kind = match fields.required("op")?.as_str() {
-            "put" => Kind::Put(fields.object(most_bytes)?),
+            "put" => fields.put(most_bytes)?,
             "copy" => Kind::Copy(fields.required("source")?, fields.source_condition()?),
             "rename" => Kind::Rename(fields.required("source")?, fields.source_condition()?),
             "delete" => Kind::Delete,
@@ -195,6 +190,14 @@ fn in_step(at: usize, mut error: S3Error) -> S3Error {
     error
 }
 
+/// What all steps of a transaction share.
+struct Scope<'a> {
+    call: &'a Call<'a>,
+    rights: Rights<'a>,
+    /// The bucket's name.
+    name: &'a str,
+}
+
 /// The operations of the single command that executes all steps of a transaction.
 #[derive(Default)]
 struct Plan {
@@ -203,6 +206,7 @@ struct Plan {
     checks: Vec<Operation>,
     operations: Vec<Operation>,
     copied_blobs: usize,
+    bucket: Option<Bucket>,
 }
 
 impl Plan {
@@ -215,56 +219,77 @@ impl Plan {
         }
     }
 
-    async fn add(&mut self, rights: &Rights<'_>, step: &Step) -> S3Result<Bucket> {
-        let (key, condition, on) = (step.key.clone(), step.condition.clone(), Resource::Object(&step.key));
+    async fn add(&mut self, scope: &Scope<'_>, step: &Step, earlier: &[Step]) -> S3Result {
+        let Scope { call, rights, name } = scope;
+        let key = step.key.clone();
+        let condition = step.condition.clone();
+        let on = Resource::Object(&step.key);
         let (bucket, operation) = match &step.kind {
-            Kind::Put(object) => (
-                rights.open(Action::PutObject, on).await?,
-                Operation::Put { key, object: object.clone(), condition },
-            ),
+            Kind::Put(headers, data) => {
+                let mut headers = headers.clone();
+                let shared =
+                    call.headers.iter().filter(|(name, _)| name.as_str().starts_with(ENCRYPTION_PREFIX));
+                headers.extend(shared.map(|(name, value)| (name.clone(), value.clone())));
+                let destination = call.new_object(rights, &key, &headers, Some(&condition)).await?;
+                let (bucket, object) = destination.inline(data.clone())?;
+                (bucket, Operation::Put { key, object, condition })
+            }
             Kind::Copy(from, of_source) => {
-                rights.check(Action::PutObject, on)?;
-                let mut found = find(rights, Action::GetObject, from, None).await?;
-                check_copied_tags(&mut found, rights, &key)?;
-                let Found { bucket, object: source, .. } = found;
-                of_source.check(Some(&source.summary)).or_s3()?;
-                self.copied_blobs += source.content.blobs().len();
+                rights.open_if_may(Action::PutObject, on).await?;
+                let source = rights.find(Action::GetObject, from, None).await?;
+                of_source.check(Some(&source.object.summary)).or_s3()?;
+                self.copied_blobs += source.object.content.blobs().len();
                 if self.copied_blobs > MAX_COPIED_BLOBS {
                     return Err(from_files(Error::TooLarge));
                 }
-                self.checks.push(bucket.check_unchanged(from, &source));
-                let object = NewObject {
-                    etag: source.summary.etag,
-                    attributes: source.attributes,
-                    content: source.content,
-                };
+                self.checks.push(source.bucket.check_attributes(from, None, &source.object));
+                let (bucket, object) =
+                    call.copy_in_command(rights, &key, &condition, (name, from), source).await?;
                 (bucket, Operation::Put { key, object, condition })
             }
             Kind::Rename(from, of_source) => {
-                let (bucket, rename) =
-                    rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?;
-                self.require(rename.checks);
-                (bucket, rename.operation)
+                let prepared = rename::prepare(rights, (from, of_source.clone()), (&key, condition)).await?;
+                if prepared.has_read_source && earlier.iter().any(|step| step.can_change(from)) {
+                    return Err(s3_error!(
+                        AccessDenied,
+                        "the right to rename depends on the source, which an earlier operation changes"
+                    ));
+                }
+                self.require(prepared.rename.checks);
+                (prepared.bucket, prepared.rename.operation)
             }
             Kind::Delete => {
+                let rights = rights.deleting(None, &condition);
                 self.require(rights.check_delete(on).await?);
                 let delete = Delete { key, version: None, condition };
                 (rights.open(Action::DeleteObject, on).await?, Operation::Delete(delete))
             }
             Kind::Check => (rights.open(Action::GetObject, on).await?, Operation::Check { key, condition }),
         };
+        self.push(bucket, operation)
+    }
+
+    fn push(&mut self, bucket: Bucket, operation: Operation) -> S3Result {
+        // A new object's blobs and encryption belong to one bucket, not to a later one of the same name. So
+        // the command goes through the handle that has prepared such an object.
+        if self.bucket.as_ref().is_some_and(|earlier| earlier.id() != bucket.id()) {
+            return Err(s3_error!(SlowDown, "the bucket has been replaced: try again"));
+        }
+        if self.bucket.is_none() || matches!(operation, Operation::Put { .. }) {
+            self.bucket = Some(bucket);
+        }
         self.operations.push(operation);
-        Ok(bucket)
+        Ok(())
     }
 }
 
 /// Executes a transaction's steps (its individual changes), and returns the result of each.
-async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
+async fn execute(scope: &Scope<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
     let mut failed: Option<(Vec<Operation>, Error)> = None;
     for _ in 0..MAX_ATTEMPTS {
-        let (mut plan, mut bucket) = (Plan::default(), None);
+        let mut plan = Plan::default();
         for (at, step) in steps.iter().enumerate() {
-            bucket = Some(plan.add(rights, step).await.map_err(|error| in_step(at, error))?);
+            plan.add(scope, step, &steps[..at]).await.map_err(|error| in_step(at, error))?;
         }
         // The previous attempt failed, and preparing again has produced the same checks. So the sources have
         // not changed, and the failure must have come from one of the client's own conditions.
@@ -272,7 +297,7 @@ async fn execute(rights: &Rights<'_>, steps: &[Step]) -> S3Result<Vec<Value>> {
             return Err(from_files(error));
         }
         let command = Command::Change([&plan.checks[..], &plan.operations].concat());
-        match bucket.ok_or(Error::Damaged).or_s3()?.execute(command).await {
+        match plan.bucket.ok_or(Error::Damaged).or_s3()?.execute(command).await {
             Ok(Outcome::Changed(changes)) => {
                 return Ok(plan
                     .operations
@@ -298,11 +323,7 @@ fn describe((operation, changed): (&Operation, &Changed)) -> Value {
         Operation::Rename { .. } | Operation::RenameFolder { .. } => {
             _ = result.insert("renamed".into(), changed.moved.into())
         }
-        Operation::Delete(_)
-        | Operation::Check { .. }
-        | Operation::CheckUnchanged { .. }
-        | Operation::CheckVersioning
-        | Operation::SetTags { .. } => {}
+        _ => {}
     }
     result.extend(changed.version.map(|version| ("version_id".into(), version_text(version).into())));
     result.into()
@@ -314,7 +335,7 @@ impl Call<'_> {
         let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
         let steps = parse(&body, self.gate.inline_bytes())?;
         check_unique_names(&body).map_err(|error| s3_error!(InvalidArgument, "{error}"))?;
-        let results = execute(&rights, &steps).await?;
+        let results = execute(&Scope { call: self, rights, name: &target.bucket }, &steps).await?;
         let mut response = S3Response::new(Body::from(Value::from(results).to_string()));
         set_header(&mut response.headers, "content-type", "application/json");
         Ok(response)
