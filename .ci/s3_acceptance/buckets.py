@@ -8,8 +8,7 @@ from .setting import Check, Setting, refused, same
 def life_of_a_bucket(it: Setting) -> None:
     name, other = f"{it.bucket}.second", it.client(member=1)
     it.s3.create_bucket(Bucket=name, CreateBucketConfiguration={"LocationConstraint": "eu-north-7"})
-    with refused("BucketAlreadyOwnedByYou"):
-        other.create_bucket(Bucket=name)
+    other.create_bucket(Bucket=name)
     pages = other.get_paginator("list_buckets").paginate(Prefix=it.bucket, PaginationConfig={"PageSize": 1})
     same([[entry["Name"] for entry in page["Buckets"]] for page in pages], [[it.bucket], [name]])
     same(other.get_bucket_location(Bucket=name)["LocationConstraint"], None)

@@ -41,7 +41,8 @@ def no_document_loses_an_element(it: Setting) -> None:
         ("PUT", "?cors", "CORSConfiguration", rule),
         ("PUT", "?versioning", "VersioningConfiguration", "<Status>Enabled</Status>"),
     ]:
-        for more, code in [("<Other/>", "MalformedXML"), ("text", "MalformedXML"), ("<!-- -->", "200")]:
+        success = "204" if target == "?tagging" else "200"
+        for more, code in [("<Other/>", "MalformedXML"), ("text", "MalformedXML"), ("<!-- -->", success)]:
             answer = it.signed(method, f"/{it.bucket}{target}", f"<{root}>{content}{more}</{root}>".encode())
             same((target, more, answer.code), (target, more, code))
 

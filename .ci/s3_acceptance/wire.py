@@ -47,7 +47,7 @@ def answers_before_the_body(it: Setting) -> None:
     same(announce(f"/{it.bucket}-missing/a", 5 << 30), "NoSuchBucket")
     same(announce(f"/{it.bucket}/a", 5 << 30, {"if-none-match": "*"}), "PreconditionFailed")
     same(announce(f"/{it.bucket}/b?partNumber=1&uploadId={upload}", 5 << 30), "NoSuchUpload")
-    same(announce(f"/{it.bucket}?tagging", 5 * MIB), "MaxMessageLengthExceeded")
+    same(announce(f"/{it.bucket}?tagging", 8 * MIB + 1), "MaxMessageLengthExceeded")
     connection = it.begin("PUT", f"/{it.bucket}/a", {"transfer-encoding": "chunked"}, Signer(it.key))
     connection.sendall(b"1\r\na\r\n0\r\n\r\n")
     same(read_answer(connection).code, "MissingContentLength")
@@ -160,7 +160,7 @@ def forms(it: Setting) -> None:
         same(it.post_form(fields, bytes(20_000)).code, "204")
         same(it.s3.head_object(**it.at(f"{version}/photo.jpg"))["ContentType"], "image/jpeg")
         public = sign(it.bucket, "public", {"acl": "public-read"}, [{"acl": "public-read"}])["fields"]
-        same(it.post_form(public, b"x").code, "NotImplemented")
+        same(it.post_form(public, b"x").code, "AccessControlListNotSupported")
     same([(entry["Key"], entry["Size"]) for entry in it.listed()], [("s3/photo.jpg", 20_000), ("s3v4/photo.jpg", 20_000)])
 
 
@@ -184,12 +184,7 @@ def virtual_hosts(it: Setting) -> None:
 def unsupported_features(it: Setting) -> None:
     it.put("a")
     options: list[dict[str, Any]] = [
-        {"ServerSideEncryption": "AES256"},
-        {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32},
-        {"ObjectLockLegalHoldStatus": "ON"},
-        {"ACL": "public-read"},
-        {"GrantRead": "id=other"},
-        {"StorageClass": "GLACIER"},
+        {"ServerSideEncryption": "aws:kms"},
         {"WriteOffsetBytes": 4},
         {"WebsiteRedirectLocation": "/b"},
         {"IfNoneMatch": "0123"},
@@ -198,10 +193,8 @@ def unsupported_features(it: Setting) -> None:
         with refused("NotImplemented"):
             it.s3.put_object(**it.at("a"), Body=b"other", **option)
     with refused("NotImplemented"):
-        it.s3.create_bucket(Bucket=f"{it.bucket}-locked", ObjectLockEnabledForBucket=True)
-    with refused("NotImplemented"):
         it.s3.delete_object(**it.at("a"), IfMatchSize=5)
-    for method, target in [("PUT", "/a?retention"), ("DELETE", "/a?annotation"), ("GET", "?website"), ("DELETE", "?unheard")]:
+    for method, target in [("POST", "/a?restore"), ("DELETE", "/a?annotation"), ("PUT", "?website"), ("DELETE", "?unheard")]:
         same(it.signed(method, f"/{it.bucket}{target}").code, "NotImplemented")
     same(it.get("a"), b"data")
 

@@ -8,9 +8,8 @@
 //! | request | budget | size of the lease |
 //! |---|---|---|
 //! | with XML or JSON | bodies | several times the body's length: for parsing, the command and the answer |
-//! | a form (a browser's POST upload) | bodies, blocks | the body's length, plus the lease of an upload |
 //! | a listing | bodies | an estimate at first, and the answer's length once that is known |
-//! | an upload, a copy | blocks | the blocks in flight |
+//! | an upload, a form, a copy | blocks | the blocks in flight |
 //! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
 
 use std::sync::Arc;
@@ -22,6 +21,7 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use quorate_budget::{Budget, Busy, Client, Exhausted, Lease, Memory, Standing};
 use quorate_files::Writer;
+use s3s::auth::Credentials;
 use s3s::{Body, S3Error, S3Result, s3_error};
 
 use crate::access::{Caller, Gate};
@@ -94,11 +94,10 @@ fn slow_down(error: Exhausted) -> S3Error {
     s3_error!(SlowDown, "{error}")
 }
 
-/// Admits a request, unless it is admitted already. `operation` is the name of its S3 operation if `s3s`
-/// routes the request, and empty otherwise.
+/// Admits a request, unless it is admitted already. `operation` is the name of its S3 operation.
 pub async fn admit(
     gate: &Gate,
-    caller: Caller<'_>,
+    caller: Option<&Credentials>,
     operation: &str,
     extensions: &mut Extensions,
 ) -> S3Result {
@@ -115,15 +114,18 @@ pub async fn admit(
         // report a denial for each key instead of failing as a whole.
         let least =
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
-        gate.rights(caller, &demand.bucket).await?.check_any(least)?;
+        gate.rights(Caller::new(caller, extensions), &demand.bucket).await?.check_any(least)?;
     }
     let options = gate.options();
-    let upload =
-        |bytes: usize| bytes.min(Writer::MAX_BLOCKS * options.block_bytes as usize) + bytes.min(READ_BYTES);
+    let upload = |bytes: usize| {
+        bytes.min(Writer::MAX_BLOCKS * options.block_bytes as usize)
+            + bytes.min(READ_BYTES)
+            + bytes.min(crate::Writer::BUFFER_BYTES)
+    };
     let chunk = if demand.has_signed_chunks { body_bytes.min(USUAL_CHUNK_BYTES) } else { 0 };
     let (bodies, blocks) = match demand.kind {
         Kind::Put | Kind::PutPart => (0, upload(body_bytes) + chunk),
-        Kind::Form => (body_bytes, upload(body_bytes)),
+        Kind::Form => (0, upload(body_bytes) + body_bytes.min(READ_BYTES)),
         Kind::Copy | Kind::CopyPart => {
             (0, upload(usize::MAX) + options.read_blocks * options.block_bytes as usize)
         }

@@ -10,6 +10,10 @@ use crate::text::{header, is_match, set_header};
 /// The maximum number of CORS rules, as in S3.
 const MAX_RULES: usize = 100;
 
+/// The `Vary` of every answer. Without it, a browser that has cached an object for an `<img>` would take that
+/// answer for a `fetch()`, and miss the CORS headers.
+pub const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
+
 pub fn validate(rules: &CORSConfiguration) -> S3Result<()> {
     if !(1..=MAX_RULES).contains(&rules.cors_rules.len()) {
         return Err(s3_error!(MalformedXML, "a CORS configuration has 1 to {MAX_RULES} rules"));
@@ -49,7 +53,8 @@ impl Question {
         if method != http::Method::OPTIONS {
             return Some(Question { origin, method: method.as_str().into(), headers: Vec::new() });
         }
-        let names = header(headers, "access-control-request-headers").unwrap_or_default().split(',');
+        let names = headers.get_all("access-control-request-headers").iter();
+        let names = names.flat_map(|list| list.to_str().unwrap_or_default().split(','));
         Some(Question {
             origin,
             method: header(headers, "access-control-request-method")?.into(),
@@ -81,7 +86,6 @@ impl Question {
             ("access-control-allow-headers", self.headers.join(", ")),
             ("access-control-expose-headers", rule.expose_headers.as_deref().unwrap_or_default().join(", ")),
             ("access-control-max-age", rule.max_age_seconds.map(|age| age.to_string()).unwrap_or_default()),
-            ("vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method".into()),
         ] {
             if !value.is_empty() {
                 set_header(&mut headers, name, value);

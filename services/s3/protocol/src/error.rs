@@ -1,9 +1,12 @@
 //! Maps the errors of the object store to S3's error codes.
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, StatusCode};
+mod details;
+
+use http::{HeaderMap, StatusCode};
 use quorate_files::Error;
 use s3s::{S3Error, S3ErrorCode as Code, S3Result};
+
+pub use details::{Detailed, add_details, invalid_argument, of_library, to_document};
 
 /// Converts an error of the object store. Every transient error becomes a 503, which SDKs retry.
 pub fn from_files(error: Error) -> S3Error {
@@ -22,6 +25,19 @@ pub fn from_files(error: Error) -> S3Error {
         Error::Full => {
             return custom("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
         }
+        Error::Locked => Code::AccessDenied,
+        Error::NoLock => {
+            return S3Error::with_message(
+                Code::InvalidRequest,
+                "Bucket is missing Object Lock Configuration",
+            );
+        }
+        Error::LockNeedsVersioning => Code::InvalidBucketState,
+        Error::QuotaExceeded => return custom("QuotaExceeded", StatusCode::FORBIDDEN, error.to_string()),
+        Error::TokenReused => {
+            return custom("IdempotencyParameterMismatch", StatusCode::BAD_REQUEST, error.to_string());
+        }
+        Error::ReservedName => Code::InternalError,
         Error::Overloaded => Code::SlowDown,
         Error::UploadExpired
         | Error::Unreadable
@@ -44,9 +60,7 @@ pub fn custom(code: &'static str, status: StatusCode, message: impl Into<String>
     error
 }
 
-pub fn with_headers(mut error: S3Error, mut headers: HeaderMap) -> S3Error {
-    // `s3s` replaces all headers of the answer with these, so the content type must be among them.
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+pub fn with_headers(mut error: S3Error, headers: HeaderMap) -> S3Error {
     error.set_headers(headers);
     error
 }

@@ -2,19 +2,27 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | `target` | finds the bucket and the key, and recognizes the operations that bypass the router of `s3s` |
-//! | `validate` | refuses parameters and headers that `s3s` would ignore or misinterpret |
+//! | `target`, `names` | find the bucket, the key and the operation |
+//! | `source` | finds the client behind proxies |
+//! | `validate`, `headers` | refuse parameters and headers that would be ignored or misinterpreted |
+//! | `signature` | explains why a signature was refused |
 //! | `body` | limits a body's size and transfer time, and records why reading it failed |
 //! | `chunks` | bounds the chunks of an `aws-chunked` body |
-//! | `form` | reads the fields of a POST form that `s3s` does not pass on |
+//! | `form` | reads and authenticates a POST form, which never reaches `s3s` |
 
 mod body;
 mod chunks;
 mod form;
+mod headers;
+mod names;
+pub mod signature;
+mod source;
 mod target;
 mod validate;
 
 pub use body::{Intake, MAX_DOCUMENT_BYTES, sha256_mismatch};
-pub use form::{FileName, MAX_FIELD_BYTES, MAX_FORM_BYTES, validate_form};
+pub use form::{Fields, Form};
+pub use names::operation;
+pub use source::Source;
 pub use target::{Domains, Kind, Target, XmlOperation};
-pub use validate::{MAX_SKEW_SECONDS, OWNER, REGION, correct_region, validate};
+pub use validate::{MAX_SKEW_SECONDS, OWNER, REGION, restore_type, validate};

@@ -1,27 +1,31 @@
 //! The entry point of every request, and of the operator commands that manage access keys.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::StreamExt;
 use http::request::Parts;
-use http::{Method, Response, StatusCode};
+use http::{HeaderValue, Method, Response, StatusCode};
 use hyper::body::Incoming;
 use quorate_budget::{Client, Memory};
 use quorate_files::ObjectStore;
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::{S3Service, S3ServiceBuilder};
-use s3s::{Body, S3Error, S3Result, s3_error};
+use s3s::{Body, S3Result, s3_error};
 
-use crate::access::{Gate, Hooks};
-use crate::admission::{Demand, Ticket};
-use crate::cors::Question;
-use crate::error::custom;
+use crate::access::{Circumstances, Gate};
+use crate::admission::Ticket;
+use crate::cors::{Question, VARY};
+use crate::encryption::Encryption;
+use crate::error::{custom, of_library};
+use crate::exchange::{Exchange, Report};
 use crate::keys::{AccessKey, Grant, KeyError};
 use crate::operations::Operations;
 use crate::panics::guarded;
-use crate::request::{Domains, Intake, Kind, Target, correct_region, validate, validate_form};
-use crate::request::{MAX_DOCUMENT_BYTES, MAX_FIELD_BYTES, MAX_FORM_BYTES, MAX_SKEW_SECONDS};
+use crate::probes::Probe;
+use crate::request::{Domains, Intake, Kind, Target, operation, validate};
+use crate::request::{MAX_DOCUMENT_BYTES, MAX_SKEW_SECONDS, REGION};
+use crate::settings::{Connection, Settings};
 use crate::text::escape_controls;
 
 #[derive(Clone, Default)]
@@ -40,15 +44,10 @@ struct Inner {
     domains: Domains,
     s3: S3Service,
     memory: Memory,
+    settings: Settings,
     requests: AtomicU64,
-}
-
-fn respond(error: S3Error) -> Response<Body> {
-    error.to_http_response().unwrap_or_else(|_| {
-        let mut response = Response::default();
-        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
-        response
-    })
+    /// Turns a request's number into its id, which thus differs between members and restarts.
+    ids: RandomState,
 }
 
 impl Service {
@@ -58,18 +57,39 @@ impl Service {
     }
 
     pub fn with_memory(files: ObjectStore, options: Options, memory: Memory) -> Service {
-        let (gate, domains) = (Arc::new(Gate::new(files, options.root_key)), Domains::new(&options.domains));
+        Service::with_settings(files, options, memory, Settings::default())
+    }
+
+    pub fn with_settings(
+        files: ObjectStore,
+        options: Options,
+        memory: Memory,
+        settings: Settings,
+    ) -> Service {
+        let gate = Arc::new(Gate::new(files, options.root_key, settings.master_keys.clone()));
+        let domains = Domains::new(&options.domains);
         let mut config = S3Config::default();
         config.xml_max_body_size = MAX_DOCUMENT_BYTES;
-        config.post_object_max_file_size = MAX_FORM_BYTES as u64;
         config.presigned_url_max_skew_time_secs = MAX_SKEW_SECONDS;
         let mut s3 = S3ServiceBuilder::new(Operations::new(gate.clone()));
         s3.set_route(Operations::new(gate.clone()));
-        s3.set_auth(Hooks(gate.clone()));
-        s3.set_access(Hooks(gate.clone()));
+        s3.set_auth(Operations::new(gate.clone()));
+        s3.set_access(Operations::new(gate.clone()));
         s3.set_host(domains.clone());
         s3.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        Service(Arc::new(Inner { gate, domains, s3: s3.build(), memory, requests: AtomicU64::new(0) }))
+        Service(Arc::new(Inner {
+            gate,
+            domains,
+            s3: s3.build(),
+            memory,
+            settings,
+            requests: AtomicU64::new(0),
+            ids: RandomState::new(),
+        }))
+    }
+
+    pub fn encryption(&self) -> &Encryption {
+        &self.0.gate.encryption
     }
 
     /// Serves a request. Every failure becomes an answer with one of S3's codes. Needs a tokio runtime with
@@ -81,13 +101,43 @@ impl Service {
     /// Like [`call`](Self::call), for a request on the connection of `client`. The caller must close that
     /// connection when the client is [ended](Client::ended).
     pub async fn call_from(&self, client: &Client, request: http::Request<Incoming>) -> Response<Body> {
-        self.0.requests.fetch_add(1, Ordering::Relaxed);
-        let ((mut request, incoming), ticket) = (request.into_parts(), Ticket::new(client, &self.0.memory));
-        let intake = Intake::new(&request, incoming, &ticket);
-        request.extensions.insert(ticket.clone());
-        let mut response = self.0.answer(request, &intake, &ticket).await.unwrap_or_else(respond);
+        self.call_on(client, Connection::default(), request).await
+    }
+
+    /// Like [`call_from`](Self::call_from), with the facts of the connection that policies can ask for.
+    pub async fn call_on(
+        &self,
+        client: &Client,
+        connection: Connection,
+        request: http::Request<Incoming>,
+    ) -> Response<Body> {
+        let Inner { domains, memory, settings, requests, ids, .. } = &*self.0;
+        let id = ids.hash_one(requests.fetch_add(1, Ordering::Relaxed));
+        let (request, incoming) = request.into_parts();
+        let (target, name) = match Target::parse(&request, domains) {
+            Ok(target) => {
+                let name = operation(&request, &target);
+                (target, Ok(name))
+            }
+            Err(error) => (Target::default(), Err(error)),
+        };
+        let exchange = Arc::new(Exchange::new(id, &request, target, connection, settings));
+        let report = Report::new(exchange.clone(), settings.observer.clone());
+        if let Ok(Some(name)) = name {
+            exchange.served().operation = name;
+        }
+        let ticket = Ticket::new(client, memory);
+        let intake = Intake::new(&exchange, incoming, &ticket);
+        let context = Context { service: &self.0, exchange: &exchange, intake: &intake, ticket: &ticket };
+        let result = match (Probe::of(&exchange, domains), name) {
+            (Some(probe), _) => Ok(Box::pin(context.probe(probe, request)).await),
+            (None, Ok(_)) => context.answer(request).await,
+            (None, Err(error)) => Err(error),
+        };
+        let mut response = result.unwrap_or_else(|error| exchange.refuse(error));
+        response.headers_mut().insert(http::header::VARY, HeaderValue::from_static(VARY));
         intake.finish(&mut response);
-        response
+        report.attach(response)
     }
 
     /// Returns the number of requests that have arrived.
@@ -128,26 +178,34 @@ impl Service {
     }
 }
 
-/// Reads until `form` has `bytes` bytes, or is complete.
-async fn receive(body: &mut Body, form: &mut Vec<u8>, bytes: usize) -> S3Result {
-    while form.len() < bytes
-        && let Some(piece) = body.next().await
-    {
-        form.extend_from_slice(&piece.map_err(|_| s3_error!(IncompleteBody))?);
-    }
-    Ok(())
+/// What the stages of one request share.
+struct Context<'a> {
+    service: &'a Inner,
+    exchange: &'a Arc<Exchange>,
+    intake: &'a Intake,
+    ticket: &'a Ticket,
 }
 
-impl Inner {
-    async fn answer(&self, request: Parts, intake: &Intake, ticket: &Ticket) -> S3Result<Response<Body>> {
-        let target = Target::parse(&request, &self.domains)?;
-        let cors = match Question::of(&request.method, &request.headers).filter(|_| !target.bucket.is_empty())
+impl Context<'_> {
+    /// Answers a probe, unless a public object has its address.
+    async fn probe(&self, probe: Probe, request: Parts) -> Response<Body> {
+        if Probe::may_be_object(self.exchange, &self.service.gate).await
+            && let Ok(response) = self.answer(request).await
+            && !matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
         {
-            Some(question) => self.gate.cors(&target.bucket).await.map(|rules| question.answer(&*rules?)),
-            None if request.method == Method::OPTIONS => Err(s3_error!(
-                InvalidRequest,
-                "OPTIONS needs a bucket, Origin and Access-Control-Request-Method"
-            )),
+            return response;
+        }
+        probe.answer(self.exchange, self.service.settings.readiness.as_ref()).await
+    }
+
+    async fn answer(&self, request: Parts) -> S3Result<Response<Body>> {
+        let bucket = &self.exchange.target.bucket;
+        let cors = match Question::of(&request.method, &request.headers).filter(|_| !bucket.is_empty()) {
+            Some(question) => self.service.gate.cors(bucket).await.map(|rules| question.answer(&*rules?)),
+            None if request.method == Method::OPTIONS => {
+                let message = "OPTIONS needs a bucket, Origin and Access-Control-Request-Method";
+                Err(custom("BadRequest", StatusCode::BAD_REQUEST, message))
+            }
             None => Ok(None),
         };
         if request.method == Method::OPTIONS {
@@ -157,67 +215,57 @@ impl Inner {
             *response.headers_mut() = cors?.ok_or_else(forbidden)?;
             return Ok(response);
         }
-        let result = self.serve(request, target, intake, ticket).await;
-        let mut response = intake.take_failure().map_or(result, Err).unwrap_or_else(respond);
+        let result = self.serve(request).await;
+        let result = self.intake.take_failure().map_or(result, Err);
+        let mut response = result.unwrap_or_else(|error| self.exchange.refuse(error));
         if let Ok(Some(headers)) = cors {
             response.headers_mut().extend(headers);
+        }
+        // SDKs find a bucket's region with a request that has no signature, so a denial names it, too.
+        if matches!(self.exchange.served().operation, "HeadBucket" | "ListObjects" | "ListObjectsV2")
+            && response.status() != StatusCode::NOT_FOUND
+        {
+            response.headers_mut().insert("x-amz-bucket-region", HeaderValue::from_static(REGION));
         }
         Ok(response)
     }
 
-    async fn serve(
-        &self,
-        mut request: Parts,
-        target: Target,
-        intake: &Intake,
-        ticket: &Ticket,
-    ) -> S3Result<Response<Body>> {
-        if let Some(correction) = correct_region(&request.headers) {
-            return Ok(correction);
+    async fn serve(&self, mut request: Parts) -> S3Result<Response<Body>> {
+        let Exchange { method, target, source, .. } = &**self.exchange;
+        let kind = validate(&mut request, target)?;
+        let body = self.intake.body(&request, kind)?;
+        let circumstances = Circumstances::new(&request, target, source.address, source.is_tls);
+        request.extensions.insert(circumstances);
+        request.extensions.insert(self.intake.demand(kind, target));
+        request.extensions.insert(self.ticket.clone());
+        request.extensions.insert(self.exchange.clone());
+        request.extensions.insert(kind);
+        let mut response = if kind == Kind::Form {
+            let operations = Operations::new(self.service.gate.clone());
+            Box::pin(operations.post_object(request, self.exchange, body)).await?
+        } else {
+            self.pass_on(request, body).await?
+        };
+        // A download is sent as it is, and has already reserved the memory for its answer.
+        if kind == Kind::Read {
+            return Ok(response);
         }
-        let kind = validate(&mut request, &target)?;
-        let mut body = intake.body(&request, kind)?;
-        let (demand, is_read) = (intake.demand(kind, &target), request.method == Method::GET);
-        let body_bytes = demand.body_bytes;
-        request.extensions.insert(demand);
-        match kind {
-            Kind::Form => {
-                let mut form = Vec::new();
-                receive(&mut body, &mut form, MAX_FIELD_BYTES).await?;
-                request.extensions.insert(validate_form(&form)?);
-                // The signature is in the form's fields, so the S3 library `s3s` first gets the fields alone.
-                // The file is buffered only after the request has been admitted.
-                let mut fields = request.clone();
-                fields.extensions.insert((kind, target));
-                request.extensions.remove::<Demand>();
-                let verdict = self.pass_on(fields, form.clone().into()).await?;
-                if !verdict.status().is_success() {
-                    return Ok(verdict);
-                }
-                form.reserve_exact(body_bytes.saturating_sub(form.len()));
-                receive(&mut body, &mut form, usize::MAX).await?;
-                body = form.into();
-            }
-            Kind::Other => {}
-            _ => _ = request.extensions.insert((kind, target)),
-        }
-        let mut response = self.pass_on(request, body).await?;
-        if (kind != Kind::Read || !response.status().is_success())
-            && response.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/xml")
+        if response.headers().get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/xml")
             && let Some(escaped) = response.body().bytes().and_then(|xml| escape_controls(&xml))
         {
             *response.body_mut() = escaped.into();
         }
-        // A download has already reserved the memory for its answer. All other answers reserve theirs here.
-        if kind != Kind::Read {
-            ticket.cover_answer(&mut response, is_read)?;
+        if self.exchange.served().operation == "GetBucketPolicy" {
+            response.headers_mut().insert("content-type", HeaderValue::from_static("application/json"));
         }
+        self.ticket.cover_answer(&mut response, method == Method::GET)?;
         Ok(response)
     }
 
     async fn pass_on(&self, request: Parts, body: Body) -> S3Result<Response<Body>> {
-        let response = guarded(self.s3.call(http::Request::from_parts(request, body))).await;
+        let response = guarded(self.service.s3.call(http::Request::from_parts(request, body))).await;
         let response = response.ok_or_else(|| s3_error!(InvalidRequest, "the request cannot be read"))?;
-        response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))
+        let response = response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))?;
+        self.exchange.take_failure().or_else(|| of_library(&response)).map_or(Ok(response), Err)
     }
 }

@@ -9,8 +9,13 @@ use http::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_files::VersionId;
 use s3s::dto::{Timestamp, TimestampFormat};
-use s3s::{S3Error, S3Result, s3_error, xml};
+use s3s::{S3Error, S3Result, xml};
 use time::OffsetDateTime;
+
+use crate::error::invalid_argument;
+
+pub const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+pub const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// The bytes that are percent-encoded. Slashes are kept, as in S3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
@@ -67,7 +72,7 @@ pub fn parse_version(text: Option<&str>) -> S3Result<Option<VersionId>> {
     let parse = |text: &str| match parse_id(text) {
         Some(number) => Ok(VersionId::Number(number)),
         None if text == "null" => Ok(VersionId::Null),
-        None => Err(s3_error!(InvalidArgument, "{text:?} is not the id of a version")),
+        None => Err(invalid_argument("versionId", text, format!("{text:?} is not the id of a version"))),
     };
     text.map(parse).transpose()
 }
@@ -85,7 +90,9 @@ pub fn parse_token(token: &str) -> S3Result<(i64, String)> {
             Some(i64::from_be_bytes(*revision)).filter(|revision| (0..1 << 48).contains(revision))?;
         Some((revision, str::from_utf8(after).ok()?.into()))
     };
-    parse().ok_or_else(|| s3_error!(InvalidArgument, "the continuation token is not one that a listing gave"))
+    parse().ok_or_else(|| {
+        invalid_argument("continuation-token", token, "the continuation token is not one that a listing gave")
+    })
 }
 
 pub fn timestamp(ms: u64) -> Timestamp {
@@ -108,6 +115,16 @@ pub fn http_date(time: &Timestamp) -> String {
 pub fn parse_http_date(text: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(text, &time::format_description::well_known::Rfc2822);
     time.ok().map(OffsetDateTime::unix_timestamp)
+}
+
+/// Formats seconds since the Unix epoch as `2030-01-31T12:00:00Z`.
+pub fn iso_date(seconds: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    format!("{}T{:02}:{:02}:{:02}Z", time.date(), time.hour(), time.minute(), time.second())
+}
+
+pub fn parse_iso_date(text: &str) -> Option<i64> {
+    Timestamp::parse(TimestampFormat::DateTime, text).ok().filter(|_| text.contains('T')).map(seconds)
 }
 
 /// Returns the first value of a header. A value that is not UTF-8 is taken as empty, and so is not mistaken
@@ -176,19 +193,6 @@ pub fn is_match(pattern: &str, text: &str) -> bool {
             }
         }
     }
-}
-
-/// Returns true if the pattern matches some text that begins with the prefix.
-pub fn can_match(pattern: &str, prefix: &str) -> bool {
-    let mut pattern = pattern.chars();
-    for found in prefix.chars() {
-        match pattern.next() {
-            Some('*') => return true,
-            Some(wanted) if wanted == found || wanted == '?' => {}
-            _ => return false,
-        }
-    }
-    true
 }
 
 #[cfg(test)]
@@ -264,7 +268,5 @@ pub mod tests {
         for (pattern, text) in [("", "a"), ("a*b", "abc"), ("a?", "a"), ("a/*", "a"), ("a", "*")] {
             assert!(!is_match(pattern, text), "{pattern} {text}");
         }
-        assert!(can_match("a/secret/*", "a/") && can_match("*.key", "a/") && can_match("a/", "a/"));
-        assert!(!can_match("b/*", "a/") && !can_match("a", "a/"));
     }
 }

@@ -141,7 +141,7 @@ impl<'a> Rewriter<'a> {
                 Item::End | Item::EndOfDocument => return Ok(()),
             };
             let name = start.name().into_inner();
-            let found = known.iter().zip(&mut counts).find(|(element, _)| element.name.as_bytes() == name);
+            let found = known.iter().zip(&mut counts).find(|(element, _)| element.is_called(name));
             let (element, count) =
                 found.ok_or_else(|| format!("{parent} has no element {}", quoted(name)))?;
             *count += 1;
@@ -154,9 +154,14 @@ impl<'a> Rewriter<'a> {
 
     fn element(&mut self, element: &Element, start: &BytesStart) -> Result<(), String> {
         let name = element.name;
+        let before = self.output.len();
         self.output.extend(["<", name, &attributes(element, start)?, ">"]);
         match element.content {
             Content::Elements(known) => self.children(name, known)?,
+            Content::Redundant => {
+                self.output.truncate(before);
+                return self.text(name).map(drop);
+            }
             Content::Text => {
                 let text = self.text(name)?;
                 self.write(&text)?;

@@ -3,9 +3,12 @@
 use s3s::xml::Serialize;
 use s3s::{Body, S3Response, S3Result};
 
+pub use crate::text::DECLARATION;
 use crate::text::{set_header, to_xml};
 
-pub const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+pub fn no_content() -> S3Response<Body> {
+    S3Response::with_status(Body::empty(), http::StatusCode::NO_CONTENT)
+}
 
 pub fn answer(document: &impl Serialize) -> S3Result<S3Response<Body>> {
     let mut response = S3Response::new(Body::from([DECLARATION.as_bytes(), &to_xml(document)?].concat()));

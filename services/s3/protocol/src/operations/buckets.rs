@@ -1,24 +1,33 @@
-//! Buckets, with their versioning, policy and CORS rules.
+//! Buckets, with their versioning and CORS rules.
 
 use bytes::Bytes;
-use quorate_files::{Bucket, Command, Info, Versioning};
+use quorate_files::{Bucket, Command, Error, Info, Versioning};
 use s3s::dto::{self, *};
 use s3s::{S3Result, s3_error};
 
 use super::Call;
 use super::acl::owner;
 use super::tags::bucket_tags;
-use crate::access::{CORS, POLICY, TAGS};
+use crate::access::{CORS, TAGS};
 use crate::action::{Action, Resource};
 use crate::cors;
-use crate::error::OrS3;
-use crate::policy::Policy;
+use crate::error::{OrS3, from_files, invalid_argument};
 use crate::request::REGION;
 use crate::text::{from_xml, timestamp, to_xml};
 use crate::xml::schema::NewBucket;
 
 /// The maximum size of the CORS rules, as in S3.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
+
+/// Returns true if S3 would create a bucket with this name, which is valid in an address. Existing buckets
+/// are not held to these rules.
+fn is_name_for_new_bucket(name: &str) -> bool {
+    let is_number = |label: &str| label.len() <= 3 && label.bytes().all(|byte| byte.is_ascii_digit());
+    let is_address = name.split('.').count() == 4 && name.split('.').all(is_number);
+    let is_reserved = name.starts_with("sthree-")
+        || ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"].iter().any(|end| name.ends_with(end));
+    !(is_address || is_reserved || name.contains(".-") || name.contains("-."))
+}
 
 impl Call<'_> {
     /// Checks that the caller may perform `action` on the bucket itself, and returns the bucket.
@@ -47,18 +56,20 @@ impl Call<'_> {
     pub async fn list_buckets(&self, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
         let limit = match input.max_buckets {
             None => usize::MAX,
-            Some(limit @ 1..) => limit as usize,
-            Some(_) => return Err(s3_error!(InvalidArgument, "max-buckets must be at least 1")),
+            Some(limit @ 1..=10_000) => limit as usize,
+            Some(limit) => return Err(invalid_argument("max-buckets", limit, "max-buckets is 1 to 10000")),
         };
         let (prefix, after) =
             (input.prefix.as_deref().unwrap_or_default(), input.continuation_token.as_deref());
-        let is_wanted = |name: &str| name.starts_with(prefix) && Some(name) > after;
+        let has_parameter = input != ListBucketsInput::default();
+        let is_our_region = input.bucket_region.as_deref().is_none_or(|region| region == REGION);
+        let is_wanted = |name: &str| is_our_region && name.starts_with(prefix) && Some(name) > after;
         let (buckets, has_more) = self.gate.buckets(self.caller(), is_wanted, limit).await?;
         let continuation_token = buckets.last().filter(|_| has_more).map(|(name, _)| name.clone());
         let listed = |(name, created_ms)| dto::Bucket {
             name: Some(name),
             creation_date: Some(timestamp(created_ms)),
-            bucket_region: None,
+            bucket_region: has_parameter.then(|| REGION.into()),
         };
         let buckets = Some(buckets.into_iter().map(listed).collect());
         Ok(ListBucketsOutput { buckets, continuation_token, owner: Some(owner()), prefix: input.prefix })
@@ -68,8 +79,25 @@ impl Call<'_> {
         if new.is_directory_bucket {
             return Err(s3_error!(NotImplemented, "there are no directory buckets: every bucket can rename"));
         }
-        let (rights, tags) = (self.gate.rights(self.caller(), name).await?, bucket_tags(new.tags)?);
-        rights.create_bucket().await?;
+        let rights = self.gate.rights(self.caller(), name).await?;
+        if !is_name_for_new_bucket(name) && !self.gate.has_bucket(name).await? {
+            return Err(s3_error!(
+                InvalidBucketName,
+                "a new bucket's name has no dash next to a dot, and is neither like an IP address nor reserved"
+            ));
+        }
+        let tags = bucket_tags(new.tags)?;
+        let acls = self.acls_of_new_bucket()?;
+        let locks = self.wants_lock()?;
+        let is_new = rights.create_bucket().await?;
+        // In us-east-1, creating one's own bucket again succeeds. That changes nothing.
+        if !is_new && (locks || tags.is_some()) {
+            return Err(from_files(Error::BucketExists));
+        }
+        if locks {
+            self.lock_new_bucket(name).await?;
+        }
+        rights.init_acls(acls, is_new).await?;
         match tags {
             Some(_) => self.set_document(Action::PutBucketTagging, name, TAGS, tags).await,
             None => Ok(()),
@@ -78,7 +106,7 @@ impl Call<'_> {
 
     pub async fn head_bucket(&self, input: HeadBucketInput) -> S3Result<HeadBucketOutput> {
         self.info(Action::ListBucket, &input.bucket).await?;
-        Ok(HeadBucketOutput { bucket_region: Some(REGION.into()), ..Default::default() })
+        Ok(HeadBucketOutput { access_point_alias: Some(false), ..Default::default() })
     }
 
     pub async fn delete_bucket(&self, input: DeleteBucketInput) -> S3Result<DeleteBucketOutput> {
@@ -122,27 +150,6 @@ impl Call<'_> {
             _ => return Err(s3_error!(MalformedXML, "the Status of versioning is Enabled or Suspended")),
         };
         bucket.execute(Command::SetVersioning(versioning)).await.map(drop).or_s3()
-    }
-
-    pub async fn get_bucket_policy(&self, input: GetBucketPolicyInput) -> S3Result<GetBucketPolicyOutput> {
-        let text = self.document(Action::GetBucketPolicy, &input.bucket, POLICY).await?;
-        let text = text.ok_or_else(|| s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?;
-        Ok(GetBucketPolicyOutput { policy: Some(String::from_utf8_lossy(&text).into()) })
-    }
-
-    pub async fn put_bucket_policy(&self, input: PutBucketPolicyInput) -> S3Result<PutBucketPolicyOutput> {
-        Policy::validate(&input.bucket, input.policy.as_bytes())
-            .map_err(|why| s3_error!(MalformedPolicy, "{why}"))?;
-        self.set_document(Action::PutBucketPolicy, &input.bucket, POLICY, Some(input.policy.into())).await?;
-        Ok(Default::default())
-    }
-
-    pub async fn delete_bucket_policy(
-        &self,
-        input: DeleteBucketPolicyInput,
-    ) -> S3Result<DeleteBucketPolicyOutput> {
-        self.set_document(Action::DeleteBucketPolicy, &input.bucket, POLICY, None).await?;
-        Ok(Default::default())
     }
 
     pub async fn get_bucket_cors(&self, input: GetBucketCorsInput) -> S3Result<GetBucketCorsOutput> {

@@ -5,7 +5,8 @@ use s3s::dto::{AccessControlPolicy, Tagging};
 use s3s::{Body, S3Response, S3Result};
 
 use super::Call;
-use super::answer::{answer, with_header};
+use super::answer::{answer, no_content, with_header};
+use super::lifecycle::MINIMUM_SIZE;
 use super::write::from_body;
 use crate::request::{MAX_DOCUMENT_BYTES, Target, XmlOperation};
 use crate::xml::{read, read_optional};
@@ -22,8 +23,7 @@ impl Call<'_> {
         match operation {
             XmlOperation::DeleteObjects => return answer(&self.delete_objects(bucket, read(&body)?).await?),
             XmlOperation::CompleteUpload => {
-                let output = self.complete_multipart_upload(target, read_optional(&body)?).await?;
-                return Ok(with_header(answer(&output)?, "x-amz-version-id", output.version_id));
+                return self.complete_multipart_upload(target, read_optional(&body)?).await;
             }
             XmlOperation::CreateBucket => {
                 self.create_bucket(bucket, read_optional(&body)?.unwrap_or_default()).await?;
@@ -34,15 +34,24 @@ impl Call<'_> {
                 return Ok(with_header(done, "x-amz-version-id", version_id));
             }
             XmlOperation::PutBucketTagging => {
-                self.put_bucket_tagging(bucket, read::<Tagging>(&body)?.tag_set).await?
+                self.put_bucket_tagging(bucket, read::<Tagging>(&body)?.tag_set).await?;
+                return Ok(no_content());
             }
             XmlOperation::PutAcl => {
-                self.put_acl(target, read_optional::<AccessControlPolicy>(&body)?).await?
+                let version_id = self.put_acl(target, read_optional::<AccessControlPolicy>(&body)?).await?;
+                return Ok(with_header(done, "x-amz-version-id", version_id));
             }
+            XmlOperation::PutEncryption => self.put_bucket_encryption(bucket, read(&body)?).await?,
+            XmlOperation::PutOwnership => self.put_bucket_ownership_controls(bucket, read(&body)?).await?,
+            XmlOperation::PutLock => self.put_object_lock_configuration(bucket, read(&body)?).await?,
+            XmlOperation::PutRetention => self.put_object_retention(target, read(&body)?).await?,
+            XmlOperation::PutLegalHold => self.put_object_legal_hold(target, read(&body)?).await?,
             XmlOperation::PutCors => self.put_bucket_cors(bucket, read(&body)?).await?,
             XmlOperation::PutVersioning => self.put_bucket_versioning(bucket, read(&body)?).await?,
             XmlOperation::PutLifecycle => {
-                self.put_bucket_lifecycle(bucket, read_optional(&body)?.unwrap_or_default()).await?
+                let minimum =
+                    self.put_bucket_lifecycle(bucket, read_optional(&body)?.unwrap_or_default()).await?;
+                return Ok(with_header(done, MINIMUM_SIZE, Some(minimum)));
             }
         }
         Ok(done)

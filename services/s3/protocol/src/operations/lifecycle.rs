@@ -1,37 +1,135 @@
 //! Converts lifecycle rules between S3's form and the form that a bucket stores. There is only one storage
 //! class, so transitions between classes are not supported.
 
-use quorate_files::{Command, Rule};
+use http::HeaderMap;
+use quorate_files::{Command, Error, Rule};
 use s3s::dto::*;
 use s3s::{S3Result, s3_error};
 
 use super::Call;
 use crate::action::Action;
 use crate::attributes::{MAX_OBJECT_TAGS, from_tag_set, to_tag_set};
-use crate::error::OrS3;
-use crate::text::{seconds, timestamp};
+use crate::error::{OrS3, invalid_argument};
+use crate::text::{from_xml, http_date, percent_encode, seconds, set_header, timestamp, to_xml};
 
 /// The maximum number of lifecycle rules, as in S3.
 const MAX_RULES: usize = 1000;
 const MAX_ID_BYTES: usize = 255;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// This header concerns only transitions, but Terraform waits until it reads back the value that it wrote.
+pub const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+const MINIMUM_SIZES: [&str; 2] = ["all_storage_classes_128K", "varies_by_storage_class"];
+
+/// The bucket's document with the rules in the form in which they were written: a line with the value of
+/// [`MINIMUM_SIZE`], and the XML. Another command sets the rules, so it counts only while it means the same.
+const WRITTEN: &str = "lifecycle";
 
 impl Call<'_> {
     pub async fn get_bucket_lifecycle_configuration(
         &self,
         input: GetBucketLifecycleConfigurationInput,
     ) -> S3Result<GetBucketLifecycleConfigurationOutput> {
-        let rules =
-            self.bucket(Action::GetLifecycleConfiguration, &input.bucket).await?.lifecycle().await.or_s3()?;
+        let mut bucket = self.bucket(Action::GetLifecycleConfiguration, &input.bucket).await?;
+        let rules = bucket.lifecycle().await.or_s3()?;
         if rules.is_empty() {
             return Err(s3_error!(NoSuchLifecycleConfiguration, "the bucket has no lifecycle rules"));
         }
-        let rules = Some(rules.into_iter().map(describe).collect());
-        Ok(GetBucketLifecycleConfigurationOutput { rules, ..Default::default() })
+        let written = bucket.document(WRITTEN).await.or_s3()?.unwrap_or_default();
+        let written = str::from_utf8(&written).ok().and_then(|text| text.split_once('\n'));
+        let (minimum, xml) = written.unwrap_or((MINIMUM_SIZES[0], ""));
+        let rules = match from_xml::<BucketLifecycleConfiguration>(xml.as_bytes()) {
+            Ok(written) if parse_all(written.rules.clone()).is_ok_and(|meant| meant == rules) => {
+                written.rules
+            }
+            _ => rules.into_iter().map(describe).collect(),
+        };
+        Ok(GetBucketLifecycleConfigurationOutput {
+            rules: Some(rules),
+            transition_default_minimum_object_size: Some(minimum.to_owned().into()),
+        })
     }
 
-    pub async fn put_bucket_lifecycle(&self, name: &str, given: BucketLifecycleConfiguration) -> S3Result {
+    /// Sets the rules, and returns the value of [`MINIMUM_SIZE`].
+    pub async fn put_bucket_lifecycle(
+        &self,
+        name: &str,
+        mut given: BucketLifecycleConfiguration,
+    ) -> S3Result<String> {
         let mut bucket = self.bucket(Action::PutLifecycleConfiguration, name).await?;
-        bucket.execute(Command::SetLifecycle(parse_all(given.rules)?)).await.map(drop).or_s3()
+        let minimum = self.optional(MINIMUM_SIZE).unwrap_or(MINIMUM_SIZES[0]);
+        if !MINIMUM_SIZES.contains(&minimum) {
+            return Err(s3_error!(InvalidRequest, "{MINIMUM_SIZE} is one of {MINIMUM_SIZES:?}"));
+        }
+        let rules = parse_all(given.rules.clone())?;
+        given.rules.iter_mut().zip(&rules).for_each(|(given, rule)| given.id = Some(rule.id.clone()));
+        let written = [minimum.as_bytes(), b"\n", &to_xml(&given)?].concat();
+        self.set_rules(name, &mut bucket, rules, Some(written.into())).await?;
+        Ok(minimum.into())
+    }
+
+    async fn set_rules(
+        &self,
+        name: &str,
+        bucket: &mut quorate_files::Bucket,
+        rules: Vec<Rule>,
+        written: Option<bytes::Bytes>,
+    ) -> S3Result {
+        let result = bucket.execute(Command::SetLifecycle(rules)).await;
+        self.gate.forget(name);
+        result.or_s3()?;
+        match bucket.execute(Command::SetDocument { name: WRITTEN.into(), text: written }).await {
+            // The rules are in force, and will be described in their normal form.
+            Err(Error::TooLarge | Error::Full) => Ok(()),
+            result => result.map(drop).or_s3(),
+        }
+    }
+
+    /// Sets `x-amz-expiration` if a rule covers this current version. `modified_ms` is `None` for a new one.
+    pub async fn set_expiration(
+        &self,
+        headers: &mut HeaderMap,
+        bucket: &str,
+        key: &str,
+        size: u64,
+        modified_ms: Option<u64>,
+        tags: &[(String, String)],
+    ) {
+        let due = |rule: &Rule| {
+            let applies = rule.larger_than.is_none_or(|bytes| size > bytes)
+                && rule.smaller_than.is_none_or(|bytes| size < bytes)
+                && rule.tags.iter().all(|tag| tags.contains(tag));
+            rule.days.map(|days| midnight_after(days, modified_ms)).or(rule.date_ms).filter(|_| applies)
+        };
+        if let Some((ms, id)) = self.first_due(bucket, key, &due).await {
+            let date = http_date(&timestamp(ms));
+            set_header(
+                headers,
+                "x-amz-expiration",
+                format!("expiry-date=\"{date}\", rule-id=\"{}\"", percent_encode(id)),
+            );
+        }
+    }
+
+    /// Returns when a rule aborts an upload, and the rule's id. `began_ms` is `None` for a new upload.
+    pub async fn abort_date(&self, bucket: &str, key: &str, began_ms: Option<u64>) -> Option<(u64, String)> {
+        self.first_due(bucket, key, &|rule| Some(midnight_after(rule.upload_days?, began_ms))).await
+    }
+
+    /// Returns the earliest time that a rule for the key gives, and that rule's id. It is only a hint, so
+    /// rules that cannot be read do not fail the request.
+    async fn first_due(
+        &self,
+        bucket: &str,
+        key: &str,
+        due: &(dyn Fn(&Rule) -> Option<u64> + Sync),
+    ) -> Option<(u64, String)> {
+        const YEAR_10000_MS: u64 = 253_402_300_800_000;
+        let rules = self.gate.lifecycle(bucket).await.ok()?;
+        let own = rules.iter().filter(|rule| rule.is_enabled && key.starts_with(&rule.prefix));
+        let (ms, rule) = own.filter_map(|rule| Some((due(rule)?, rule))).min_by_key(|(ms, _)| *ms)?;
+        (ms < YEAR_10000_MS).then(|| (ms, rule.id.clone()))
     }
 
     pub async fn delete_bucket_lifecycle(
@@ -39,9 +137,14 @@ impl Call<'_> {
         input: DeleteBucketLifecycleInput,
     ) -> S3Result<DeleteBucketLifecycleOutput> {
         let mut bucket = self.bucket(Action::PutLifecycleConfiguration, &input.bucket).await?;
-        bucket.execute(Command::SetLifecycle(Vec::new())).await.or_s3()?;
+        self.set_rules(&input.bucket, &mut bucket, Vec::new(), None).await?;
         Ok(Default::default())
     }
+}
+
+fn midnight_after(days: u32, since_ms: Option<u64>) -> u64 {
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    (since_ms.unwrap_or_else(now_ms).div_ceil(DAY_MS) + u64::from(days)).saturating_mul(DAY_MS)
 }
 
 fn parse_all(given: Vec<LifecycleRule>) -> S3Result<Vec<Rule>> {
@@ -52,10 +155,8 @@ fn parse_all(given: Vec<LifecycleRule>) -> S3Result<Vec<Rule>> {
     for (number, mut given) in (1..).zip(given) {
         let id = given.id.take().filter(|id| !id.is_empty()).unwrap_or_else(|| format!("unnamed-{number}"));
         if id.len() > MAX_ID_BYTES || rules.iter().any(|rule| rule.id == id) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "each rule has an ID of its own, of at most {MAX_ID_BYTES} bytes"
-            ));
+            let message = format!("each rule has an ID of its own, of at most {MAX_ID_BYTES} bytes");
+            return Err(invalid_argument("ID", format!("{id:.512}"), message));
         }
         rules.push(Rule { id, ..parse(given)? });
     }
@@ -64,7 +165,7 @@ fn parse_all(given: Vec<LifecycleRule>) -> S3Result<Vec<Rule>> {
 
 fn positive(name: &str, value: Option<i32>) -> S3Result<Option<u32>> {
     match value {
-        Some(..=0) => Err(s3_error!(InvalidArgument, "{name} must be at least 1")),
+        Some(value @ ..=0) => Err(invalid_argument(name, value, format!("{name} must be at least 1"))),
         value => Ok(value.map(i32::unsigned_abs)),
     }
 }

@@ -11,32 +11,32 @@ use s3s::dto::{self, CommonPrefix, ETag, EncodingType};
 use s3s::dto::{ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput};
 use s3s::dto::{ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
 use s3s::xml::{SerResult, Serialize, SerializeContent, Serializer};
-use s3s::{Body, S3Response, S3Result, s3_error};
+use s3s::{Body, S3Response, S3Result};
 
 use super::Call;
 use super::acl::owner;
 use super::answer::answer;
-use super::multipart::{STANDARD, checksum_of_upload, initiator};
+use super::multipart::{checksum_of_upload, initiator};
 use crate::action::{Action, Resource};
-use crate::error::OrS3;
+use crate::attributes::STANDARD;
+use crate::attributes::storage_class;
+use crate::error::{OrS3, invalid_argument};
 use crate::request::Target;
 use crate::text::{
-    id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
+    NAMESPACE, id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
 };
 
-pub fn page_size(wanted: Option<i32>) -> S3Result<u32> {
-    let wanted = wanted.map_or(Ok(MAX_PAGE), u32::try_from);
-    Ok(wanted.map_err(|_| s3_error!(InvalidArgument, "the size of a page cannot be negative"))?.min(MAX_PAGE))
+/// Returns the size of a page, for which the request's parameter `name` asks.
+pub fn page_size(name: &str, wanted: Option<i32>) -> S3Result<u32> {
+    match wanted {
+        Some(wanted @ ..0) => Err(invalid_argument(name, wanted, "the size of a page cannot be negative")),
+        _ => Ok(wanted.map_or(MAX_PAGE, i32::unsigned_abs).min(MAX_PAGE)),
+    }
 }
 
-fn list(
-    prefix: &Option<String>,
-    delimiter: &Option<String>,
-    after: &Option<String>,
-    most: Option<i32>,
-) -> S3Result<List> {
+fn list(prefix: &Option<String>, delimiter: &Option<String>, after: &Option<String>, limit: u32) -> List {
     let [prefix, delimiter, after] = [prefix, delimiter, after].map(|text| text.clone().unwrap_or_default());
-    Ok(List { prefix, delimiter, after, limit: page_size(most)?, ..List::default() })
+    List { prefix, delimiter, after, limit, ..List::default() }
 }
 
 /// Whether a listing percent-encodes its keys. XML cannot carry every character that a key may have.
@@ -49,7 +49,7 @@ impl Encoding {
     fn new(wanted: Option<&EncodingType>) -> S3Result<Encoding> {
         match wanted.map(EncodingType::as_str) {
             None | Some(EncodingType::URL) => Ok(Encoding { is_url: wanted.is_some() }),
-            Some(_) => Err(s3_error!(InvalidArgument, "encoding-type can only be url")),
+            Some(other) => Err(invalid_argument("encoding-type", other, "encoding-type can only be url")),
         }
     }
 
@@ -122,7 +122,7 @@ impl VersionsPage {
 
 impl Serialize for VersionsPage {
     fn serialize<W: Write>(&self, xml: &mut Serializer<W>) -> SerResult {
-        xml.element_with_ns("ListVersionsResult", "http://s3.amazonaws.com/doc/2006-03-01/", |xml| {
+        xml.element_with_ns("ListVersionsResult", NAMESPACE, |xml| {
             self.head.serialize_content(xml)?;
             self.entries.iter().try_for_each(|(key, entry)| self.write_entry(xml, key, entry))?;
             xml.flattened_list("CommonPrefixes", self.folders.iter().flatten())
@@ -134,9 +134,13 @@ impl Call<'_> {
     pub async fn list_objects(&self, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
         let mut bucket = self.bucket(Action::ListBucket, &input.bucket).await?;
         let encoding = Encoding::new(input.encoding_type.as_ref())?;
-        let list = list(&input.prefix, &input.delimiter, &input.marker, input.max_keys)?;
-        let (max_keys, prefix) = (Some(list.limit.cast_signed()), list.prefix.clone());
+        let list =
+            list(&input.prefix, &input.delimiter, &input.marker, page_size("max-keys", input.max_keys)?);
+        let max_keys = input.max_keys.or(Some(MAX_PAGE.cast_signed()));
+        let prefix = list.prefix.clone();
         let page = bucket.objects(list).await.or_s3()?;
+        // Without a delimiter, clients continue after the page's last key.
+        let has_marker = input.delimiter.as_ref().is_some_and(|it| !it.is_empty()) || page.entries.is_empty();
         Ok(ListObjectsOutput {
             name: Some(input.bucket),
             // AWS's clients do not decode the prefix in version 1 of ListObjects, so it is encoded only if
@@ -146,7 +150,7 @@ impl Call<'_> {
             marker: encoding.always(input.marker),
             max_keys,
             is_truncated: Some(page.next.is_some()),
-            next_marker: page.next.and_then(|(after, _)| encoding.key(after)),
+            next_marker: page.next.filter(|_| has_marker).and_then(|(after, _)| encoding.key(after)),
             contents: encoding.objects(page.entries, true),
             common_prefixes: encoding.folders(page.folders),
             encoding_type: input.encoding_type,
@@ -157,11 +161,12 @@ impl Call<'_> {
     pub async fn list_objects_v2(&self, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
         let mut bucket = self.bucket(Action::ListBucket, &input.bucket).await?;
         let encoding = Encoding::new(input.encoding_type.as_ref())?;
-        let mut list = list(&input.prefix, &input.delimiter, &input.start_after, input.max_keys)?;
+        let mut list =
+            list(&input.prefix, &input.delimiter, &input.start_after, page_size("max-keys", input.max_keys)?);
         if let Some(token) = input.continuation_token.as_ref().filter(|token| !token.is_empty()) {
             (list.revision, list.after) = parse_token(token)?;
         }
-        let max_keys = Some(list.limit.cast_signed());
+        let max_keys = input.max_keys.or(Some(MAX_PAGE.cast_signed()));
         let page = bucket.objects(list).await.or_s3()?;
         Ok(ListObjectsV2Output {
             name: Some(input.bucket),
@@ -187,16 +192,18 @@ impl Call<'_> {
         let [prefix, delimiter, key_marker, version_id_marker, encoding_type] =
             ["prefix", "delimiter", "key-marker", "version-id-marker", "encoding-type"]
                 .map(|name| target.parameter(name).map(String::from));
-        let most = target.parameter("max-keys").map(str::parse).transpose();
-        let most = most.map_err(|_| s3_error!(InvalidArgument, "max-keys is not a number"))?;
+        let number = |text: &str| {
+            text.parse().map_err(|_| invalid_argument("max-keys", text, "max-keys is not a number"))
+        };
+        let most = target.parameter("max-keys").map(number).transpose()?;
         let encoding_type = encoding_type.map(EncodingType::from);
         let encoding = Encoding::new(encoding_type.as_ref())?;
-        let mut list = list(&prefix, &delimiter, &key_marker, most)?;
+        let mut list = list(&prefix, &delimiter, &key_marker, page_size("max-keys", most)?);
         list.after_version = parse_version(version_id_marker.as_deref().filter(|id| !id.is_empty()))?;
-        if list.after_version.is_some() && list.after.is_empty() {
-            return Err(s3_error!(InvalidArgument, "version-id-marker needs key-marker"));
+        if let Some(id) = list.after_version.filter(|_| list.after.is_empty()).map(version_text) {
+            return Err(invalid_argument("version-id-marker", id, "version-id-marker needs key-marker"));
         }
-        let max_keys = Some(list.limit.cast_signed());
+        let max_keys = most.or(Some(MAX_PAGE.cast_signed()));
         let page = bucket.versions(list).await.or_s3()?;
         let head = ListObjectVersionsOutput {
             name: Some(target.bucket.clone()),
@@ -225,16 +232,25 @@ impl Call<'_> {
     ) -> S3Result<ListMultipartUploadsOutput> {
         let mut bucket = self.bucket(Action::ListBucketMultipartUploads, &input.bucket).await?;
         let encoding = Encoding::new(input.encoding_type.as_ref())?;
-        let mut list = list(&input.prefix, &input.delimiter, &input.key_marker, input.max_uploads)?;
+        let mut list = list(
+            &input.prefix,
+            &input.delimiter,
+            &input.key_marker,
+            page_size("max-uploads", input.max_uploads)?,
+        );
         if let Some(id) =
             input.upload_id_marker.as_ref().filter(|id| !id.is_empty() && !list.after.is_empty())
         {
-            let id = parse_id(id)
-                .ok_or_else(|| s3_error!(InvalidArgument, "{id:?} is not the id of an upload"))?;
+            let id = parse_id(id).ok_or_else(|| {
+                invalid_argument("upload-id-marker", id, "the marker is not the id of an upload")
+            })?;
             list.after_version = Some(VersionId::Number(id));
         }
         let max_uploads = Some(list.limit.cast_signed());
         let page = bucket.uploads(list).await.or_s3()?;
+        // Unlike the other listings, this one has markers on its last page, too.
+        let last = page.entries.last().map(|(key, upload)| (key.clone(), Some(VersionId::Number(upload.id))));
+        let (next_key, next_id) = page.next.clone().or(last).unwrap_or_default();
         let describe = |(key, upload): (String, quorate_files::Upload)| {
             let (checksum_algorithm, checksum_type) = checksum_of_upload(&upload.attributes);
             dto::MultipartUpload {
@@ -243,7 +259,7 @@ impl Call<'_> {
                 initiated: Some(timestamp(upload.began_ms)),
                 initiator: Some(initiator()),
                 owner: Some(owner()),
-                storage_class: Some(dto::StorageClass::from_static(STANDARD)),
+                storage_class: Some(storage_class(&upload.attributes).to_owned().into()),
                 checksum_algorithm,
                 checksum_type,
             }
@@ -256,8 +272,8 @@ impl Call<'_> {
             upload_id_marker: Some(input.upload_id_marker.unwrap_or_default()),
             max_uploads,
             is_truncated: Some(page.next.is_some()),
-            next_upload_id_marker: page.next.as_ref().and_then(|(_, id)| id.map(version_text)),
-            next_key_marker: page.next.and_then(|(after, _)| encoding.key(after)),
+            next_upload_id_marker: Some(next_id.map(version_text).unwrap_or_default()),
+            next_key_marker: encoding.key(next_key),
             uploads: Some(page.entries.into_iter().map(describe).collect()),
             common_prefixes: encoding.folders(page.folders),
             encoding_type: input.encoding_type,

@@ -24,16 +24,17 @@ use s3s::crypto::{Checksum as _, Sha256};
 use s3s::{Body, S3Error, S3Result, s3_error};
 
 use super::chunks::Chunks;
-use super::form::MAX_FORM_BYTES;
+use super::form::{MAX_FORM_BYTES, file_too_large};
 use super::target::{Kind, Target};
 use crate::admission::{Demand, Ticket, USUAL_CHUNK_BYTES};
 use crate::checksum::Verifier;
-use crate::error::custom;
-use crate::text::{from_hex, header};
+use crate::error::{Detailed, custom};
+use crate::exchange::Exchange;
+use crate::text::{from_hex, header, hex};
 
 /// The maximum size of an XML or JSON body. It is enough to list 10,000 parts with their checksums, or 1,000
-/// keys of the maximum length.
-pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
+/// keys of the maximum length in which every character is escaped.
+pub const MAX_DOCUMENT_BYTES: usize = 8 << 20;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_DRAINED_BYTES: u64 = 1 << 30;
@@ -45,6 +46,7 @@ pub struct Intake(Arc<Mutex<State>>);
 
 struct State {
     incoming: Incoming,
+    exchange: Arc<Exchange>,
     /// True while the client holds back the body, because it waits for `100 Continue`. The first read of the
     /// body sends that response.
     is_held_back: bool,
@@ -79,9 +81,10 @@ pub fn sha256_mismatch() -> S3Error {
 }
 
 impl Intake {
-    pub fn new(request: &Parts, incoming: Incoming, ticket: &Ticket) -> Intake {
+    pub fn new(exchange: &Arc<Exchange>, incoming: Incoming, ticket: &Ticket) -> Intake {
         Intake(Arc::new(Mutex::new(State {
-            is_held_back: request.headers.contains_key(http::header::EXPECT),
+            exchange: exchange.clone(),
+            is_held_back: exchange.headers.contains_key(http::header::EXPECT),
             has_ended: incoming.is_end_stream(),
             incoming,
             pace: Pace::new(ticket.client(), Direction::FromClient),
@@ -109,7 +112,7 @@ impl Intake {
             _ if is_chunked => {
                 return Err(s3_error!(NotImplemented, "only objects and parts are sent in chunks"));
             }
-            Kind::Form => state.room = MAX_FORM_BYTES as u64,
+            Kind::Form => state.room = MAX_FORM_BYTES,
             _ => {
                 // In a `CompleteMultipartUpload`, the checksum headers describe the whole object, not this
                 // request's body. So the verifier checks only `Content-MD5`.
@@ -171,10 +174,10 @@ impl State {
         match self.document {
             Some(_) => {
                 s3_error!(MaxMessageLengthExceeded, "this body has {MAX_DOCUMENT_BYTES} bytes at most")
+                    .with("MaxMessageLengthBytes", MAX_DOCUMENT_BYTES)
             }
-            None => {
-                s3_error!(EntityTooLarge, "a form has {MAX_FORM_BYTES} bytes at most: use a presigned PUT")
-            }
+            None => file_too_large(crate::MAX_PUT_BYTES)
+                .with_some("ProposedSize", self.incoming.size_hint().exact()),
         }
     }
 
@@ -215,6 +218,7 @@ impl State {
         self.has_ended = !matches!(frame, Some(Ok(_))) || self.incoming.is_end_stream();
         let frame = frame.transpose().map_err(|_| s3_error!(IncompleteBody, "the body has broken off"))?;
         self.input = frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+        self.exchange.served().bytes_in += self.input.len() as u64;
         self.pace.advance(self.input.len());
         self.room = self.room.checked_sub(self.input.len() as u64).ok_or_else(|| self.too_large())?;
         if let Some(document) = &mut self.document {
@@ -227,8 +231,10 @@ impl State {
             document.bytes.extend_from_slice(&std::mem::take(&mut self.input));
         }
         if let Some(document) = self.document.take_if(|_| self.has_ended) {
-            if document.sha256.is_some_and(|(hasher, signed)| signed != hasher.finalize()) {
-                return Poll::Ready(Err(sha256_mismatch()));
+            if let Some((found, signed)) = document.sha256.map(|(hasher, signed)| (hasher.finalize(), signed))
+                && signed != found
+            {
+                return Poll::Ready(Err(sha256_mismatch().with("S3ComputedContentSHA256", hex(&found))));
             }
             document.verifier.finish(None)?;
             self.input = document.bytes.into();

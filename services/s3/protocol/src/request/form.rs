@@ -1,78 +1,213 @@
-//! Inspects the fields of a POST form that the S3 library `s3s` does not pass on. This module looks for
-//! fields that must be refused, and for the name of the uploaded file.
+//! Reads the fields of a POST form, verifies their signature and policy, and streams the form's file.
 //!
-//! It discards all other values that it parses. An upload takes its key, headers and bytes from `s3s`, which
-//! has checked them against the form's signed policy.
+//! `s3s` is not used for forms: it would hold the file in memory, and let a policy expire after 15 minutes.
 
+mod multipart;
+mod policy;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::stream;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use s3s::{S3Result, s3_error};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use ring::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
+use s3s::auth::Credentials;
+use s3s::dto::Tagging;
+use s3s::{Body, S3Error, S3Result, s3_error};
 
-use super::validate::check_headers;
+use super::Kind;
+use super::headers::check_headers;
+use super::signature::{ALGORITHM, mismatch, parse_amz_date};
+use super::target::check_key_length;
+use crate::MAX_PUT_BYTES;
+use crate::access::Gate;
+use crate::attributes::{METADATA_PREFIX, STANDARD_HEADERS};
+use crate::error::{Detailed, invalid_argument};
+use crate::text::{from_hex, percent_encode};
+use multipart::{MAX_FIELD_BYTES, MAX_TRAILING_BYTES, Reader, fields_too_large};
 
-/// The maximum size of a form, which `s3s` keeps whole in memory.
-pub const MAX_FORM_BYTES: usize = 32 << 20;
+pub const MAX_FORM_BYTES: u64 = MAX_PUT_BYTES + (MAX_FIELD_BYTES + MAX_TRAILING_BYTES) as u64;
 
-/// The maximum size of the form fields that precede the file. S3 has the same limit.
-pub const MAX_FIELD_BYTES: usize = 20 << 10;
+/// The variable that stands for the file's name in any field.
+const FILE_NAME: &str = "${filename}";
 
-/// The name of the uploaded file, which replaces `${filename}` in the key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileName(pub String);
-
-/// Returns the value of `name=` or `filename=` in the headers of a field.
-fn parameter<'a>(headers: &'a str, name: &str) -> Option<&'a str> {
-    let value =
-        headers.split([';', '\r']).find_map(|it| it.trim_start().strip_prefix(name)?.strip_prefix('='))?;
-    Some(value.trim_matches('"'))
+/// A form of which the fields have been read, and the file has not.
+pub struct Form {
+    pub fields: Fields,
+    reader: Reader,
 }
 
-pub fn validate_form(form: &[u8]) -> S3Result<FileName> {
-    let beginning = String::from_utf8_lossy(&form[..form.len().min(MAX_FIELD_BYTES)]);
-    let (boundary, fields) = beginning.trim_start().split_once("\r\n").unwrap_or_default();
-    let mut said = HeaderMap::new();
-    for field in fields.split(&format!("\r\n{boundary}\r\n")) {
-        let Some((headers, value)) = field.split_once("\r\n\r\n") else { break };
-        let name = match parameter(headers, "name").unwrap_or_default().to_ascii_lowercase().as_str() {
-            "file" => {
-                check_headers(&said)?;
-                let path = parameter(headers, "filename").unwrap_or_default();
-                return Ok(FileName(path.rsplit(['/', '\\']).next().unwrap_or_default().into()));
+/// The fields before the file, by their names in lower case.
+#[derive(Default)]
+pub struct Fields {
+    values: BTreeMap<String, String>,
+    file_name: String,
+}
+
+impl Form {
+    pub async fn read(content_type: &str, body: Body) -> S3Result<Form> {
+        let mut reader = Reader::new(content_type, body)?;
+        let mut fields = Fields::default();
+        while let Some(part) = reader.next_part().await? {
+            if part.name == "file" {
+                fields.set_file_name(&part.file_name)?;
+                return Ok(Form { fields, reader });
             }
-            "tagging" | "redirect" => {
-                return Err(s3_error!(
-                    NotImplemented,
-                    "use the fields x-amz-tagging and success_action_redirect"
-                ));
+            fields.add(part.name, reader.text().await?)?;
+        }
+        Err(invalid_argument("file", 0, "a form needs the field \"file\", after all the others"))
+    }
+
+    /// Returns the fields and the file. The file fails with an [`S3Error`] as soon as it exceeds `sizes`, and
+    /// ends only after the whole request has arrived.
+    pub fn into_file(self, sizes: RangeInclusive<u64>) -> (Fields, Body) {
+        let (least, most) = sizes.into_inner();
+        let frames = stream::try_unfold((self.reader, 0), move |(mut reader, size)| async move {
+            let piece = reader.piece().await?;
+            let size = size + piece.as_ref().map_or(0, |piece| piece.len() as u64);
+            match piece {
+                _ if size > most => Err(file_too_large(most).with("ProposedSize", size)),
+                Some(piece) => Ok(Some((Frame::data(piece), (reader, size)))),
+                None if size < least => {
+                    Err(s3_error!(EntityTooSmall, "the form's file has {least} bytes at least")
+                        .with("ProposedSize", size)
+                        .with("MinSizeAllowed", least))
+                }
+                None => reader.finish().await.map(|()| None),
             }
-            "acl" => HeaderName::try_from("x-amz-acl"),
-            name => HeaderName::try_from(name),
+        });
+        (self.fields, Body::http_body_unsync(StreamBody::new(frames)))
+    }
+}
+
+pub fn file_too_large(most: u64) -> S3Error {
+    s3_error!(EntityTooLarge, "the form's file has {most} bytes at most").with("MaxSizeAllowed", most)
+}
+
+fn invalid_field(name: &str, why: &str) -> S3Error {
+    s3_error!(InvalidArgument, "the field {name} {why}").with("ArgumentName", name)
+}
+
+impl Fields {
+    fn add(&mut self, name: String, value: String) -> S3Result {
+        match self.values.get_mut(&name) {
+            None => _ = self.values.insert(name, value),
+            Some(first) if name.starts_with(METADATA_PREFIX) || name.starts_with("x-ignore-") => {
+                first.extend([",", &value])
+            }
+            Some(first) if *first == value => {}
+            Some(_) => return Err(invalid_field(&name, "is there with two values")),
+        }
+        Ok(())
+    }
+
+    fn set_file_name(&mut self, path: &str) -> S3Result {
+        self.file_name = path.rsplit(['/', '\\']).next().unwrap_or_default().into();
+        let uses: usize = self.values.values().map(|value| value.matches(FILE_NAME).count()).sum();
+        if uses * self.file_name.len() > MAX_FIELD_BYTES {
+            return Err(fields_too_large());
+        }
+        self.values.values_mut().for_each(|value| *value = value.replace(FILE_NAME, &self.file_name));
+        Ok(())
+    }
+
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    fn required(&self, name: &str) -> S3Result<&str> {
+        let missing = || invalid_field(name, "is needed, before the file").with("ArgumentValue", "");
+        self.get(name).filter(|value| !value.is_empty()).ok_or_else(missing)
+    }
+
+    pub fn key(&self) -> S3Result<&str> {
+        let key = self.required("key")?;
+        check_key_length(key).map(|()| key)
+    }
+
+    /// Verifies the signature of the policy. Returns `None` if the form is not signed.
+    pub async fn authenticate(&self, gate: &Gate) -> S3Result<Option<Credentials>> {
+        let has_any = |names: [&str; 2]| names.iter().any(|name| self.get(name).is_some());
+        let is_v4 = has_any(["x-amz-credential", "x-amz-signature"]);
+        let ((id, scope), signature) = match (is_v4, has_any(["awsaccesskeyid", "signature"])) {
+            (false, false) => return Ok(None),
+            (true, true) => {
+                return Err(s3_error!(InvalidArgument, "a form has one signature, of version 4 or 2"));
+            }
+            (true, false) => (self.credential()?, self.required("x-amz-signature")?),
+            (false, true) => ((self.required("awsaccesskeyid")?, ""), self.required("signature")?),
         };
-        if let Ok(name) = name {
-            said.append(name, HeaderValue::try_from(value).unwrap_or(HeaderValue::from_static("?")));
+        let policy = self.required("policy")?;
+        let access_key = gate.key(id).await.map_err(|error| error.with("AWSAccessKeyId", id))?;
+        let secret = access_key.secret.as_str();
+        let (key, tag) = if is_v4 {
+            let first = hmac::Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes());
+            let derive =
+                |key, part: &str| hmac::Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
+            (scope.split('/').fold(first, derive), from_hex(signature))
+        } else {
+            (
+                hmac::Key::new(HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()),
+                STANDARD.decode(signature).ok(),
+            )
+        };
+        hmac::verify(&key, policy.as_bytes(), &tag.unwrap_or_default())
+            .map_err(|_| mismatch("the signature does not match the policy", id, policy, signature))?;
+        Ok(Some(Credentials { access_key: id.into(), secret_key: secret.into() }))
+    }
+
+    /// Returns the key's id and the scope of a signature of version 4.
+    fn credential(&self) -> S3Result<(&str, &str)> {
+        if self.required("x-amz-algorithm")? != ALGORITHM {
+            return Err(invalid_field("x-amz-algorithm", "can only be AWS4-HMAC-SHA256"));
+        }
+        let date = self.required("x-amz-date")?;
+        parse_amz_date(date)
+            .ok_or_else(|| invalid_field("x-amz-date", "is a time such as 20300131T235959Z"))?;
+        let (id, scope) = self.required("x-amz-credential")?.split_once('/').unwrap_or_default();
+        match scope.split('/').collect::<Vec<_>>()[..] {
+            [day, _, "s3", "aws4_request"] if date.get(..8) == Some(day) => Ok((id, scope)),
+            _ => Err(invalid_field(
+                "x-amz-credential",
+                "is ID/DAY/REGION/s3/aws4_request, with x-amz-date's day",
+            )),
         }
     }
-    Err(s3_error!(
-        MalformedPOSTRequest,
-        "a form has the field \"file\" within its first {MAX_FIELD_BYTES} bytes"
-    ))
+
+    /// Returns the headers of the PUT that does the same, and the fields of the signature.
+    pub fn headers(&self) -> S3Result<HeaderMap> {
+        let mut headers = HeaderMap::new();
+        for (field, value) in &self.values {
+            let (name, value) = match field.as_str() {
+                // A browser also sends the inputs that were left empty.
+                name if value.is_empty() && !name.starts_with(METADATA_PREFIX) => continue,
+                "acl" => ("x-amz-acl", value.clone()),
+                "tagging" => ("x-amz-tagging", tags_as_query(value)?),
+                name @ ("content-md5" | "if-match" | "if-none-match") => (name, value.clone()),
+                name if name.starts_with("x-amz-") || STANDARD_HEADERS.contains(&name) => {
+                    (name, value.clone())
+                }
+                _ => continue,
+            };
+            let invalid = || invalid_field(field, "cannot be a header with this value");
+            let name = HeaderName::try_from(name).map_err(|_| invalid())?;
+            let value = HeaderValue::try_from(value).map_err(|_| invalid())?;
+            if headers.try_insert(name, value.clone()).map_err(|_| invalid())?.is_some_and(|it| it != value) {
+                return Err(invalid_field(field, "is there with two values"));
+            }
+        }
+        check_headers(&headers, Kind::Form, true)?;
+        Ok(headers)
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn form(name: &str, value: &str) -> S3Result<FileName> {
-        let field = |rest: &str| format!("--x\r\nContent-Disposition: form-data; name={rest}\r\n");
-        let file = field("\"file\"; filename=\"C:\\ü.txt\"\r\nContent-Type: text/plain\r\n\r\nbytes");
-        validate_form((field(&format!("\"{name}\"\r\n\r\n{value}")) + &file + "--x--\r\n").as_bytes())
-    }
-
-    #[test]
-    fn a_form_asks_for_nothing_that_a_put_may_not() {
-        assert_eq!(form("acl", "private").unwrap(), FileName("ü.txt".into()));
-        assert!(form("ACL", "public-read").is_err());
-        assert!(form("x-amz-server-side-encryption", "AES256").is_err());
-        assert!(form("key", &"k".repeat(MAX_FIELD_BYTES)).is_err());
-        assert!(validate_form(b"").is_err());
-    }
+fn tags_as_query(xml: &str) -> S3Result<String> {
+    let tags = crate::xml::read::<Tagging>(xml.as_bytes())?.tag_set.into_iter();
+    let pairs =
+        tags.map(|tag| [tag.key, tag.value].map(|text| percent_encode(text.unwrap_or_default())).join("="));
+    Ok(pairs.collect::<Vec<_>>().join("&"))
 }

@@ -14,9 +14,10 @@
 use http::Method;
 use http::request::Parts;
 use s3s::host::{S3Host, VirtualHost};
-use s3s::path::{ParseS3PathError, S3Path, parse_virtual_hosted_style};
 use s3s::{S3Result, s3_error};
 
+use super::names::{is_lacking, matters_to_read};
+use crate::error::Detailed;
 use crate::text::{header, parse_query, percent_decode};
 
 /// The domains under which `bucket.domain` names a bucket. With any other host name, the bucket is the first
@@ -30,7 +31,7 @@ impl Domains {
         Domains(domains.chain(["localhost".into()]).collect())
     }
 
-    fn bucket<'a>(&self, host: &'a str) -> Option<&'a str> {
+    pub fn bucket<'a>(&self, host: &'a str) -> Option<&'a str> {
         let host = without_port(host);
         let before = |domain: &String| {
             let (before, end) = host.split_at_checked(host.len().checked_sub(domain.len())?)?;
@@ -57,6 +58,7 @@ impl S3Host for Domains {
 pub enum Kind {
     /// GetObject and HeadObject.
     Read,
+    Attributes,
     Put,
     BeginUpload,
     PutPart,
@@ -66,8 +68,11 @@ pub enum Kind {
     Transaction,
     ListVersions,
     Xml(XmlOperation),
-    /// A browser's form upload. `Form` and `Other` are routed by the library `s3s`.
+    /// Reads or deletes the setting of this name, which this server lacks.
+    Absent(&'static str),
+    /// A browser's form upload.
     Form,
+    /// An operation that `s3s` routes.
     Other,
 }
 
@@ -78,6 +83,11 @@ pub enum XmlOperation {
     PutVersioning,
     PutLifecycle,
     PutCors,
+    PutEncryption,
+    PutOwnership,
+    PutLock,
+    PutRetention,
+    PutLegalHold,
     PutBucketTagging,
     PutObjectTagging,
     /// Sets the ACL of a bucket or an object.
@@ -86,40 +96,52 @@ pub enum XmlOperation {
     CompleteUpload,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Target {
     /// The bucket's name: empty for the list of buckets, and otherwise valid.
     pub bucket: String,
     /// The object's key; empty for the bucket itself.
     pub key: String,
+    /// The query's parameters. A read has only those that can change its answer.
     pub query: Vec<(String, String)>,
+    /// True if the host names the bucket.
+    pub is_virtual_hosted: bool,
+}
+
+const MAX_KEY_BYTES: usize = 1024;
+
+pub(super) fn check_key_length(key: &str) -> S3Result {
+    if key.len() <= MAX_KEY_BYTES {
+        return Ok(());
+    }
+    let error = s3_error!(KeyTooLongError, "a key has {MAX_KEY_BYTES} bytes at most");
+    Err(error.with("Size", key.len()).with("MaxSizeAllowed", MAX_KEY_BYTES))
 }
 
 impl Target {
     pub fn parse(request: &Parts, domains: &Domains) -> S3Result<Target> {
         let not_utf8 = || s3_error!(InvalidURI, "the address is not UTF-8 once it is decoded");
         let path = percent_decode(request.uri.path()).ok_or_else(not_utf8)?;
-        let query = parse_query(request.uri.query().unwrap_or_default()).ok_or_else(not_utf8)?;
-        let bucket = header(&request.headers, "host").and_then(|host| domains.bucket(host));
-        let (bucket, key) = match parse_virtual_hosted_style(bucket, &path) {
-            Ok(S3Path::Root) => Default::default(),
-            Ok(S3Path::Bucket { bucket }) => (bucket.into(), String::new()),
-            Ok(S3Path::Object { bucket, key }) => (bucket.into(), key.into()),
-            Err(ParseS3PathError::InvalidPath) => {
-                return Err(s3_error!(InvalidURI, "a path begins with a slash"));
+        let path =
+            path.strip_prefix('/').ok_or_else(|| s3_error!(InvalidURI, "a path begins with a slash"))?;
+        let in_host = header(&request.headers, "host").and_then(|host| domains.bucket(host));
+        let (bucket, key) =
+            in_host.map(|bucket| (bucket, path)).or(path.split_once('/')).unwrap_or((path, ""));
+        if (in_host.is_some() || !path.is_empty()) && !crate::is_bucket_name(bucket) {
+            let rule = "the name of a bucket has 3 to 63 small letters, digits, dots and dashes, and begins \
+                        and ends with a letter or a digit";
+            return Err(s3_error!(InvalidBucketName, "{rule}").with("BucketName", bucket));
+        }
+        check_key_length(key)?;
+        let is_read = matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS);
+        let mut query = Vec::new();
+        for pair in request.uri.query().into_iter().flat_map(|query| query.split('&')) {
+            let name = pair.split('=').next().and_then(percent_decode);
+            if !is_read || name.is_some_and(|name| matters_to_read(&name, !key.is_empty())) {
+                query.extend(parse_query(pair).ok_or_else(not_utf8)?);
             }
-            Err(ParseS3PathError::KeyTooLong) => {
-                return Err(s3_error!(KeyTooLongError, "a key has 1024 bytes at most"));
-            }
-            Err(ParseS3PathError::InvalidBucketName) => {
-                return Err(s3_error!(
-                    InvalidBucketName,
-                    "the name of a bucket has 3 to 63 small letters, digits, dots and dashes, and begins and ends \
-                     with a letter or a digit"
-                ));
-            }
-        };
-        Ok(Target { bucket, key, query })
+        }
+        Ok(Target { bucket: bucket.into(), key: key.into(), query, is_virtual_hosted: in_host.is_some() })
     }
 
     pub fn parameter(&self, name: &str) -> Option<&str> {
@@ -128,8 +150,7 @@ impl Target {
 
     /// Returns the kind of the request. `subresource` is the parameter that selects the operation, if there
     /// is one.
-    pub(super) fn kind(&self, request: &Parts, subresource: Option<&str>) -> Kind {
-        let is_form = |text: &str| text.to_ascii_lowercase().trim_start().starts_with("multipart/form-data");
+    pub(super) fn kind(&self, request: &Parts, subresource: Option<&'static str>) -> Kind {
         let is_copy = || request.headers.contains_key("x-amz-copy-source");
         match (&request.method, self.key.is_empty(), subresource) {
             (&Method::GET | &Method::HEAD, false, None) => Kind::Read,
@@ -139,11 +160,9 @@ impl Target {
             (&Method::PUT, false, Some("uploadId")) if is_copy() => Kind::CopyPart,
             (&Method::PUT, false, Some("uploadId")) => Kind::PutPart,
             (&Method::PUT, false, Some("renameObject")) => Kind::Rename,
-            // Match a form before the other POSTs. Its signature authorizes only the upload that its policy
-            // allows, so it must never be taken for another operation.
-            (&Method::POST, ..) if header(&request.headers, "content-type").is_some_and(is_form) => {
-                Kind::Form
-            }
+            (&Method::GET, false, Some("attributes")) => Kind::Attributes,
+            (_, _, Some(setting)) if is_lacking(setting) => Kind::Absent(setting),
+            (&Method::POST, true, None) => Kind::Form,
             (&Method::POST, false, Some("uploads")) => Kind::BeginUpload,
             (&Method::POST, true, Some("transaction")) => Kind::Transaction,
             (method, ..) => self.xml_operation(method, subresource).map_or(Kind::Other, Kind::Xml),
@@ -156,6 +175,11 @@ impl Target {
             (&Method::PUT, Some("versioning")) => XmlOperation::PutVersioning,
             (&Method::PUT, Some("lifecycle")) => XmlOperation::PutLifecycle,
             (&Method::PUT, Some("cors")) => XmlOperation::PutCors,
+            (&Method::PUT, Some("encryption")) => XmlOperation::PutEncryption,
+            (&Method::PUT, Some("ownershipControls")) => XmlOperation::PutOwnership,
+            (&Method::PUT, Some("object-lock")) => XmlOperation::PutLock,
+            (&Method::PUT, Some("retention")) => XmlOperation::PutRetention,
+            (&Method::PUT, Some("legal-hold")) => XmlOperation::PutLegalHold,
             (&Method::PUT, Some("tagging")) if self.key.is_empty() => XmlOperation::PutBucketTagging,
             (&Method::PUT, Some("tagging")) => XmlOperation::PutObjectTagging,
             (&Method::PUT, Some("acl")) => XmlOperation::PutAcl,

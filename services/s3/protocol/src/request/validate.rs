@@ -5,13 +5,15 @@
 //! `x-amz-copy-source`. And it accepts a version 2 signature no matter how old the signature is.
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
-use s3s::{Body, S3Error, S3Result, s3_error};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use s3s::{S3Result, s3_error};
 
-use super::target::{Kind, Target};
-use crate::checksum::Algorithm;
-use crate::error::custom;
-use crate::text::{header, parse_http_date};
+use super::headers::{check_headers, misplaced};
+use super::names::{Subresource, is_lacking, operation};
+use super::signature::{amz_date, invalid_query};
+use super::target::{Kind, Target, XmlOperation};
+use crate::error::{Detailed, invalid_argument, with_headers};
+use crate::text::{header, parse_http_date, set_header};
 
 /// The account that S3 clients see as the owner of all buckets and objects.
 pub const OWNER: &str = "quorate";
@@ -26,32 +28,10 @@ const MAX_LIFETIME_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 const MAX_PARAMETERS: usize = 100;
 
-/// The query parameters that select an operation. Each has the HTTP methods allowed on a bucket, and then
-/// those allowed on an object.
-const SUBRESOURCES: [(&str, &str, &str); 14] = [
-    ("acl", "GET PUT", "GET PUT"),
-    ("attributes", "", "GET"),
-    ("cors", "GET PUT DELETE", ""),
-    ("delete", "POST", ""),
-    ("lifecycle", "GET PUT DELETE", ""),
-    ("location", "GET", ""),
-    ("policy", "GET PUT DELETE", ""),
-    ("renameObject", "", "PUT"),
-    ("tagging", "GET PUT DELETE", "GET PUT DELETE"),
-    ("transaction", "POST", ""),
-    ("uploadId", "", "GET PUT POST DELETE"),
-    ("uploads", "GET", "POST"),
-    ("versioning", "GET PUT", ""),
-    ("versions", "GET", ""),
-];
-
-/// The unsupported S3 subresources. A request with one of these query parameters is refused. A read ignores
-/// other unknown parameters, as in S3. A write refuses those too, with the exceptions listed in the function
-/// `subresource`.
-const UNSUPPORTED: &str = "abac accelerate analytics annotation default-storage-class encryption intelligent-tiering \
-    inventory legal-hold logging metadataAnnotationTable metadataConfiguration metadataInventoryTable \
-    metadataJournalTable metadataTable metrics notification object-lock ownershipControls policyStatus \
-    publicAccessBlock replication requestPayment restore retention select session torrent website";
+/// Subresources that a signature of version 2 does not cover. The holder of a signed PUT could otherwise add
+/// `?legal-hold` to it.
+const NEED_VERSION_4: [&str; 6] =
+    ["encryption", "legal-hold", "ownershipControls", "policyStatus", "retention", "transaction"];
 
 /// Parameters `X-Amz-NAME` that belong to a signature.
 const OF_SIGNATURE: [&str; 8] = [
@@ -68,16 +48,21 @@ const OF_SIGNATURE: [&str; 8] = [
 /// Validates a request, and returns its kind. Also copies the `x-amz-` parameters of a presigned
 /// URL into the headers.
 pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
+    check_region(&request.headers)?;
     let subresource = subresource(&request.method, target)?;
+    if operation(request, target).is_none() {
+        return Err(s3_error!(MethodNotAllowed, "there is no {} at this address", request.method));
+    }
     check_signature(&request.headers, target, subresource)?;
     check_lifetime(target)?;
+    supply_date(&mut request.headers)?;
     hoist(&mut request.headers, target)?;
     let is_write = !matches!(request.method, Method::GET | Method::HEAD);
     check_repeated(&request.headers, is_write)?;
     // Classify the request only after `hoist` has copied the query parameters into the headers:
     // `x-amz-copy-source` may have come as a parameter.
     let kind = target.kind(request, subresource);
-    check_headers(&request.headers)?;
+    check_headers(&request.headers, kind, is_write)?;
     let has = |name: &str| request.headers.contains_key(name);
     // Refuse these headers on a write that does not support them, instead of silently ignoring them.
     let takes_conditions = !target.key.is_empty()
@@ -93,13 +78,62 @@ pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
         ("x-amz-copy-source-range", kind == Kind::Copy),
     ] {
         if is_write && is_misplaced && has(name) {
-            return Err(s3_error!(NotImplemented, "this operation does not support the header {name}"));
+            return Err(misplaced(name));
         }
     }
-    if kind == Kind::Form && (subresource.is_some() || !target.key.is_empty()) {
-        return Err(s3_error!(MethodNotAllowed, "a form is posted to its bucket, without a key or a query"));
+    if request.method == Method::POST {
+        check_type(&mut request.headers, target, kind)?;
     }
     Ok(kind)
+}
+
+/// `s3s` takes every POST of the type `multipart/form-data` for a form, and would let a form's signature
+/// authorize it. An upload in parts may have that type, so it is hidden behind a leading space, which a
+/// signature of version 4 disregards.
+fn check_type(headers: &mut HeaderMap, target: &Target, kind: Kind) -> S3Result {
+    let media_type = header(headers, "content-type").unwrap_or_default();
+    match (kind, media_type.to_ascii_lowercase().starts_with("multipart/form-data")) {
+        (Kind::Form, false) => {
+            let condition = "a POST to a bucket has the type multipart/form-data";
+            Err(s3_error!(PreconditionFailed, "{condition}").with("Condition", condition))
+        }
+        (Kind::Form, true) | (_, false) => Ok(()),
+        (Kind::BeginUpload | Kind::Xml(XmlOperation::CompleteUpload), true) => {
+            if is_header_v2(headers) || target.parameter("Signature").is_some() {
+                return Err(s3_error!(InvalidRequest, "this Content-Type needs a signature of version 4"));
+            }
+            let hidden = format!(" {media_type}");
+            set_header(headers, "content-type", hidden);
+            Ok(())
+        }
+        _ => Err(s3_error!(MethodNotAllowed, "a form is posted to its bucket, without a key or a query")),
+    }
+}
+
+/// Restores the `Content-Type` that [`validate`] has hidden from `s3s`.
+pub fn restore_type(headers: &mut HeaderMap) {
+    if let Some(media_type) =
+        header(headers, "content-type").and_then(|it| it.strip_prefix(' ')).map(String::from)
+    {
+        set_header(headers, "content-type", media_type);
+    }
+}
+
+fn is_header_v2(headers: &HeaderMap) -> bool {
+    header(headers, "authorization").is_some_and(|text| text.starts_with("AWS "))
+}
+
+/// A signature of version 4 may have its time in `Date`, but `s3s` reads only `x-amz-date`. The added header
+/// need not be signed, because the time is a line of the signed text.
+fn supply_date(headers: &mut HeaderMap) -> S3Result {
+    if headers.contains_key("authorization") && !is_header_v2(headers) {
+        let date = amz_date(headers)
+            .ok_or_else(|| s3_error!(AccessDenied, "the signature needs a valid Date or x-amz-date"))?;
+        if !headers.contains_key("x-amz-date") {
+            set_header(headers, "x-amz-date", date);
+        }
+    }
+    Ok(())
 }
 
 fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str>> {
@@ -110,26 +144,30 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
     for (at, (name, _)) in target.query.iter().enumerate() {
         // Refuse a repeated parameter: AWS Signature Version 2 would cover only one of its occurrences.
         if target.query[..at].iter().any(|(earlier, _)| earlier == name) {
-            return Err(s3_error!(InvalidArgument, "the parameter {name} is there twice"));
+            return Err(
+                s3_error!(InvalidArgument, "the parameter {name} is there twice").with("ArgumentName", name)
+            );
         }
-        let Some((name, on_bucket, on_object)) = SUBRESOURCES.iter().find(|(known, ..)| known == name) else {
+        let Some(subresource) = Subresource::find(name) else {
             others.push(name.as_str());
             continue;
         };
-        let methods = if target.key.is_empty() { on_bucket } else { on_object };
-        if target.bucket.is_empty() || !methods.split(' ').any(|allowed| allowed == method) {
+        if subresource.operation(method, target).is_none() {
+            if is_lacking(name) || name == "encryption" && method == Method::PUT {
+                return Err(s3_error!(NotImplemented, "{method} with ?{name} is not supported"));
+            }
             return Err(s3_error!(MethodNotAllowed, "there is no {method} with ?{name} at this address"));
         }
-        if let Some(other) = found.replace(*name) {
+        if let Some(other) = found.replace(subresource.name) {
             return Err(s3_error!(InvalidArgument, "?{other} and ?{name} are different operations"));
         }
     }
     let is_understood = |name: &&str| match (*name, method, found) {
-        (_, &Method::GET | &Method::HEAD, _) => !UNSUPPORTED.split(' ').any(|other| other == *name),
+        (_, &Method::GET | &Method::HEAD, _) => true,
+        ("id", _, Some(setting)) => is_lacking(setting),
         ("partNumber", _, found) => found == Some("uploadId"),
-        ("versionId", &Method::DELETE, None) | ("versionId", _, Some("acl" | "tagging")) => {
-            !target.key.is_empty()
-        }
+        ("versionId", &Method::DELETE, None)
+        | ("versionId", _, Some("acl" | "legal-hold" | "retention" | "tagging")) => !target.key.is_empty(),
         ("AWSAccessKeyId" | "Expires" | "Signature" | "content-md5" | "content-type", ..) => true,
         _ => name.starts_with("x-") || name.starts_with("X-"),
     };
@@ -137,7 +175,7 @@ fn subresource(method: &Method, target: &Target) -> S3Result<Option<&'static str
         return Err(s3_error!(NotImplemented, "{method} with ?{name} is not supported"));
     }
     if method == Method::PUT && found == Some("uploadId") && target.parameter("partNumber").is_none() {
-        return Err(s3_error!(InvalidArgument, "the parameter partNumber is missing"));
+        return Err(invalid_argument("partNumber", "", "the parameter partNumber is missing"));
     }
     Ok(found)
 }
@@ -148,13 +186,18 @@ fn check_signature(headers: &HeaderMap, target: &Target, subresource: Option<&st
         (target.parameter("Signature").is_some(), target.parameter("X-Amz-Signature").is_some());
     let count = headers.get_all("authorization").iter().count();
     if count + usize::from(is_presigned_v2) + usize::from(is_presigned_v4) > 1 {
-        return Err(s3_error!(InvalidArgument, "a request has one signature, in a header or in its query"));
+        return Err(s3_error!(InvalidArgument, "a request has one signature, in a header or in its query")
+            .with("ArgumentName", "Authorization"));
     }
-    let is_header_v2 = authorization.is_some_and(|text| text.starts_with("AWS "));
-    if (is_header_v2 || is_presigned_v2) && subresource == Some("transaction") {
-        return Err(s3_error!(InvalidRequest, "a transaction needs a signature of version 4"));
+    if let Some(name) = subresource.filter(|name| NEED_VERSION_4.contains(name))
+        && (is_header_v2(headers) || is_presigned_v2)
+    {
+        return Err(s3_error!(InvalidRequest, "?{name} needs a signature of version 4"));
     }
-    if is_header_v2 {
+    if count == 0 && !is_presigned_v4 && target.parameter("X-Amz-Credential").is_some() {
+        return Err(invalid_query("the URL has X-Amz-Credential, and no X-Amz-Signature"));
+    }
+    if is_header_v2(headers) {
         let date =
             header(headers, "x-amz-date").or_else(|| header(headers, "date")).and_then(parse_http_date);
         let date =
@@ -181,7 +224,9 @@ fn check_signature(headers: &HeaderMap, target: &Target, subresource: Option<&st
     let must_be_signed = |name: &&str| name.starts_with("x-amz-") && *name != "x-amz-content-sha256";
     let mut names = headers.keys().map(HeaderName::as_str).filter(must_be_signed);
     match names.find(|name| !signed.split(';').any(|signed| signed == *name)) {
-        Some(name) => Err(s3_error!(AccessDenied, "the header {name} is not signed")),
+        Some(name) => {
+            Err(s3_error!(AccessDenied, "the header {name} is not signed").with("HeadersNotSigned", name))
+        }
         None => Ok(()),
     }
 }
@@ -191,11 +236,9 @@ fn check_lifetime(target: &Target) -> S3Result<()> {
         target.parameter("X-Amz-Expires").filter(|_| target.parameter("X-Amz-Signature").is_some());
     match lifetime.map(str::parse::<u32>) {
         None | Some(Ok(..=MAX_LIFETIME_SECONDS)) => Ok(()),
-        Some(_) => Err(custom(
-            "AuthorizationQueryParametersError",
-            StatusCode::BAD_REQUEST,
-            format!("X-Amz-Expires is a number of seconds, and at most {MAX_LIFETIME_SECONDS}"),
-        )),
+        Some(_) => Err(invalid_query(format!(
+            "X-Amz-Expires is a number of seconds, and at most {MAX_LIFETIME_SECONDS}"
+        ))),
     }
 }
 
@@ -210,7 +253,8 @@ fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
         .iter()
         .find(|(name, value)| has_one_value(name.as_str()) && headers.get(*name) != Some(value))
     {
-        Some((name, _)) => Err(s3_error!(InvalidArgument, "the header {name} is there with two values")),
+        Some((name, _)) => Err(s3_error!(InvalidArgument, "the header {name} is there with two values")
+            .with("ArgumentName", name)),
         None => Ok(()),
     }
 }
@@ -218,22 +262,24 @@ fn check_repeated(headers: &HeaderMap, is_write: bool) -> S3Result<()> {
 /// Returns S3's error for a wrong region if `s3s` would refuse the region in the signature. Quorate allows
 /// any region, but `s3s` accepts only lower-case letters, digits and dashes, and the client s3cmd first tries
 /// `US`. The error names a region, and clients then sign again for that region.
-pub fn correct_region(headers: &HeaderMap) -> Option<Response<Body>> {
-    let region = header(headers, "authorization")?.split_once("Credential=")?.1.split('/').nth(2)?;
-    if region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
-        return None;
+fn check_region(headers: &HeaderMap) -> S3Result {
+    let region =
+        header(headers, "authorization").and_then(|text| text.split_once("Credential=")?.1.split('/').nth(2));
+    if region.unwrap_or_default().bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+        return Ok(());
     }
-    let xml = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>AuthorizationHeaderMalformed</Code><Message>the \
-         name of a region has only small letters, digits and dashes</Message><Region>{REGION}</Region></Error>"
+    let error = s3_error!(
+        AuthorizationHeaderMalformed,
+        "the name of a region has only small letters, digits and dashes"
     );
-    let response = Response::builder().status(StatusCode::BAD_REQUEST).header("x-amz-bucket-region", REGION);
-    response.header("content-type", "application/xml").body(xml.into()).ok()
+    let mut answer = HeaderMap::new();
+    set_header(&mut answer, "x-amz-bucket-region", REGION);
+    Err(with_headers(error.with("Region", REGION), answer))
 }
 
 /// Copies `x-amz-` parameters from the query to the headers. The signature still covers them: AWS Signature
 /// Version 4 signs the query, and Version 2 signs the `x-amz-` headers.
-fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
+pub(super) fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
     for (name, value) in &target.query {
         let name = name.to_ascii_lowercase();
         // When an SDK presigns a URL, it does not know the body, and adds the checksum of an empty body.
@@ -250,62 +296,6 @@ fn hoist(headers: &mut HeaderMap, target: &Target) -> S3Result<()> {
         }
     }
     Ok(())
-}
-
-pub(super) fn check_headers(headers: &HeaderMap) -> S3Result<()> {
-    for (name, value) in headers {
-        let Some(rest) = name.as_str().strip_prefix("x-amz-") else { continue };
-        let value = str::from_utf8(value.as_bytes());
-        // Refuse a value that is not UTF-8: `s3s` would leave its header out when it verifies the signature.
-        let value = value.map_err(|_| s3_error!(InvalidArgument, "the header {name} is not UTF-8"))?;
-        if rest.ends_with("expected-bucket-owner") && !rest.starts_with("meta-") && value != OWNER {
-            return Err(s3_error!(AccessDenied, "the owner of every bucket is {OWNER:?}"));
-        }
-        // `s3s` would read only the leading digits of the value.
-        if ["max-parts", "part-number-marker"].contains(&rest)
-            && !value.is_empty()
-            && value.parse::<i32>().is_err()
-        {
-            return Err(s3_error!(InvalidArgument, "the header {name} is not a number"));
-        }
-        if let Some(feature) = unsupported_feature(rest, value) {
-            return Err(unsupported(name.as_str(), feature));
-        }
-    }
-    Ok(())
-}
-
-fn unsupported(name: &str, feature: &str) -> S3Error {
-    s3_error!(NotImplemented, "{name} asks for {feature}, which this server does not support")
-}
-
-/// Returns the unsupported feature that a header requests, if any. `name` is the header's name without the
-/// prefix `x-amz-`.
-fn unsupported_feature(name: &str, value: &str) -> Option<&'static str> {
-    let is_in = |family: &str| name.starts_with(family);
-    Some(match name {
-        "acl" if !["", "private", "bucket-owner-read", "bucket-owner-full-control"].contains(&value) => {
-            "an ACL (use a bucket policy)"
-        }
-        "object-ownership" if value != "BucketOwnerEnforced" => "ACLs (use a bucket policy)",
-        _ if is_in("grant-") => "an ACL (use a bucket policy)",
-        "storage-class" if !["", "STANDARD"].contains(&value) => "a storage class other than STANDARD",
-        _ if is_in("server-side-encryption") || is_in("copy-source-server-side-encryption") => "encryption",
-        "bucket-object-lock-enabled" if !value.eq_ignore_ascii_case("false") => "object lock",
-        _ if is_in("object-lock-") => "object lock",
-        "write-offset-bytes" => "appending",
-        "website-redirect-location" => "a website",
-        "mfa" => "a second factor",
-        "bucket-namespace" if value != "global" => "a namespace",
-        "checksum-algorithm" | "checksum-mode" | "checksum-type" | "rename-source-if-match" => return None,
-        _ if is_in("checksum-") && Algorithm::parse(&name["checksum-".len()..]).is_err() => {
-            "a kind of checksum"
-        }
-        _ if is_in("if-match-") || is_in("rename-source-if-") || name == "object-if-match" => {
-            "a kind of condition"
-        }
-        _ => return None,
-    })
 }
 
 #[cfg(test)]
@@ -337,7 +327,10 @@ mod tests {
             ("DELETE /web/a?versionId=null", "Other"),
             ("DELETE /web/a?annotation", "NotImplemented"),
             ("DELETE /web?somethingNew", "NotImplemented"),
-            ("GET /web?encryption", "NotImplemented"),
+            ("PUT /web?website", "NotImplemented"),
+            ("GET /web/a?website&location=a&location=%E9", "Read"),
+            ("PUT /web/a?legal-hold&Signature=1", "InvalidRequest"),
+            ("POST /web/a", "MethodNotAllowed"),
             ("PUT /web/a?partNumber=1", "NotImplemented"),
             ("PUT /web/a?versionId=null", "NotImplemented"),
             ("PUT /web/a?uploadId=1", "InvalidArgument"),
@@ -363,9 +356,9 @@ mod tests {
             ("x-amz-rename-source", "a"),
             ("if-unmodified-since", "a"),
         ] {
-            assert_eq!(outcome("PUT /web/a", &[header]), "NotImplemented", "{header:?}");
+            assert_eq!(outcome("PUT /web/a?tagging", &[header]), "NotImplemented", "{header:?}");
         }
-        assert_eq!(outcome("PUT /web/a?x-amz-acl=public-read", &[]), "NotImplemented");
+        assert_eq!(outcome("PUT /web/a?renameObject&x-amz-acl=public-read", &[]), "NotImplemented");
         assert_eq!(outcome("PUT /web/a?tagging", &[("if-match", "a")]), "NotImplemented");
         assert_eq!(outcome("PUT /web/a", &[("x-amz-acl", "private"), ("x-amz-checksum-crc32", "a")]), "Put");
     }

@@ -15,6 +15,20 @@ pub struct Element {
     pub content: Content,
 }
 
+/// Names that some SDKs give a root element, each after the right one.
+const ALIASES: [(&str, &[u8]); 4] = [
+    ("CompleteMultipartUpload", b"CompletedMultipartUpload"),
+    ("LifecycleConfiguration", b"BucketLifecycleConfiguration"),
+    ("LegalHold", b"ObjectLockLegalHold"),
+    ("Retention", b"ObjectLockRetention"),
+];
+
+impl Element {
+    pub fn is_called(&self, name: &[u8]) -> bool {
+        self.name.as_bytes() == name || ALIASES.contains(&(self.name, name))
+    }
+}
+
 #[derive(Clone, Copy)]
 pub enum Content {
     /// Text in which every character is significant.
@@ -22,6 +36,8 @@ pub enum Content {
     /// A date, a boolean or a keyword. White space around a token or an integer is ignored.
     Token,
     Integer,
+    /// Text that asks for nothing, which clients copy from a listing. It is dropped.
+    Redundant,
     Elements(&'static [Element]),
 }
 
@@ -35,6 +51,10 @@ const fn token(name: &'static str) -> Element {
 
 const fn integer(name: &'static str) -> Element {
     Element { name, most: 1, content: Content::Integer }
+}
+
+const fn redundant(name: &'static str) -> Element {
+    Element { name, most: 1, content: Content::Redundant }
 }
 
 const fn parent(name: &'static str, children: &'static [Element]) -> Element {
@@ -74,6 +94,8 @@ const PART: Element = parent(
         token("ChecksumCRC64NVME"),
         token("ChecksumSHA1"),
         token("ChecksumSHA256"),
+        redundant("Size"),
+        redundant("LastModified"),
     ],
 );
 
@@ -144,6 +166,40 @@ impl Document for dto::AccessControlPolicy {
             parent("AccessControlList", &[many(100, GRANT)]),
         ],
     );
+}
+
+impl Document for dto::OwnershipControls {
+    const ROOT: Element = parent("OwnershipControls", &[parent("Rule", &[token("ObjectOwnership")])]);
+}
+
+const DEFAULT_RETENTION: Element =
+    parent("DefaultRetention", &[token("Mode"), integer("Days"), integer("Years")]);
+
+impl Document for dto::ObjectLockConfiguration {
+    const ROOT: Element = parent(
+        "ObjectLockConfiguration",
+        &[token("ObjectLockEnabled"), parent("Rule", &[DEFAULT_RETENTION])],
+    );
+}
+
+impl Document for dto::ObjectLockRetention {
+    const ROOT: Element = parent("Retention", &[token("Mode"), token("RetainUntilDate")]);
+}
+
+impl Document for dto::ObjectLockLegalHold {
+    const ROOT: Element = parent("LegalHold", &[token("Status")]);
+}
+
+const ENCRYPTION_RULE: Element = parent(
+    "Rule",
+    &[
+        parent("ApplyServerSideEncryptionByDefault", &[token("SSEAlgorithm"), token("KMSMasterKeyID")]),
+        token("BucketKeyEnabled"),
+    ],
+);
+
+impl Document for dto::ServerSideEncryptionConfiguration {
+    const ROOT: Element = parent("ServerSideEncryptionConfiguration", &[ENCRYPTION_RULE]);
 }
 
 /// The body of CreateBucket. The S3 library `s3s` has a type for this body too, but that type lacks tags.

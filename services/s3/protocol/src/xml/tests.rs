@@ -115,9 +115,10 @@ fn a_document_is_bounded_before_it_is_built() {
 fn sample(element: &Element) -> String {
     let content = match (element.content, element.name) {
         (Content::Elements(children), _) => children.iter().map(sample).collect(),
-        (_, "Date") => "2030-01-01T00:00:00.000Z".into(),
+        (Content::Redundant, _) => return String::new(),
+        (_, "Date" | "RetainUntilDate") => "2030-01-01T00:00:00.000Z".into(),
         (_, "LastModifiedTime") => "Tue, 01 Jan 2030 00:00:00 GMT".into(),
-        (_, "Quiet" | "ExpiredObjectDeleteMarker") => "true".into(),
+        (_, "Quiet" | "BucketKeyEnabled" | "ExpiredObjectDeleteMarker") => "true".into(),
         (_, "ETag") => "\"1\"".into(),
         _ => String::from("1"),
     };
@@ -145,6 +146,11 @@ fn every_element_of_the_schema_is_read() {
     check::<dto::CORSConfiguration>();
     check::<dto::BucketLifecycleConfiguration>();
     check::<dto::AccessControlPolicy>();
+    check::<dto::OwnershipControls>();
+    check::<dto::ObjectLockConfiguration>();
+    check::<dto::ObjectLockRetention>();
+    check::<dto::ObjectLockLegalHold>();
+    check::<dto::ServerSideEncryptionConfiguration>();
     let new: NewBucket = read(sample(&NewBucket::ROOT).as_bytes()).unwrap();
     assert!(new.is_directory_bucket && new.tags.len() == 1);
 }
