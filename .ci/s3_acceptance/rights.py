@@ -113,7 +113,7 @@ def policies(it: Setting) -> None:
     policy = json.dumps({"Version": "2012-10-17", "Statement": statements})
     it.s3.put_bucket_policy(Bucket=it.bucket, Policy=policy)
     with refused("MalformedPolicy"):
-        conditional = statements[0] | {"Condition": {"Bool": {"aws:SecureTransport": "true"}}}
+        conditional = statements[0] | {"Condition": {"StringEquals": {"aws:SourceVpc": "vpc-1"}}}
         it.s3.put_bucket_policy(Bucket=it.bucket, Policy=json.dumps({"Statement": [conditional]}))
     same(it.s3.get_bucket_policy(Bucket=it.bucket)["Policy"], policy)
     same(

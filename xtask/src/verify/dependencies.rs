@@ -40,7 +40,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "storage", "tls", "volumes", "wire",
         ],
     ),
-    ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes"]),
+    ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes", "wire"]),
     ("streams", &["protocol", "commit", "kv", "group", "volumes"]),
     ("kafka", &["budget", "kv", "protocol", "streams"]),
     (
@@ -69,7 +69,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("wal", &["protocol"]),
     ("blocks", &["wal"]),
     ("budget", &[]),
-    ("s3", &["files", "budget"]),
+    ("s3-encryption", &["files"]),
+    ("s3-policy", &[]),
+    ("s3", &["files", "budget", "s3-encryption", "s3-policy"]),
     ("storage", &["protocol", "kv"]),
     ("wire", &["protocol", "kv"]),
     ("api", &["kv", "duration"]),
@@ -106,6 +108,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "redis-host",
             "resp",
             "s3",
+            "s3-encryption",
             "s3-host",
             "scripts",
             "snapshot",
@@ -182,6 +185,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("web", &["sim"]),
+    ("scenes", &["protocol", "synod", "raft", "ring", "group", "mirror"]),
     ("figures", &["protocol", "raft", "paxos", "zab", "ring", "chord"]),
     ("search", &["protocol", "raft", "paxos", "zab"]),
     ("bench", &["api", "client", "tls"]),
@@ -218,9 +222,9 @@ const PURE: [&str; 22] = [
     "mirror",
 ];
 
-/// The crate that exports functions to JavaScript. Exporting needs an attribute that counts as unsafe code,
-/// so this crate has `deny(unsafe_code)` instead of `forbid`, with an exception for the file of exports.
-const EXPORTING: &str = "web";
+/// The crates that export functions to JavaScript. Exporting needs an attribute that counts as unsafe code,
+/// so these crates have `deny(unsafe_code)` instead of `forbid`, with an exception for the file of exports.
+const EXPORTING: [&str; 2] = ["web", "scenes"];
 
 /// Libraries that pure crates may use.
 const PURE_LIBRARIES: [&str; 5] = ["bytes", "hashbrown", "libm", "sha2", "siphasher"];
@@ -236,6 +240,7 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
             "proof/sim-nodes/src/label/raft.rs",
             "proof/figures/src/core.rs",
             "proof/search/src/core/raft.rs",
+            "proof/scenes/src/raft.rs",
         ],
     ),
     (
@@ -337,7 +342,7 @@ fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -
     let Some(text) = tree.text(&library) else { return Vec::new() };
     let code = Source::new(text).code;
     let mut wanted =
-        vec![if package == EXPORTING { "#![deny(unsafe_code)]" } else { "#![forbid(unsafe_code)]" }];
+        vec![if EXPORTING.contains(&package) { "#![deny(unsafe_code)]" } else { "#![forbid(unsafe_code)]" }];
     wanted.extend(PURE.contains(&package).then_some("#![no_std]"));
     wanted
         .into_iter()

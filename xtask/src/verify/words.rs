@@ -19,10 +19,17 @@ const OURS: &[&str] = &[
 ];
 
 /// Hosts that may be linked to.
-// The last three occur in identifiers of formats: the SVG namespace, Debian's copyright format, and the
-// namespace of S3's XML.
-const HOSTS: [&str; 6] =
-    ["github.com", "docs.rs", "www.apache.org", "www.w3.org", "www.debian.org", "s3.amazonaws.com"];
+// The last four occur in identifiers of formats: the SVG namespace, Debian's copyright format, the
+// namespace of S3's XML, and the groups in its ACLs.
+const HOSTS: [&str; 7] = [
+    "github.com",
+    "docs.rs",
+    "www.apache.org",
+    "www.w3.org",
+    "www.debian.org",
+    "s3.amazonaws.com",
+    "acs.amazonaws.com",
+];
 
 /// Suffixes of host names that are always allowed: those reserved for examples (RFC 2606), and the suffix of
 /// members' host names in Kubernetes.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-const LIFETIME: Duration = Duration::from_secs(1);
+pub const LIFETIME: Duration = Duration::from_secs(1);
 
 const MAX_ENTRIES: usize = 4096;
 

@@ -9,6 +9,8 @@ use std::time::SystemTime;
 
 use quorate_files::{Attributes, Condition, Content, Delete, Error, List, MAX_PAGE, ObjectStore};
 use quorate_files::{NewObject, Operation};
+pub use quorate_s3_policy::action::Access;
+use quorate_s3_policy::{MAX_ID_BYTES, is_valid_id};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 
@@ -39,15 +41,6 @@ pub struct Grant {
     pub access: Access,
 }
 
-/// A level of access. Each level includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Access {
-    Read,
-    Write,
-    /// Also allows creating, deleting and configuring buckets.
-    Admin,
-}
-
 /// The error of an operation on access keys. Nothing has changed, except perhaps after
 /// [`Error::OutcomeUnknown`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,13 +65,11 @@ impl std::fmt::Debug for AccessKey {
     }
 }
 
-impl Access {
-    fn name(self) -> &'static str {
-        match self {
-            Access::Read => "read",
-            Access::Write => "write",
-            Access::Admin => "admin",
-        }
+fn access_name(access: Access) -> &'static str {
+    match access {
+        Access::Read => "read",
+        Access::Write => "write",
+        Access::Admin => "admin",
     }
 }
 
@@ -99,11 +90,6 @@ impl Grant {
     }
 }
 
-pub fn is_valid_id(id: &str) -> bool {
-    (1..=MAX_TEXT_BYTES).contains(&id.len())
-        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-}
-
 impl AccessKey {
     /// Returns the highest access that any of the key's grants gives to a bucket.
     pub(crate) fn access(&self, bucket: &str) -> Option<Access> {
@@ -113,7 +99,7 @@ impl AccessKey {
     fn validate(&self) -> Result<(), String> {
         if !is_valid_id(&self.id) {
             return Err(format!(
-                "an id has 1 to {MAX_TEXT_BYTES} letters, digits, dots, dashes and underscores"
+                "an id has 1 to {MAX_ID_BYTES} letters, digits, dots, dashes and underscores"
             ));
         }
         if !(MIN_SECRET_BYTES..=MAX_TEXT_BYTES).contains(&self.secret.len())
@@ -138,7 +124,7 @@ impl AccessKey {
     }
 
     fn encode(&self) -> String {
-        let grant = |grant: &Grant| json!({"bucket": grant.bucket, "access": grant.access.name()});
+        let grant = |grant: &Grant| json!({"bucket": grant.bucket, "access": access_name(grant.access)});
         let grants: Vec<Value> = self.grants.iter().map(grant).collect();
         json!({"secret": self.secret, "name": self.name, "created_ms": self.created_ms, "grants": grants})
             .to_string()
@@ -147,7 +133,7 @@ impl AccessKey {
     fn decode(id: &str, bytes: &[u8]) -> Option<AccessKey> {
         let record: Value = serde_json::from_slice(bytes).ok()?;
         let grant = |grant: &Value| {
-            let is_named = |access: &Access| grant["access"] == access.name();
+            let is_named = |access: &Access| grant["access"] == access_name(*access);
             let access = [Access::Read, Access::Write, Access::Admin].into_iter().find(is_named)?;
             Some(Grant { bucket: grant["bucket"].as_str()?.into(), access })
         };

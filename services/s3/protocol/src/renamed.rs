@@ -1,9 +1,10 @@
 //! Adapts the settings of a bucket that is restored under another name.
 
 use bytes::Bytes;
+use quorate_s3_policy::Policy;
+use serde_json::Value;
 
 use crate::access::POLICY;
-use crate::policy::Policy;
 
 /// Adapts one of a bucket's configuration documents when the bucket is renamed from `old` to `new`. `name`
 /// says which document `text` is. Only the bucket policy changes: it contains the bucket's name, so an
@@ -20,8 +21,31 @@ pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Byt
     for end in ['"', '*', '/', '\\'] {
         text = text.replace(&format!("\"arn:aws:s3:::{old}{end}"), &format!("\"arn:aws:s3:::{new}{end}"));
     }
+    let mut policy: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    if rename_sources(&mut policy, false, old, new) {
+        text = policy.to_string();
+    }
     Policy::parse(new, text.as_bytes())?;
     Ok(text.into())
+}
+
+/// Renames the bucket in the conditions on the source of a copy. Returns true if there was any.
+fn rename_sources(value: &mut Value, is_source: bool, old: &str, new: &str) -> bool {
+    match value {
+        Value::Object(fields) => fields.iter_mut().fold(false, |is_changed, (name, value)| {
+            is_changed | rename_sources(value, name.eq_ignore_ascii_case("s3:x-amz-copy-source"), old, new)
+        }),
+        Value::Array(values) => values
+            .iter_mut()
+            .fold(false, |is_changed, value| is_changed | rename_sources(value, is_source, old, new)),
+        Value::String(source)
+            if is_source && source.trim_start_matches('/').split('/').next() == Some(old) =>
+        {
+            *source = source.replacen(old, new, 1);
+            true
+        }
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -43,5 +67,16 @@ mod tests {
         assert_eq!(renamed("web/web/*"), Ok(policy("old-web/web/*")));
         assert!(renamed("we?/*").is_err());
         assert_eq!(document_for("cors", policy("web"), "web", "old-web"), Ok(policy("web")));
+    }
+
+    #[test]
+    fn so_does_the_source_of_a_copy() {
+        let policy = |source: &str| {
+            let keys = json!({"s3:x-amz-copy-source": [source, "website/*"], "s3:prefix": "web/*"});
+            let mut policy: Value = serde_json::from_slice(&policy("*")).unwrap();
+            policy["Statement"][0]["Condition"] = json!({"StringLike": keys});
+            Bytes::from(policy.to_string())
+        };
+        assert_eq!(document_for(POLICY, policy("/web/web/*"), "web", "old"), Ok(policy("/old/web/*")));
     }
 }

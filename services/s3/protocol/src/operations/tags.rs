@@ -1,12 +1,13 @@
 //! Tags of buckets and of objects.
 
-use quorate_files::Error;
+use quorate_files::{Condition, Operation};
 use s3s::dto::*;
-use s3s::{S3Result, s3_error};
+use s3s::{S3ErrorCode, S3Result, s3_error};
 
 use super::Call;
-use crate::access::TAGS;
-use crate::action::{Action, Resource};
+use super::checked::Checked;
+use crate::access::{TAGS, at_delete_marker};
+use crate::action::Action;
 use crate::attributes::{MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, Pairs, from_tag_set, to_tag_set};
 use crate::error::OrS3;
 use crate::request::Target;
@@ -71,20 +72,26 @@ impl Call<'_> {
         version: Option<&str>,
         tags: Pairs,
     ) -> S3Result<Option<String>> {
-        let (rights, version) = (self.gate.rights(self.caller(), bucket).await?, parse_version(version)?);
-        let guard = rights.check_version(action, &key, version).await?;
+        let rights = self.gate.rights(self.caller(), bucket).await?.tagging(&tags);
+        let version = parse_version(version)?;
         // Putting an empty set of tags deletes the tags, so a policy that denies deleting tags also applies.
-        if tags.is_empty() && action == Action::PutObjectTagging {
-            for action in
-                [Action::DeleteObjectTagging, Action::DeleteObjectTagging.of_version(version.is_some())]
-            {
-                rights.check_not_denied(action, Resource::Object(&key))?;
-            }
+        let alias =
+            (tags.is_empty() && action == Action::PutObjectTagging).then_some(Action::DeleteObjectTagging);
+        let (mut bucket, checks) = rights.check_change_as(action, alias, &key, version).await?;
+        // Below level 6, a change of tags cannot be combined with checks.
+        let changed = if checks.is_empty() || bucket.level() < 6 {
+            bucket.set_tags((key.clone(), version), tags, Condition::Always).await.or_s3()
+        } else {
+            let operation = Operation::SetTags { key: key.clone(), version, tags };
+            Checked { checks, operation }.execute(&mut bucket, false).await
+        };
+        if version.is_some()
+            && changed.as_ref().is_err_and(|error| *error.code() == S3ErrorCode::NoSuchKey)
+            && let Ok(marker) = bucket.object(&key, version).await
+            && marker.summary.is_delete_marker
+        {
+            return Err(at_delete_marker(&marker.summary, true));
         }
-        let mut bucket = rights.open(action.of_version(version.is_some()), Resource::Object(&key)).await?;
-        match bucket.set_tags((key, version), tags, guard).await {
-            Err(Error::PreconditionFailed) => Err(s3_error!(SlowDown, "the object has changed: try again")),
-            changed => Ok(changed.or_s3()?.version.map(version_text)),
-        }
+        Ok(changed?.version.map(version_text))
     }
 }

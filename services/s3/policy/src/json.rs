@@ -1,13 +1,37 @@
-//! Refuses JSON in which an object has duplicate keys. `serde_json` would keep the last value and drop the
-//! others.
+//! Reads JSON strictly: no field is unknown, and no name is there twice.
 
 use std::collections::HashSet;
 use std::fmt;
 
 use serde_core::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
 
-/// Fails if a JSON object has duplicate keys. No document is built in memory: only the keys of the objects
-/// that are still being parsed are kept.
+pub fn fields<'a>(value: &'a Value, what: &str, known: &[&str]) -> Result<&'a Map<String, Value>, String> {
+    let fields = value.as_object().ok_or_else(|| format!("{what} is a JSON object"))?;
+    match fields.keys().find(|name| !known.contains(&name.as_str())) {
+        Some(name) => Err(format!("{name} cannot be enforced: {what} has only {}", known.join(", "))),
+        None => Ok(fields),
+    }
+}
+
+pub fn one_or_more<'a>(fields: &'a Map<String, Value>, name: &str) -> Result<&'a [Value], String> {
+    match fields.get(name) {
+        Some(Value::Array(values)) if values.is_empty() => Err(format!("{name} is empty")),
+        Some(Value::Array(values)) => Ok(values),
+        Some(value) => Ok(std::slice::from_ref(value)),
+        None => Err(format!("{name} is missing")),
+    }
+}
+
+pub fn strings<'a>(fields: &'a Map<String, Value>, name: &str) -> Result<Vec<&'a str>, String> {
+    let strings: Option<_> = one_or_more(fields, name)?.iter().map(Value::as_str).collect();
+    strings.ok_or_else(|| format!("{name} is a string or a list of strings"))
+}
+
+/// Looks for duplicate keys, of which `serde_json` would keep only the last. No document is built in memory.
+///
+/// # Errors
+/// Fails if the text is not JSON, or if an object has duplicate keys.
 pub fn check_unique_names(text: &[u8]) -> Result<(), serde_json::Error> {
     serde_json::from_slice(text).map(|Unique| ())
 }

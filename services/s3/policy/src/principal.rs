@@ -1,0 +1,59 @@
+//! Whom a statement is about. An access key is a user, and its id is the user's name. The label that a key
+//! has for people plays no part, since several keys may have the same.
+
+use serde_json::{Map, Value};
+
+use crate::json::{fields, strings};
+
+/// The only account, which has all keys and buckets.
+pub const ACCOUNT: &str = "quorate";
+
+pub const MAX_ID_BYTES: usize = 128;
+
+/// Returns true if an access key can have this id.
+pub fn is_valid_id(id: &str) -> bool {
+    (1..=MAX_ID_BYTES).contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// Returns what follows the account in one of IAM's ARNs. Whichever account it names stands for ours.
+pub fn after_account(arn: &str) -> Option<&str> {
+    Some(arn.strip_prefix("arn:aws:iam::")?.split_once(':')?.1)
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Principal {
+    Everybody,
+    /// The account's root. As in IAM, a denial holds for all its keys, and an allowance leaves it to the
+    /// keys' own grants.
+    Account,
+    Key {
+        id: String,
+        is_arn: bool,
+    },
+}
+
+impl Principal {
+    pub fn parse_all(statement: &Map<String, Value>, field: &str) -> Result<Vec<Principal>, String> {
+        let names = match statement.get(field) {
+            Some(kinds @ Value::Object(_)) => strings(fields(kinds, "a Principal", &["AWS"])?, "AWS")?,
+            _ => strings(statement, field)?,
+        };
+        let wrong = |name| {
+            format!(
+                "the {field} {name:?} is not \"*\", the id of an access key, or arn:aws:iam::{ACCOUNT}:user/ID"
+            )
+        };
+        names.into_iter().map(|name| Principal::parse(name).ok_or_else(|| wrong(name))).collect()
+    }
+
+    fn parse(name: &str) -> Option<Principal> {
+        let key = |id: &str, is_arn| is_valid_id(id).then(|| Principal::Key { id: id.into(), is_arn });
+        match after_account(name) {
+            Some("root") => Some(Principal::Account),
+            Some(user) => key(user.strip_prefix("user/")?, true),
+            None if name == "*" => Some(Principal::Everybody),
+            None => key(name, false),
+        }
+    }
+}

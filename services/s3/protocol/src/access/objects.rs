@@ -1,0 +1,305 @@
+//! Decisions that depend on what the bucket holds: on an object's tags, its ACL, or its place among the
+//! versions. A read is decided on the very record that is served. A change gets checks for its command, which
+//! fail if the basis of the decision has changed.
+
+use http::HeaderMap;
+use quorate_files::{
+    Attributes, Bucket, Condition, Error, Object, Operation, Summary, VersionId, Versioning,
+};
+use quorate_s3_policy::{Fact, Key};
+use s3s::{S3Error, S3Result, s3_error};
+
+use super::Rights;
+use super::acl::Acl;
+use crate::action::{Action, Resource};
+use crate::error::{Detailed, OrS3, from_files, with_headers};
+use crate::text::{http_date, parse_version, set_header, timestamp, version_text};
+
+/// The object version that was found by a read. It is never a delete marker.
+pub struct Found {
+    pub bucket: Bucket,
+    pub object: Object,
+    /// The version id for the answer. For the null version, it is set only if the request named that version.
+    pub version_id: Option<String>,
+    /// The error to return for a read of the object's tags. It is set if the object has tags and the caller
+    /// may not read them.
+    pub tags_refusal: Option<S3Error>,
+}
+
+/// The permission for a rename.
+pub struct Move {
+    pub bucket: Bucket,
+    /// The operations that the rename's command must include.
+    pub checks: Vec<Operation>,
+    /// The source, if the permission rests on its record.
+    pub source: Option<Summary>,
+}
+
+pub fn at_delete_marker(marker: &Summary, is_named: bool) -> S3Error {
+    let mut headers = HeaderMap::new();
+    set_header(&mut headers, "x-amz-delete-marker", "true");
+    set_header(&mut headers, "x-amz-version-id", version_text(marker.version()));
+    if !is_named {
+        return with_headers(from_files(Error::NoSuchKey), headers);
+    }
+    set_header(&mut headers, "allow", "DELETE");
+    set_header(&mut headers, "last-modified", http_date(&timestamp(marker.modified_ms)));
+    let error = with_headers(s3_error!(MethodNotAllowed, "this version is a delete marker"), headers);
+    error.with("ResourceType", "DeleteMarker")
+}
+
+impl Rights<'_> {
+    /// Checks a read of an object, and fetches its record.
+    pub async fn find(&self, action: Action, key: &str, version: Option<&str>) -> S3Result<Found> {
+        let version = parse_version(version)?;
+        let on = Resource::Object(key);
+        // A caller who may read an object may read its attributes, unless that is denied.
+        let needed = if action == Action::GetObjectAttributes { Action::GetObject } else { action };
+        let rights = self.naming(version);
+        let (bucket, object) = rights.fetch(needed, key, version).await?;
+        let rights = rights.on_record(&object);
+        rights.check_version(needed, key, version).await?;
+        if action != needed {
+            rights.check_side_effect(action.of_version(version.is_some()), on)?;
+            rights.check_current(action, key, version).await?;
+        }
+        let tags_refusal = match object.attributes.tags.is_empty() {
+            true => None,
+            false => rights.check_version(Action::GetObjectTagging, key, version).await.err(),
+        };
+        let is_named = version.is_some() || !object.summary.is_null;
+        Ok(Found {
+            tags_refusal,
+            version_id: is_named.then(|| version_text(object.summary.version())),
+            bucket,
+            object,
+        })
+    }
+
+    /// Fetches the record for an exact check, after a preliminary one.
+    async fn fetch(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<(Bucket, Object)> {
+        let named = action.of_version(version.is_some());
+        let mut bucket = self.open_if_may(named, Resource::Object(key)).await?;
+        let error = match bucket.object(key, version).await {
+            Ok(object) if object.summary.is_delete_marker => {
+                at_delete_marker(&object.summary, version.is_some())
+            }
+            Ok(object) => return Ok((bucket, object)),
+            Err(error @ (Error::NoSuchKey | Error::NoSuchVersion)) => from_files(error),
+            Err(error) => return Err(from_files(error)),
+        };
+        self.preliminary().check_current(action, key, version).await?;
+        // As in S3, only a caller who may list a key learns that it does not exist. Others get the same words
+        // as for an object that they may not read.
+        let listing = self.with(|facts| {
+            facts.set(Key::Prefix, Fact::one(key));
+            facts.set(Key::Delimiter, Fact::CheckedElsewhere);
+            facts.set(Key::MaxKeys, Fact::CheckedElsewhere);
+        });
+        match listing.can(Action::ListBucket, Resource::Bucket) {
+            true => Err(error),
+            false => Err(self.refusal(named, Resource::Object(key))),
+        }
+    }
+
+    /// Checks a change of an object's tags, ACL or lock. Returns the checks that its command must include.
+    pub async fn check_change(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<(Bucket, Vec<Operation>)> {
+        self.check_change_as(action, None, key, version).await
+    }
+
+    /// Like `check_change`, for a change that also has the effect of `alias`.
+    pub async fn check_change_as(
+        &self,
+        action: Action,
+        alias: Option<Action>,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<(Bucket, Vec<Operation>)> {
+        let on = Resource::Object(key);
+        let named = action.of_version(version.is_some());
+        let check_alias = |rights: &Rights| {
+            let mut names = alias.into_iter().flat_map(|it| [it, it.of_version(version.is_some())]);
+            names.try_for_each(|name| rights.check_not_denied(name, on))
+        };
+        let mut rights = self.naming(version);
+        let mut checks = Vec::new();
+        let is_certain =
+            rights.can(named, on) && rights.check_not_denied(action, on).and(check_alias(&rights)).is_ok();
+        if !is_certain && rights.facts.is_some() {
+            let (bucket, object) = rights.fetch(action, key, version).await?;
+            checks.push(bucket.check_attributes(key, version, &object));
+            rights = rights.on_record(&object);
+        }
+        let condition = rights.check_version(action, key, version).await?;
+        check_alias(&rights)?;
+        checks.extend(
+            (condition != Condition::Always).then(|| Operation::Check { key: key.into(), condition }),
+        );
+        Ok((rights.open(named, on).await?, checks))
+    }
+
+    /// Checks an action on an object or on one of its versions. Returns a condition that the command must
+    /// include. If the caller may act only on noncurrent versions, the condition requires that the version is
+    /// still noncurrent when the command is applied.
+    pub async fn check_version(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<Condition> {
+        self.check(action.of_version(version.is_some()), Resource::Object(key))?;
+        self.check_current(action, key, version).await
+    }
+
+    /// Checks that a version's id is not used to get around a denial of the action on the current object.
+    async fn check_current(
+        &self,
+        action: Action,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> S3Result<Condition> {
+        let on = Resource::Object(key);
+        let Some(version) = version else { return Ok(Condition::Always) };
+        match (self.check_not_denied(action, on), version) {
+            (Ok(()), _) => Ok(Condition::Always),
+            (Err(denial), VersionId::Null) => Err(denial),
+            // This rarely needed future is boxed, so that it does not enlarge the future of every read.
+            (Err(denial), VersionId::Number(number)) => {
+                Box::pin(self.while_noncurrent(key, number)).await?.ok_or(denial)
+            }
+        }
+    }
+
+    /// Returns the condition under which an object version stays noncurrent, or `None` if it is current or
+    /// has not been written yet.
+    async fn while_noncurrent(&self, key: &str, number: u64) -> S3Result<Option<Condition>> {
+        let latest = match self.gate.files.bucket(self.bucket).await.or_s3()?.object(key, None).await {
+            Err(Error::NoSuchKey) => return Ok(None),
+            latest => latest.or_s3()?.summary,
+        };
+        Ok(match latest.is_delete_marker {
+            true => (number <= latest.sequence).then_some(Condition::Absent),
+            false => (number < latest.sequence).then_some(Condition::Sequence(latest.sequence)),
+        })
+    }
+
+    /// Checks the permission for a delete that names no version. Unless versioning is enabled, such a delete
+    /// removes the null version permanently. If the policy denies permanent removal, the delete is allowed
+    /// only while versioning is enabled. This method then returns an operation for the command to include,
+    /// which checks that versioning is still enabled.
+    pub async fn check_delete(&self, on: Resource<'_>) -> S3Result<Option<Operation>> {
+        self.check(Action::DeleteObject, on)?;
+        let for_good = self.naming(Some(VersionId::Null)).check_not_denied(Action::DeleteObjectVersion, on);
+        let Err(denial) = for_good else { return Ok(None) };
+        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
+        if self.versioning.get().is_none() {
+            let info = bucket.info().await.or_s3()?;
+            self.versioning.get_or_init(|| info.versioning);
+        }
+        if self.versioning.get() == Some(&Versioning::Enabled) {
+            Ok(bucket.check_versioning())
+        } else {
+            Err(denial)
+        }
+    }
+
+    /// Checks a rename, which reads and deletes its source and writes its destination. If the answer depends
+    /// on the source's attributes, only a single object can be renamed.
+    pub async fn check_rename(
+        &self,
+        old: Resource<'_>,
+        new: Resource<'_>,
+        condition: &Condition,
+    ) -> S3Result<Move> {
+        let mut bucket = self.open_if_may(Action::GetObject, old).await?;
+        let mut checks = Vec::from_iter(self.check_delete(old).await?);
+        self.preliminary().check(Action::PutObject, new)?;
+        let Err(denial) = self.check_move(old, new, condition, None) else {
+            return Ok(Move { bucket, checks, source: None });
+        };
+        let Resource::Object(from) = old else { return Err(denial) };
+        let object = match bucket.object(from, None).await {
+            Err(Error::NoSuchKey) => return Err(denial),
+            object => object.or_s3()?,
+        };
+        self.on_record(&object).check_move(old, new, condition, Some(&object.attributes))?;
+        checks.push(bucket.check_attributes(from, None, &object));
+        Ok(Move { bucket, checks, source: Some(object.summary) })
+    }
+
+    /// Checks the read and the write of a rename, for an object with these attributes or for any.
+    fn check_move(
+        &self,
+        old: Resource,
+        new: Resource,
+        condition: &Condition,
+        moved: Option<&Attributes>,
+    ) -> S3Result {
+        self.check(Action::GetObject, old)?;
+        let writing = self.with(|facts| {
+            facts.set_write(Some(condition), None);
+            facts.set(Key::MetadataDirective, Fact::one("COPY"));
+            match old {
+                Resource::Object(from) => {
+                    facts.set(Key::CopySource, Fact::one([self.bucket, from].join("/")))
+                }
+                _ => facts.set(Key::CopySource, Fact::Unknown),
+            }
+            match moved {
+                Some(attributes) => facts.set_inherited(attributes),
+                None => facts.set_inherited_unknown(),
+            }
+        });
+        writing.check(Action::PutObject, new)?;
+        if moved.is_none_or(|it| !it.tags.is_empty()) {
+            self.check_side_effect(Action::GetObjectTagging, old)?;
+            writing.check_side_effect(Action::PutObjectTagging, new)?;
+        }
+        if self.rules.acls.are_enabled() && moved.is_none_or(|it| Acl::of_object(it).is_public()) {
+            writing.setting_acl(Acl::PublicRead).check(Action::PutObjectAcl, new)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the bucket, so that the upload can be fetched for [`check_upload`](Self::check_upload).
+    pub async fn open_upload(&self, key: &str) -> S3Result<Bucket> {
+        self.open_if_may(Action::PutObject, Resource::Object(key)).await
+    }
+
+    /// Checks a part of a multipart upload, or with a `condition` its completion. These requests lack
+    /// the headers that began the upload, so they are judged by its attributes. What those do not show
+    /// exactly was checked at the beginning.
+    pub fn check_upload(
+        &self,
+        key: &str,
+        upload: &Attributes,
+        condition: Option<&Condition>,
+        source: Option<(&str, &str)>,
+    ) -> S3Result {
+        let rights = self.with(|facts| {
+            facts.set_write(condition, source);
+            facts.set(Key::Acl, Fact::CheckedElsewhere);
+            facts.set(Key::GrantRead, Fact::CheckedElsewhere);
+            facts.set(Key::GrantFullControl, Fact::CheckedElsewhere);
+            facts.set_inherited(upload);
+            facts.set(Key::StorageClass, Fact::CheckedElsewhere);
+            facts.set(Key::LegalHold, Fact::optional(upload.system(quorate_files::system::LEGAL_HOLD)));
+            if let Some(retention) = upload.retention() {
+                facts.set(Key::LockMode, Fact::one(retention.mode.name()));
+                facts.set(Key::RetainUntil, Fact::CheckedElsewhere);
+                facts.set(Key::RetentionDays, Fact::CheckedElsewhere);
+            }
+        });
+        rights.check(Action::PutObject, Resource::Object(key))
+    }
+}
