@@ -1,9 +1,8 @@
-// Loads the simulator and connects the controls with the page.
+// Connects the controls with the page.
 
 import { keyOf } from "./acts.js";
 import { button, find, input } from "./dom.js";
-import { load } from "./engine.js";
-import { DEFAULTS, first, format, parse, worldOf } from "./link.js";
+import { first, format, worldOf } from "./link.js";
 import { Page } from "./page.js";
 import { Preferences } from "./preferences.js";
 
@@ -78,15 +77,10 @@ function connectActs(page) {
 /** @param {Page} page */
 function connectShow(page) {
   const gallery = find("#gallery", HTMLDialogElement);
-  on(find("#protocols", HTMLElement), "click", ({ target }) => {
-    const show = target instanceof HTMLElement ? target.dataset.show : undefined;
-    if (show === "gallery") gallery.showModal();
-    else if (show === "tour") page.open({ ...DEFAULTS, tour: 1 });
-    else if (show) page.open(other(page, /** @type {ProtocolName | "all"} */ (show)));
-  });
+  on(find("#protocol", HTMLSelectElement), "change", () => page.open(other(page, /** @type {ProtocolName | "all"} */ (choice("protocol")))));
   on(button("close"), "click", () => gallery.close());
-  on(button("next"), "click", () => page.next());
-  on(button("back"), "click", () => page.back());
+  on(button("next"), "click", () => page.turn(1));
+  on(button("back"), "click", () => page.turn(-1));
   on(button("again"), "click", () => page.tell(page.lesson.turn));
   on(button("another"), "click", () => page.open({ ...own(page), seed: Math.floor(Math.random() * 10_000) }));
   on(input("seed"), "change", () => page.open({ ...own(page), seed: Math.max(0, input("seed").valueAsNumber || 0) }));
@@ -132,15 +126,18 @@ function other(page, protocol) {
 
 async function start() {
   try {
-    const page = new Page(await load("lab.wasm"));
+    const page = new Page();
+    for (const event of ["pointerdown", "keydown"]) addEventListener(event, () => page.simulator.load(), { once: true });
     connectTime(page);
     connectActs(page);
     connectShow(page);
     on(button("language"), "click", () => { page.preferences.switchLanguage(); page.label(); });
     on(button("theme"), "click", () => { page.preferences.switchTheme(); page.label(); });
     addEventListener("resize", () => page.resize());
-    addEventListener("hashchange", () => page.open(parse(location.hash)));
-    page.open(page.show);
+    matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => page.resize());
+    addEventListener("hashchange", () => page.follow());
+    page.label();
+    await page.follow();
     page.frame(performance.now());
   } catch (error) {
     find("#now", HTMLElement).textContent = `${new Preferences().words.failed} ${error}`;

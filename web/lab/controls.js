@@ -1,8 +1,8 @@
 // The controls below the worlds: time, acts by hand, and the settings of a run.
 
 import { button, find, input, make } from "./dom.js";
-import { WEATHER } from "./settings.js";
-import { tell } from "./text/words.js";
+import { PROTOCOLS, WEATHER } from "./settings.js";
+import { nameOf, tell } from "./text/words.js";
 import { Timeline } from "./views/timeline.js";
 
 /** @import { Show } from "./link.js" */
@@ -36,10 +36,13 @@ export class Controls {
    * @param {Words} words
    */
   label(show, player, words) {
-    const { world = "consensus", nodes = [] } = player.runs[0]?.history ?? {};
+    const { world = "consensus", nodes = [], protocol = "" } = player.runs[0]?.history ?? {};
     const isOwn = show.flags === undefined && !show.story && !show.tour;
     for (const name of /** @type {const} */ (["nodes", "weather"])) find(`#${name}`, HTMLSelectElement).disabled = !isOwn;
     input("seed").disabled = button("another").disabled = !isOwn;
+    const protocols = find("#protocol", HTMLSelectElement);
+    protocols.replaceChildren(...[...Object.keys(PROTOCOLS), "all"].map((name) => new Option(nameOf(words, name), name)));
+    protocols.value = isOwn ? show.protocol : protocol;
     // A ring has no clients but the visitor.
     const possible = Object.keys(WEATHER).filter((name) => world !== "ring" || name !== "busy");
     const weathers = possible.map((name) => new Option(words.weathers[/** @type {keyof Words["weathers"]} */ (name)], name));
@@ -101,7 +104,7 @@ export class Controls {
     button("pause").setAttribute("aria-pressed", String(!player.isPlaying));
     input("speed").value = String(speed);
     find(".speed output", HTMLElement).textContent = speed ? `1/${Math.round(2 ** -speed)}` : words.real;
-    find("#now", HTMLElement).textContent = notice || latest(player, words);
+    find("#now", HTMLElement).textContent = notice || `${latest(player, words)} ${player.isResting ? words.resting : ""}`;
     this.timeline.draw(run, horizon);
   }
 }

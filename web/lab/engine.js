@@ -74,12 +74,21 @@ const decoder = new TextDecoder();
 /**
  * Loads the module. The result makes worlds.
  * @param {string | URL} url
+ * @param {(bytes: number) => void} [onProgress] hears how much has arrived, after decompression
  * @returns {Promise<() => World>}
  */
-export async function load(url) {
+export async function load(url, onProgress) {
   const response = await fetch(url);
   if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
-  const module = await WebAssembly.compile(await response.arrayBuffer());
+  let bytes = 0;
+  const counted = response.body?.pipeThrough(new TransformStream({
+    transform(chunk, output) {
+      bytes += chunk.length;
+      onProgress?.(bytes);
+      output.enqueue(chunk);
+    },
+  }));
+  const module = await WebAssembly.compile(await new Response(counted).arrayBuffer());
   return () => new World(module);
 }
 

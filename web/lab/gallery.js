@@ -2,7 +2,8 @@
 
 import { find, make } from "./dom.js";
 import { PROTOCOLS } from "./settings.js";
-import { STORIES } from "./stories/index.js";
+import { STORIES, TEXTS } from "./stories/index.js";
+import { nameOf } from "./text/words.js";
 
 /** @import { Words } from "./text/words.js" */
 
@@ -11,12 +12,13 @@ import { STORIES } from "./stories/index.js";
  * @param {(story: string) => void} pick
  */
 export function drawGallery(words, pick) {
-  const shelves = Object.entries(PROTOCOLS).map(([protocol, { name }]) => {
+  const texts = TEXTS[words.code];
+  const shelves = Object.keys(PROTOCOLS).map((protocol) => {
     const shelf = make("section", "", "shelf");
     const stories = STORIES.filter((story) => story.settings.protocol === protocol);
-    shelf.append(make("h3", name), ...stories.map(({ id }) => {
+    shelf.append(make("h3", nameOf(words, protocol)), ...stories.map(({ id }) => {
       const item = make("button");
-      item.append(make("strong", words.stories[id]?.title), make("small", words.stories[id]?.mistake));
+      item.append(make("strong", texts[id]?.title), make("small", texts[id]?.mistake));
       item.addEventListener("click", () => pick(id));
       return item;
     }));

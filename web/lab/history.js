@@ -45,7 +45,7 @@ import { lastAt } from "./time.js";
 
 /**
  * An event that can be told. Equal messages that a node sends at one moment are one event, with all receivers.
- * @typedef {TraceEvent & { name?: string, all?: number[], world?: WorldKind }} Told
+ * @typedef {TraceEvent & { name?: string, all?: number[], answer?: string, world?: WorldKind }} Told
  */
 
 /** @typedef {{ t: number, node: number, round: number, hue: number | undefined }} Reign */
@@ -108,7 +108,11 @@ export class History {
       case "mend": this.cut(event, false); break;
       case "links-repaired": this.cuts.push({ t: event.t, links: new Set() }); break;
       case "violation": this.violation ??= event; break;
-      case "log": this.ledger.log(event); break;
+      case "log": {
+        const resolved = this.ledger.log(event);
+        if (resolved) this.events.push({ ...resolved, world: this.world });
+        break;
+      }
       case "request": this.request(event); break;
     }
     if (this.world === "consensus" || !OF_CONSENSUS.has(event.kind)) this.events.push({ ...event, world: this.world });
@@ -132,7 +136,7 @@ export class History {
     const { faces } = this.node(node);
     const before = faces.at(-1) ?? ABSENT;
     const role = this.role(event);
-    const hue = this.world === "consensus" ? this.hue(round, event.leader ?? event.promised) : ((event.site ?? node) - 1) % 6;
+    const hue = this.world === "consensus" ? this.hue(round, event.leader ?? event.promised) : ((event.site ?? node) - 1) % 9;
     // The event has the entries that changed. All others are those of before.
     const changed = (event.log ?? []).map((entry) => ({ ...entry, hue: this.hue(entry.r, entry.by) }));
     const replaced = new Set(changed.map((entry) => entry.i));
@@ -140,9 +144,21 @@ export class History {
     const log = [...kept, ...changed].sort((a, b) => a.i - b.i).slice(-KEPT_ENTRIES);
     faces.push({ t, up: true, role, round, hue, last, durable, commit, log, state: event });
     if (this.world === "consensus") return this.reign(t, node, role, round, hue);
+    if (this.world === "ring" && before.up) this.pointers(before.state, event);
     this.ledger.state(event);
     const reply = this.lookUps.state(event);
     if (reply) this.events.push({ ...reply, world: this.world });
+  }
+
+  /**
+   * Adds an event for each pointer that a node of a ring has changed.
+   * @param {TraceEvent} before
+   * @param {TraceEvent} now
+   */
+  pointers(before, now) {
+    for (const kind of /** @type {const} */ (["predecessor", "successors", "fingers"])) {
+      if (String(before[kind]) !== String(now[kind])) this.events.push({ ...now, kind, world: this.world });
+    }
   }
 
   /** @param {TraceEvent} event */
@@ -177,6 +193,7 @@ export class History {
     if (flight.purpose === "beat") return;
     const last = this.events.at(-1);
     const [sender, receiver] = [this.nameOf(from), this.nameOf(to)];
+    this.ledger.send(sender, event);
     const isSame = last?.kind === "send" && last.node === sender && last.name === name && t - last.t < MERGED_US;
     if (!isSame) this.events.push({ ...event, node: sender, name, all: [receiver], world: this.world });
     else if (!last.all?.includes(receiver)) last.all?.push(receiver);
@@ -189,6 +206,8 @@ export class History {
 
   /** @param {TraceEvent} event a message that is sent */
   purpose(event) {
+    // The replicas of a site have a Vote and a Prepare of their own, which belong to no transaction.
+    if (this.world === "sites" && !event.message?.txn) return "beat";
     // A ring looks up keys all the time, for itself. Those of the visitor matter.
     return this.lookUps.purpose(event) ?? purpose(event.message?.name ?? "?", this.world);
   }

@@ -14,6 +14,8 @@ import { lastAt } from "./time.js";
  * @property {{ t: number, node: number | undefined } | undefined} found `node` is missing if the look-up failed
  */
 
+const SHOWN_US = 500_000;
+
 export class LookUps {
   constructor() {
     /** @type {LookUp[]} */
@@ -83,8 +85,9 @@ export class LookUps {
     for (const one of this.all) if (one.node === node) one.found ??= { t, node: undefined };
   }
 
-  /** The last look-up at `t`. @param {number} t */
+  /** The last look-up at `t`, unless it ended long before. @param {number} t */
   at(t) {
-    return this.all[lastAt(this.all, t)];
+    const last = this.all[lastAt(this.all, t)];
+    return last?.found && last.found.t + SHOWN_US < t ? undefined : last;
   }
 }

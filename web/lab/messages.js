@@ -45,3 +45,9 @@ export function purpose(name, world) {
 export function pairs(links = []) {
   return [...new Set(links.map(([a, b]) => `${Math.min(a, b)}–${Math.max(a, b)}`))];
 }
+
+/** The first digits of a place on a ring. @param {unknown} place */
+export const shortHash = (place) => String(place).slice(0, 4);
+
+/** The numbers in a field of a message, which lists them as text. @param {unknown} field */
+export const listed = (field) => String(field).match(/[\da-f]+/g) ?? [];

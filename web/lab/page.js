@@ -2,16 +2,17 @@
 
 import { Controls } from "./controls.js";
 import { button, fill, find } from "./dom.js";
-import { drawGallery } from "./gallery.js";
-import { Lesson } from "./lesson.js";
-import { DEFAULTS, format, parse } from "./link.js";
+import { Lesson, loadScript } from "./lesson.js";
+import { DEFAULTS, first, format, parse } from "./link.js";
+import { drawNavigation } from "./navigation.js";
 import { Player } from "./player.js";
 import { Preferences } from "./preferences.js";
+import { Simulator } from "./simulator.js";
 import { Stage } from "./stage.js";
 import { tell } from "./text/words.js";
 import { read } from "./tracefile.js";
 
-/** @import { World } from "./engine.js" */
+/** @import { Script } from "./lesson.js" */
 /** @import { Show } from "./link.js" */
 /** @import { Run } from "./run.js" */
 
@@ -23,48 +24,75 @@ const CLOSE_UP = -7;
 const CLASSROOM_FLAG = "timing.network_min_us=30000";
 
 export class Page {
-  /** @param {() => World} makeWorld */
-  constructor(makeWorld) {
-    this.makeWorld = makeWorld;
+  constructor() {
     this.preferences = new Preferences();
+    this.simulator = new Simulator(this.preferences);
     this.controls = new Controls();
-    this.stage = new Stage(makeWorld, {
+    this.stage = new Stage(this.simulator.makeWorld, {
       onNode: (run, id) => this.act(`${run.history.faces(this.player.t)[id - 1]?.up ? "crash" : "start"} ${id}`),
       onLink: (run, a, b) => this.act(`${run.history.cutsAt(this.player.t).has(`${a}-${b}`) ? "mend" : "cut"} ${a} ${b}`),
     });
     this.player = new Player([]);
     this.show = parse(location.hash);
-    this.lesson = new Lesson(this.player, this.show);
+    this.lesson = new Lesson(this.player, this.show, {});
+    /** What was asked for last. Its script or the simulator may still be loading. */
+    this.wanted = this.show;
     this.before = performance.now();
+    /** What the last frame showed. A page that stands still is not drawn again. */
+    this.drawn = "";
     /** What went wrong, until the visitor does something else. */
     this.notice = "";
   }
 
   /** Shows something else. If that is impossible, it says why, and shows what anybody can see. @param {Show} show */
-  open(show) {
+  async open(show) {
     this.notice = "";
+    this.wanted = show;
+    if (!this.simulator.canPlay(show) && !await this.simulator.load()) {
+      this.wanted = this.show;
+      return;
+    }
     try {
-      this.set(show);
+      const script = show.tour || show.story ? await loadScript(show) : {};
+      if (this.wanted !== show) return;
+      this.set({ ...show, tour: script.steps && Math.min(show.tour ?? 1, script.steps.length) }, script);
     } catch (error) {
-      this.set(DEFAULTS);
+      if (this.wanted !== show) return;
+      this.set(DEFAULTS, {});
       this.notice = String(error);
     }
     this.remember();
     this.label();
   }
 
-  /** @param {Show} show */
-  set(show) {
-    const runs = this.stage.set(show);
+  /** Shows what the address names. The gallery opens in front of what is shown already. */
+  async follow() {
+    if (location.hash !== "#gallery") return this.open(parse(location.hash));
+    if (this.player.runs.length === 0) await this.open(this.show);
+    this.remember();
+    const { drawGallery } = await import("./gallery.js");
+    const dialog = find("#gallery", HTMLDialogElement);
+    drawGallery(this.preferences.words, (story) => {
+      dialog.close();
+      this.open({ ...DEFAULTS, story });
+    });
+    dialog.showModal();
+  }
+
+  /**
+   * @param {Show} show
+   * @param {Script} script
+   */
+  set(show, script) {
+    const runs = this.stage.set(show, script.story ?? script.step?.plot);
     this.show = show;
-    document.body.classList.toggle("tour", Boolean(show.tour));
-    document.body.classList.toggle("telling", Boolean(show.story));
+    document.body.classList.toggle("telling", Boolean(show.tour || show.story));
     const { speed } = this.player;
     this.player = new Player(runs, show.at ?? START_US);
     const isFast = show.flags !== undefined && !show.flags.includes(CLASSROOM_FLAG);
     this.player.speed = isFast ? CLOSE_UP : speed <= CLOSE_UP ? USUAL : speed;
     this.player.isPlaying = show.at === undefined;
-    this.lesson = new Lesson(this.player, show);
+    this.lesson = new Lesson(this.player, show, script);
   }
 
   /** Writes what is shown into the address. */
@@ -81,15 +109,8 @@ export class Page {
     button("language").textContent = words.language === "English" ? "中文" : "English";
     button("language").lang = this.preferences.other;
     button("theme").textContent = words.themes[this.preferences.theme];
-    const { tour, story, flags, protocol } = this.show;
-    const shown = tour ? "tour" : story ? "gallery" : flags === undefined ? protocol : this.player.runs[0]?.history.protocol;
-    for (const one of document.querySelectorAll("#protocols button")) {
-      one.setAttribute("aria-pressed", String(/** @type {HTMLElement} */ (one).dataset.show === shown));
-    }
-    drawGallery(words, (id) => {
-      find("#gallery", HTMLDialogElement).close();
-      this.open({ ...DEFAULTS, story: id });
-    });
+    const { story, flags, protocol } = this.show;
+    drawNavigation(words.code, story ? "gallery" : flags === undefined ? protocol : this.player.runs[0]?.history.protocol);
     this.stage.label(words);
     this.controls.label(this.show, this.player, words);
     this.lesson.draw(words);
@@ -98,15 +119,16 @@ export class Page {
 
   /** The window or the texts have another size. */
   resize() {
+    this.drawn = "";
     this.stage.measure();
     this.draw();
   }
 
   draw() {
     const { words } = this.preferences;
-    this.stage.draw(this.player.t, this.player.span, words);
+    this.stage.draw(this.player.t, this.lesson.period, words);
     this.controls.draw(this.player, words, this.notice);
-    this.lesson.draw(words);
+    this.lesson.drawGuarantee(words);
   }
 
   /** @param {number} now */
@@ -115,7 +137,12 @@ export class Page {
     this.before = now;
     try {
       const isReady = this.player.tick(passed);
-      if (isReady) this.draw();
+      const { t, isPlaying, speed } = this.player;
+      const shown = [t, isPlaying, speed, this.notice].join();
+      if (isReady && (shown !== this.drawn || this.stage.diagram.isResized)) {
+        this.drawn = shown;
+        this.draw();
+      }
       find("#stage", HTMLElement).setAttribute("aria-busy", String(!isReady));
     } catch (error) {
       // A world has ended. What it was until then can still be looked at.
@@ -138,9 +165,10 @@ export class Page {
     player.stop = Infinity;
     player.hurry = 0;
     player.act(whats);
+    this.drawn = "";
     if (show.tour || show.story) {
-      this.open({ ...show, tour: undefined, story: undefined, flags: run.flags, acts: run.acts, at: player.t });
-      this.player.isPlaying = true;
+      const world = player.runs.length > 1 ? first("all") : { ...DEFAULTS, flags: run.flags };
+      this.open({ ...world, acts: run.acts, at: player.t }).then(() => { this.player.isPlaying = true; });
     }
     this.remember();
   }
@@ -158,7 +186,7 @@ export class Page {
   async openTrace(file) {
     const { words } = this.preferences;
     try {
-      const { flags, at, isSame } = await read(this.makeWorld, file);
+      const { flags, at, isSame } = await read(this.simulator.makeWorld, file);
       this.open({ ...DEFAULTS, flags, acts: [], at });
       if (!isSame) this.notice = words.otherRelease;
     } catch (error) {
@@ -208,19 +236,14 @@ export class Page {
   tell(turn) {
     this.lesson.play(turn);
     this.lesson.draw(this.preferences.words);
-    this.stage.measure();
+    this.resize();
   }
 
-  next() {
-    const { show, lesson } = this;
-    if (show.story) this.tell(lesson.turn + 1);
-    else if (show.tour === 4) this.open(DEFAULTS);
-    else this.open({ ...show, tour: (show.tour ?? 0) + 1 });
-  }
-
-  back() {
-    const { show, lesson } = this;
-    if (show.story) this.tell(lesson.turn - 1);
-    else this.open({ ...show, tour: (show.tour ?? 2) - 1 });
+  /** Goes to the next or the previous step. Clicks count while a step is still loading. @param {-1 | 1} by */
+  turn(by) {
+    const { wanted, lesson } = this;
+    if (!wanted.tour) return this.tell(lesson.turn + by);
+    const tour = Math.max(1, wanted.tour + by);
+    this.open(tour > (lesson.script.steps?.length ?? tour) ? first(wanted.protocol) : { ...wanted, tour });
   }
 }

@@ -1,6 +1,7 @@
 // The clock of the page: which moment is shown, and how fast time passes. All worlds that are shown are at one moment.
 
 import { tell } from "./text/words.js";
+import { lastAt } from "./time.js";
 
 /** @import { Run } from "./run.js" */
 /** @import { Words } from "./text/words.js" */
@@ -10,6 +11,8 @@ const QUIET = 5;
 // A frame has 16 ms, and must also be drawn.
 const BUDGET_MS = 10;
 const LONGEST_STEP_US = 4_000_000;
+// Time stops so long after the last event, while the diagram still shows it.
+const REST_US = 150_000;
 
 export class Player {
   /** @param {Run[]} runs */
@@ -24,6 +27,8 @@ export class Player {
     /** At least so many microseconds of the world for each millisecond. */
     this.hurry = 0;
     this.pace = 1;
+    /** Time has stopped because nothing more happens. The next act starts it again. */
+    this.isResting = false;
   }
 
   /** How much time the visitor has in view: what ten seconds of playing show. */
@@ -34,6 +39,7 @@ export class Player {
   /** @param {number} t */
   seek(t) {
     this.t = Math.max(0, Math.round(t));
+    this.isResting = false;
   }
 
   /**
@@ -48,9 +54,20 @@ export class Player {
     // Quiet periods are sped up only in slow motion.
     const pace = this.speed < 0 ? this.pace : 1;
     const rate = Math.max(1000 * 2 ** this.speed * pace, this.hurry);
-    this.seek(Math.min(this.t + passed * rate, this.stop));
-    if (this.t >= this.stop) this.isPlaying = false;
+    const next = Math.min(this.t + passed * rate, this.stop);
+    const rest = REST_US + Math.max(...this.runs.map(({ history: { events } }) => events[lastAt(events, this.t)]?.t ?? 0));
+    const isOver = this.stop === Infinity && this.t < rest && rest <= Math.round(next) && this.runs.every((run) => this.isOver(run));
+    this.seek(isOver ? rest : next);
+    this.isResting = isOver;
+    if (isOver || this.t >= this.stop) this.isPlaying = false;
     return this.catchUp();
+  }
+
+  /** Returns true if no act is planned, and the next seconds bring only heartbeats. @param {Run} run */
+  isOver(run) {
+    const hasMore = () => [run.acts.at(-1), run.history.events.at(-1)].some((last) => last && last.t > this.t);
+    if (!hasMore()) run.reach(this.t + LONGEST_STEP_US, hasMore);
+    return !hasMore();
   }
 
   catchUp() {
@@ -82,5 +99,6 @@ export class Player {
    */
   act(whats) {
     for (const run of this.runs) run.act(this.t, whats);
+    this.isPlaying ||= this.isResting;
   }
 }

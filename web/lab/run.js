@@ -6,6 +6,8 @@ import { History } from "./history.js";
 
 /** @import { World } from "./engine.js" */
 
+/** @typedef {() => Pick<World, "ask">} MakeWorld */
+
 /**
  * `what` is a request of the module, such as `crash 3`. In it `leader` stands for the node that leads at that moment.
  * @typedef {{ t: number, what: string }} Act
@@ -16,7 +18,7 @@ const SLICE_US = 50_000;
 
 export class Run {
   /**
-   * @param {() => World} make
+   * @param {MakeWorld} make
    * @param {string} flags those of `quorate-lab sim`
    * @param {Act[]} acts in the order of time
    */
@@ -87,9 +89,10 @@ export class Run {
     if (isPast) this.restart(acts);
     else this.acts = acts;
   }
+
   /**
    * Lets the world of the moment `t` recover from all faults and come to its end, where everything is checked that clients have seen.
-   * Returns the promise that is broken, if one is.
+   * Returns the guarantee that is broken, if one is.
    * @param {number} t
    */
   judge(t) {

@@ -40,6 +40,7 @@ export function protocolOf(protocol) {
  * @property {number} nodes
  * @property {number} seed
  * @property {string} [weather] a key of `WEATHER`
+ * @property {string} [groups] the protocol that replicates each site of atomic commit
  * @property {string} [plant] a planted bug
  * @property {Record<string, number>} [set] more settings, by the names that `--set` takes
  */
@@ -55,16 +56,13 @@ const CLASSROOM = {
 };
 
 /**
- * What each kind of world has besides. Sites are single machines, which recover within 0.4 s.
- * @type {Record<WorldKind, { flags: string, set: Record<string, number> }>}
+ * What each kind of world has besides. Sites recover within 0.4 s.
+ * @type {Record<WorldKind, Record<string, number>>}
  */
 const WORLDS = {
-  consensus: { flags: "", set: {} },
-  sites: {
-    flags: " --groups none",
-    set: { election_ticks: 10, "commit.vote_ticks": 30, "commit.retry_ticks": 15, "commit.doubt_ticks": 10, "commit.close_ticks": 0 },
-  },
-  ring: { flags: "", set: { election_ticks: 4, "timing.tail_us": 0, "ring.successors": 2, "ring.gentle": 0, "load.keys": 5 } },
+  consensus: {},
+  sites: { election_ticks: 10, "commit.vote_ticks": 30, "commit.retry_ticks": 15, "commit.doubt_ticks": 10, "commit.close_ticks": 0 },
+  ring: { election_ticks: 4, "timing.tail_us": 0, "ring.successors": 2, "ring.gentle": 0, "load.keys": 5 },
 };
 
 /**
@@ -85,9 +83,10 @@ export const WEATHER = {
  * @param {Settings} settings
  * @returns {string}
  */
-export function flags({ protocol, nodes, seed, weather = "calm", plant, set }) {
-  const world = WORLDS[PROTOCOLS[protocol].world];
-  const numbers = Object.entries({ ...CLASSROOM, ...world.set, ...WEATHER[weather], ...set }).map((pair) => pair.join("="));
+export function flags({ protocol, nodes, seed, weather = "calm", groups = "none", plant, set }) {
+  const { world } = PROTOCOLS[protocol];
+  const sites = world === "sites" ? ` --groups ${groups}` : "";
+  const numbers = Object.entries({ ...CLASSROOM, ...WORLDS[world], ...WEATHER[weather], ...set }).map((pair) => pair.join("="));
   const bug = plant ? ` --plant ${plant}` : "";
-  return `--protocol ${protocol}${world.flags} --nodes ${nodes} --seed ${seed} --faults none --set ${numbers.join(",")}${bug}`;
+  return `--protocol ${protocol}${sites} --nodes ${nodes} --seed ${seed} --faults none --set ${numbers.join(",")}${bug}`;
 }

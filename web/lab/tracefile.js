@@ -25,7 +25,7 @@ function parse(line) {
 
 /**
  * The flags of the run; the moment before its violation, if it has one; and whether the file says what the page will show.
- * @param {() => World} make
+ * @param {() => Pick<World, "ask">} make
  * @param {Blob} file
  * @returns {Promise<{ flags: string, at: number | undefined, isSame: boolean }>}
  */

@@ -1,4 +1,4 @@
-// Makes the pictures of README: `npm run screenshots` in `web`.
+// Makes the pictures of README: `npm run screenshots` in `web`. With the argument `lab`, only that of the lab.
 //
 // It takes a minute, in which the console's plots get something to show. It needs the lab's module (`docs/develop/web.md`), the binary
 // (`cargo build`), Chromium and pngquant. CHROMIUM, PNGQUANT and QUORATE name them, if they are elsewhere.
@@ -28,12 +28,12 @@ const browser = await launch();
 /**
  * @param {string} name
  * @param {string} address
- * @param {number} height of the picture
+ * @param {[number, number]} size of the picture
  * @param {(page: Page) => Promise<unknown>} prepare
  */
-async function take(name, address, height, prepare) {
-  const viewport = { width: 1200, height };
-  const page = await browser.newPage({ locale: "en", colorScheme: "light", deviceScaleFactor: 2, viewport });
+async function take(name, address, [width, height], prepare) {
+  const viewport = { width, height };
+  const page = await browser.newPage({ locale: "en", colorScheme: "light", reducedMotion: "reduce", deviceScaleFactor: 2400 / width, viewport });
   await page.goto(address);
   await prepare(page);
   const picture = execFileSync(pngquant, ["--strip", "--speed", "1", "64", "-"], { input: await page.screenshot() });
@@ -46,7 +46,8 @@ async function take(name, address, height, prepare) {
 /** A mistake of the gallery, at the end of its story. */
 async function takeLab() {
   const { address, close } = await serve();
-  await take("lab.png", `${address}lab/#story=figure-8`, 900, async (page) => {
+  await take("lab.png", `${address}lab/#story=figure-8`, [1366, 768], async (page) => {
+    await page.waitForSelector("svg.nodes");
     while (await page.isEnabled("#next")) await page.click("#next");
     await page.waitForFunction(() => document.querySelector("#broken")?.textContent);
   });
@@ -60,7 +61,7 @@ async function takeConsole() {
   const port = Number(new URL(url).port);
   const ended = new AbortController();
   const load = visit([0, 10, 20].map((distance) => `http://127.0.0.1:${port + distance}`), ended.signal);
-  await take("console.png", `${url}/console/`, 680, (page) => page.waitForTimeout(LOAD));
+  await take("console.png", `${url}/console/`, [1200, 680], (page) => page.waitForTimeout(LOAD));
   ended.abort();
   await load;
 }
@@ -68,7 +69,7 @@ async function takeConsole() {
 mkdirSync(FOLDER, { recursive: true });
 try {
   await takeLab();
-  await takeConsole();
+  if (process.argv[2] !== "lab") await takeConsole();
 } finally {
   await browser.close();
   await end();

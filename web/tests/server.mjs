@@ -7,10 +7,12 @@ import { extname, join, normalize } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const ROOT = fileURLToPath(new URL("..", import.meta.url));
+// The built lab has the manual and the sources under `files/`.
+const FILES = /^\/files\/(docs\/.*|.*\.(?:md|rs))$/;
 /** @type {Record<string, string>} */
 const TYPES = {
   ".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
-  ".wasm": "application/wasm",
+  ".wasm": "application/wasm", ".svg": "image/svg+xml", ".png": "image/png",
 };
 
 /**
@@ -21,7 +23,7 @@ export function serve(port = 0) {
   const server = createServer(async ({ url = "/" }, response) => {
     const path = normalize(decodeURIComponent(new URL(url, "http://localhost").pathname)).replace(/\/$/, "/index.html");
     try {
-      const body = await readFile(join(ROOT, path));
+      const body = await readFile(join(ROOT, path.replace(FILES, "../$1")));
       response.writeHead(200, { "content-type": TYPES[extname(path)] ?? "application/octet-stream", "cache-control": "no-store" });
       response.end(body);
     } catch {

@@ -4,28 +4,27 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { CONSENSUS, PROTOCOLS } from "../lab/settings.js";
-import { STORIES } from "../lab/stories/index.js";
+import { STORIES, TEXTS } from "../lab/stories/index.js";
 import { times } from "../lab/stories/story.js";
-import { TOUR } from "../lab/stories/tour.js";
 import { LANGUAGES } from "../lab/text/words.js";
 import { make, play } from "./module.mjs";
 
 const UNTIL = 6_000_000;
 
 for (const { id, settings, acts, moments, violates } of STORIES) {
-  test(`${id}: every step happens, and the promise breaks that it names`, () => {
+  test(`${id}: every step happens, and the guarantee breaks that it names`, () => {
     const { history } = play(settings, acts, UNTIL);
     times(moments, history.events).forEach((t, at) => assert.ok(t !== undefined, `moment ${at + 1} does not happen`));
     assert.equal(history.violation?.property, violates);
   });
 
-  test(`${id}: without the mistake no promise breaks`, () => {
+  test(`${id}: without the mistake no guarantee breaks`, () => {
     assert.equal(play({ ...settings, plant: undefined }, acts, UNTIL).history.violation, null);
   });
 
   test(`${id}: each language has a text for every moment`, () => {
     for (const words of Object.values(LANGUAGES)) {
-      const story = words.stories[id];
+      const story = TEXTS[words.code][id];
       assert.ok(story?.title && story.mistake && story.rule, words.language);
       assert.equal(story.steps.length, moments.length, words.language);
       assert.ok(words.properties[violates], `${violates} in plain words, ${words.language}`);
@@ -45,16 +44,4 @@ test("each protocol has a mistake, those of consensus three, and each is a plant
       assert.ok(known.find(({ name }) => name === settings.plant)?.protocols.includes(protocol), id);
     }
   }
-});
-
-test("the tour has four steps, in which no promise breaks and every client that can be answered is", () => {
-  assert.equal(TOUR.length, 4);
-  const answers = TOUR.map(({ settings, acts, until }) => {
-    const { history } = play(settings, acts, until * 1000);
-    assert.equal(history.violation, null);
-    return history.events.filter((event) => event.kind === "reply").map((event) => event.reply?.name);
-  });
-  // The last machine is down, and the smaller side of a network gives no answer.
-  assert.deepEqual(answers, [["Done", "Refused"], ["Done"], ["Done", "Done"], ["Done", "Done"]]);
-  for (const words of Object.values(LANGUAGES)) assert.equal(words.tour.length, TOUR.length, words.language);
 });

@@ -1,14 +1,18 @@
-// Prints what happens in a story, line by line: what one looks at to choose its moments.
+// Prints what happens in a story or a step of a tour, line by line: what one looks at to choose its moments.
 //   node web/tests/tell.mjs figure-8
+//   node web/tests/tell.mjs raft 5
 
 import { STORIES } from "../lab/stories/index.js";
 import { times } from "../lab/stories/story.js";
+import { loadTour } from "../lab/tours/tour.js";
 import { play } from "./module.mjs";
 
-const story = STORIES.find(({ id }) => id === process.argv[2]);
+const [name = "", number] = process.argv.slice(2);
+const step = number ? (await loadTour(name))[Number(number) - 1] : undefined;
+const story = step ? { ...step.plot, moments: [] } : STORIES.find(({ id }) => id === name);
 if (!story) throw new Error(`one of: ${STORIES.map(({ id }) => id).join(", ")}`);
 
-const { history } = play(story.settings, story.acts, 6_000_000);
+const { history } = play(story.settings, story.acts, (step?.plays[1] ?? 6000) * 1000);
 const stops = times(story.moments, history.events);
 for (const event of history.events) {
   const { t, kind, node = "", all = [], message, request, reply, ...rest } = event;

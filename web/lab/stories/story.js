@@ -29,7 +29,7 @@ export function matches(moment, event) {
   return Object.entries(moment).every(([field, value]) => {
     if (field === "to") return event.all?.includes(Number(value)) ?? false;
     if (field === "text") return String(fields.text).startsWith(String(value));
-    return fields[field] === value;
+    return String(fields[field]) === String(value);
   });
 }
 

@@ -1,11 +1,10 @@
 // The page in English.
 
 import { pairs } from "../messages.js";
-import { stories } from "./stories-en.js";
 import * as others from "./worlds-en.js";
 
 /** @import { Message } from "../engine.js" */
-/** @import { Step, Tell, TellEvent } from "./words.js" */
+/** @import { Tell, TellEvent } from "./words.js" */
 
 /** @param {number[]} nodes */
 const who = (nodes) => (nodes.length > 2 ? "the others" : `node${nodes.length > 1 ? "s" : ""} ${nodes.join(" and ")}`);
@@ -14,17 +13,18 @@ const entries = (count) => (count === 1 ? "an entry" : `${count} entries`);
 
 /** @type {Record<string, Tell>} */
 const messages = {
-  PreVote: (n, to) => [`Node ${n} misses its leader. Before it disturbs anyone, it asks ${who(to)} whether it could win.`, `${n}: could I win?`],
+  PreVote: (n, to) => [`Node ${n} hears no heartbeat. Before it disturbs anyone, it asks ${who(to)} whether it could win (pre-vote).`, `${n}: could I win?`],
   PreVoteReply: (n, to, m) => [`Node ${n} tells ${who(to)}: ${m.granted ? "yes, I miss the leader, too" : "no"}.`, m.granted ? `${n}: yes, you could` : `${n}: no`],
   Vote: (n, to, m) => [`Node ${n} asks ${who(to)} for a vote in term ${m.term}.`, `${n} asks for votes, term ${m.term}`],
   VoteReply: (n, to, m) => [m.granted ? `Node ${n} votes for ${who(to)}.` : `Node ${n} refuses ${who(to)} its vote.`, m.granted ? `${n} votes for ${to}` : `${n} refuses`],
   Append: (n, to, m) => [m.count ? `Leader ${n} sends ${entries(m.count)} to ${who(to)}.` : `Leader ${n} tells ${who(to)} what is committed.`, m.count ? `${n} sends ${entries(m.count)}` : ""],
   Accepted: (n, to) => [`Node ${n} tells ${who(to)}: it is on my disk.`, `${n}: on my disk`],
   Rejected: (n, to) => [`Node ${n} tells ${who(to)} that their logs differ.`, `${n}: our logs differ`],
+  Stale: (n, to) => [`Node ${n} refuses ${who(to)}: it knows of a newer leadership.`, `${n} refuses: outdated`],
   Forward: (n, to) => [`Node ${n} is not the leader, and passes the request on to ${who(to)}.`, `${n} passes it on`],
   ReadIndex: (n, to) => [`Node ${n} asks ${who(to)} how current its data must be for a read.`, `${n}: may I read?`],
-  Prepare: (n, to, m) => [`Node ${n} asks ${who(to)} to promise ballot ${m.ballot}: phase 1.`, `${n} prepares ballot ${m.ballot}`],
-  Promise: (n, to) => [`Node ${n} promises ${who(to)} to ignore lower ballots, and reports what it has accepted.`, `${n} promises`],
+  Prepare: (n, to, m) => [`Proposer ${n} asks ${who(to)} to promise ballot ${m.ballot}: phase 1.`, `${n} prepares ballot ${m.ballot}`],
+  Promise: (n, to) => [`Acceptor ${n} promises ${who(to)} to ignore lower ballots, and reports what it has accepted.`, `${n} promises`],
   Accept: (n, to, m) => [m.count === 0 ? `Leader ${n} tells ${who(to)} what is committed.` : `Leader ${n} asks ${who(to)} to accept an entry: phase 2.`, m.count === 0 ? "" : `${n}: accept this`],
   Notification: (n, to) => [`Node ${n} tells ${who(to)} whom it would elect.`, `${n}: my candidate`],
   CEPOCH: (n, to) => [`Node ${n} follows ${who(to)}, and tells it the last epoch that it has accepted.`, `${n} follows ${to}`],
@@ -41,11 +41,11 @@ const messages = {
 
 /** @type {Record<string, TellEvent>} */
 const events = {
-  role: ({ node, role, round }) => {
-    if (role === "leader") return [`Node ${node} has a majority, and leads.`, `★ ${node} leads (${round})`];
+  role: ({ node, role }) => {
+    if (role === "leader") return [`Node ${node} has a majority, and leads.`, `★ ${node} leads`];
     return role === "candidate" ? [`Node ${node} stands for election.`, `${node} is a candidate`] : null;
   },
-  commit: ({ node, last }) => [`Node ${node} knows that entry ${last} is on a majority of the disks: committed.`, `✓ ${node} commits ${last}`],
+  commit: ({ node, last }) => [`Node ${node} knows that entry ${last} is on a majority of the disks: committed.`, `✓ ${node}: entry #${last} committed`],
   crash: ({ node }) => [`Node ${node} crashes. It keeps only what is on its disk.`, `✖ ${node} crashes`],
   start: ({ node, life }) => (life ? [`Node ${node} is back, and reads its log from the disk.`, `○ ${node} is back`] : null),
   pause: ({ node }) => [`Node ${node} stands still for a while.`, `${node} pauses`],
@@ -54,7 +54,7 @@ const events = {
   "links-repaired": () => ["The whole network works again.", "network repaired"],
   request: ({ node, request }) => [`A client asks node ${node}: ${question(request)}.`, `client: ${question(request)}`],
   reply: ({ reply }) => [`The client hears: ${answer(reply)}.`, `client hears: ${answer(reply)}`],
-  violation: ({ property = "" }) => [`A promise is broken: ${properties[property] ?? property}`, "✖ promise broken"],
+  violation: ({ property = "" }) => [`A guarantee is broken: ${properties[property] ?? property}`, "✖ guarantee broken"],
 };
 
 /** @param {Message | undefined} request */
@@ -98,49 +98,36 @@ const properties = {
   CoreInvariant: "The protocol's own rules hold.",
 };
 
-/** @type {Step[]} */
-const tour = [
-  {
-    title: "One machine is not enough",
-    text: "This is a database on one machine. A client writes x = 1, and the machine stores it. Then it crashes. Now nobody can read or write, until somebody repairs it. If the disk is broken, x = 1 is lost for ever.",
-  },
-  {
-    title: "So let us take three",
-    text: "Three machines keep the same data. One of them leads. It sends each write to the others. As soon as two of the three have it on disk, it is committed, and the client is told: done. Nobody has to wait for the slowest.",
-  },
-  {
-    title: "A leader may crash",
-    text: "The ring around a machine shows how long it still waits for news from the leader. When it is used up, the machine asks the others for their votes. Two of three are enough. One of those two has x = 1, so nothing is lost.",
-  },
-  {
-    title: "Why a majority",
-    text: "The network splits: two machines here, three there. If both sides went on, there would be two truths. So a side may decide only if it has more than half. Two majorities always have a machine in common, and that one knows what was decided. This is what consensus means.",
-  },
-];
-
 export const words = {
   language: "English",
+  code: /** @type {"en" | "zh"} */ ("en"),
   title: "Quorate lab",
   home: "lab",
   ...others.worlds,
-  tour, stories, properties, question, answer,
+  properties, question, answer,
   messages: { consensus: messages, ...others.messages },
   events: { consensus: events, sites: { ...events, ...others.events.sites }, ring: { ...events, ...others.events.ring } },
-  start: "Start here",
-  together: "Side by side",
   protocols: "Protocol",
-  gallery: "Mistakes",
   galleryTitle: "Famous mistakes, and what they cost",
-  galleryText: "Each of these was made in a textbook or in a real system. Pick one: the lab plants it into the real code, and shows step by step which promise breaks.",
+  galleryText: "Each of these was made in a textbook or in a real system. Pick one: the lab plants it into the real code, and shows step by step which guarantee breaks.",
   close: "Close",
   sound: "The same without the mistake",
   back: "Back", next: "Next", again: "Play again", free: "Try it yourself",
-  /** @type {(promise: string) => string} */
-  broken: (promise) => `✖ Broken promise: ${promise}`,
+  /** @type {(guarantee: string) => string} */
+  broken: (guarantee) => `✖ Broken guarantee: ${guarantee}`,
   /** @type {(at: number, of: number) => string} */
   step: (at, of) => `${at} of ${of}`,
-  nodesAndMessages: "Machines and messages",
-  writing: "being written", stored: "on disk", committed: "committed",
+  steps: "Steps", skip: "Skip to free play",
+  resting: "Nothing more happens, so time stops until you act.",
+  entries: { writing: "being written", stored: "on disk", committed: "committed" },
+  config: "config", noop: "no-op",
+  specialEntries: "config: the list of members. no-op: a new leader's empty entry.",
+  counters: ["messages", "heartbeats", "no leader", "last write"],
+  differences: {
+    raft: "Only a node with an up-to-date log can win. It repairs the others while it leads.",
+    paxos: "Any node can win. It learns what it lacks from the promises, and proposes it again.",
+    zab: "The best history wins. A majority must store it before the winner may lead.",
+  },
   spaceTime: "Space and time",
   spaceTimeHint: "time runs down, arrows are messages",
   spaceTimeLabel: "Space-time diagram: a column for each node, time goes down, arrows are messages",
@@ -149,20 +136,24 @@ export const words = {
   speed: "Speed", real: "real time",
   key: "Key", value: "Value", write: "Write", read: "Read",
   crashLeader: "Crash leader", isolateLeader: "Cut leader off", repair: "Repair all",
-  group: "Cut a group off", cutGroup: "Cut off",
+  group: "Partition: cut a group off", cutGroup: "Cut off",
   nodes: "Nodes", seed: "Seed", another: "Another seed", copy: "Copy link", copied: "Copied",
-  judge: "Check promises", judgeTitle: "Let the world recover from here, and check everything that clients have seen",
-  kept: "If all faults ended here, the world would recover, and every promise would be kept.",
+  judge: "Check guarantees", judgeTitle: "Let the world recover from here, and check everything that clients have seen",
+  kept: "If all faults ended here, the world would recover, and every guarantee would hold.",
   trace: "Open a trace", traceTitle: "A file that quorate-lab sim --trace has written",
   noTrace: "This cannot be opened as a trace:",
   otherRelease: "Another release has written this trace. What you see is how this release behaves.",
   weather: "Weather", weathers: { calm: "calm", lossy: "loses 10 %", storm: "storm", busy: "busy clients" },
   theme: "Light or dark", themes: { auto: "◐ Auto", light: "○ Light", dark: "● Dark" },
   hint: "Click a machine to crash or start it, a line to cut or restore it. Drag the time back and act there: the future changes. What runs here is the code of the server, compiled to WebAssembly.",
-  same: "The same seed and the same faults, under three protocols.",
-  loading: "Loading…",
+  same: "The same faults under three protocols. They differ when the leader changes.",
+  course: "All chapters", noFile: "This file is not part of the lab. Look for it in the repository.",
+  loading: "Loading…", downloading: "Loading the simulator…",
   failed: "The lab cannot start:",
-  roles: { leader: "leader", candidate: "candidate", follower: "follower", down: "down", doubt: "in doubt" },
+  roles: {
+    leader: "leader", candidate: "candidate", follower: "follower", down: "down", doubt: "in doubt",
+    coordinator: "coordinator", participant: "participant",
+  },
   rounds: { term: "term", ballot: "ballot", epoch: "epoch" },
   /** @type {(id: number) => string} */
   crashNode: (id) => `Crash node ${id}`,

@@ -1,5 +1,6 @@
 // The texts of the page in the visitor's language. A language is a file beside this one, with the same keys as `en.js`.
 
+import { protocolOf } from "../settings.js";
 import { words as en } from "./en.js";
 import { words as zh } from "./zh.js";
 
@@ -8,7 +9,6 @@ import { words as zh } from "./zh.js";
 /** @typedef {typeof en} Words */
 /** @typedef {{ title: string, mistake: string, rule: string, steps: string[] }} StoryText */
 /** @typedef {Record<string, StoryText>} StoryTexts */
-/** @typedef {{ title: string, text: string }} Step */
 
 /** The fields of a message. @typedef {{ [field: string]: string | number | boolean }} Fields */
 
@@ -21,6 +21,9 @@ import { words as zh } from "./zh.js";
 
 /** @type {Record<string, Words>} */
 export const LANGUAGES = { en, zh };
+
+/** @type {(words: Words, protocol: string) => string} */
+export const nameOf = (words, protocol) => words.names[/** @type {keyof Words["names"]} */ (protocol)] ?? protocolOf(protocol).name;
 
 /**
  * An event as a sentence or, if `isShort`, as a remark. Empty if it is not worth telling.

@@ -10,7 +10,7 @@ import { hueClass } from "./svg.js";
 
 const SHOWN = 6;
 // Each answer uses the CSS class of a log entry at the same stage.
-const CLASSES = { asked: "writing", yes: "stored", committed: "committed", aborted: "aborted" };
+const CLASSES = { asked: "writing", yes: "stored", ready: "stored ready", committed: "committed", aborted: "aborted" };
 
 export class Accounts {
   constructor() {
@@ -55,7 +55,7 @@ export class Accounts {
  */
 function isHalfDone({ said }) {
   const answers = [...said.values()];
-  return answers.includes("committed") && answers.some((answer) => !answer || answer === "yes");
+  return answers.includes("committed") && answers.some((answer) => answer !== "committed" && answer !== "aborted");
 }
 
 /** The replica of each site that knows most. @param {Shown[]} faces */

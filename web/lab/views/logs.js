@@ -6,7 +6,7 @@ import { hueClass } from "./svg.js";
 /** @import { Face, History, ShownEntry } from "../history.js" */
 /** @import { Words } from "../text/words.js" */
 
-const CELL = 54;
+const CELL = 49;
 const NUMBER = 34;
 
 /**
@@ -41,8 +41,7 @@ export class Logs {
   draw(history, t, words) {
     const faces = history.faces(t);
     const { room } = this;
-    const last = Math.max(room + 1, ...faces.map((face) => face.last));
-    // Index 1 is the list of members, equal everywhere.
+    const last = Math.max(room, ...faces.map((face) => face.last));
     const first = last - room + 1;
     const shown = JSON.stringify([
       words.language, first, room, faces.map(({ role, hue, durable, commit, log }) => [role, hue, durable, commit, log]),
@@ -65,6 +64,8 @@ export class Logs {
     const row = document.createElement("div");
     row.className = `row ${face.role}`;
     row.append(cell(`id${hueClass(face.hue)}`, face.id));
+    // Index 1 is the list of members, with which every node is created.
+    if (first === 1) row.append(cell("entry config", words.config));
     for (const entry of face.log) {
       if (entry.i >= first) row.append(this.entry(entry, face, entry.i - first + 2, words));
     }
@@ -79,10 +80,10 @@ export class Logs {
    */
   entry(entry, face, column, words) {
     const state = entry.i > face.durable ? "writing" : entry.i > face.commit ? "stored" : "committed";
-    const text = entry.text.replace(/^Put /, "").replace(/^noop$/, "·");
+    const text = entry.text.replace(/^Put /, "").replace(/^noop$/, words.noop);
     const box = cell(`entry ${state}${entry.text === "noop" ? " noop" : ""}${hueClass(entry.hue)}`, text);
     box.style.gridColumn = String(column);
-    box.title = words.entry(entry.i, entry.text, words[state]);
+    box.title = words.entry(entry.i, entry.text, words.entries[state]);
     return box;
   }
 }

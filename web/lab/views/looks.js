@@ -68,12 +68,20 @@ export function sites({ nodes }) {
       return places;
     },
     links: () => () => "",
-    caption: (face, t, words) => ({
-      name: String(face.id),
-      line: face.state.balance === undefined ? "" : words.money(face.state.balance),
-      label: face.role === "follower" ? "" : roleOf(face, words),
-      rim: 1,
-    }),
+    caption(face, t, words, history) {
+      const { site = 0, balance, role = "leader" } = face.state;
+      // Of the replicas of a site, the leader acts for it.
+      const isActing = history.nameOf(2) !== 1 || (face.up && role === "leader");
+      const part = isActing ? history.ledger.partOf(site, t) : undefined;
+      const state = face.role === "follower" ? "" : roleOf(face, words);
+      return {
+        name: String(face.id),
+        line: balance === undefined ? "" : words.money(balance),
+        label: part ? words.roles[part] : state,
+        note: part && state,
+        rim: face.up ? 1 : 0,
+      };
+    },
   };
 }
 
@@ -84,7 +92,7 @@ export function sites({ nodes }) {
  */
 function together(size, each) {
   return around(size).flatMap(({ x, y }) => around(each).map((place) => (
-    { x: x + (place.x - WIDTH / 2) * 0.24, y: y + (place.y - HEIGHT / 2 - 30) * 0.36 })));
+    { x: x + (place.x - WIDTH / 2) * 0.3, y: y + (place.y - HEIGHT / 2 - 30) * 0.44 })));
 }
 
 /**

@@ -21,9 +21,9 @@ const GOOD = new Set(["Done", "Found", "Committed", "Owner"]);
 /** @typedef {Face & { id: number, since: number, due: number }} Shown */
 
 /**
- * What is written on a node: its name, a line below the name, and a label below the node. `rim` is the part of its rim
- * that is drawn.
- * @typedef {{ name: string, line: string, label: string, rim: number }} Caption
+ * What is written on a node: its name, a line below the name, and a label and a note below the node. `rim` is the
+ * part of its rim that is drawn.
+ * @typedef {{ name: string, line: string, label: string, note?: string, rim: number }} Caption
  */
 
 /**
@@ -31,8 +31,9 @@ const GOOD = new Set(["Done", "Found", "Committed", "Owner"]);
  * @typedef {object} Look
  * @property {number} scale the size of a node
  * @property {(faces: Shown[]) => Place[]} places
- * @property {(face: Shown, t: number, words: Words) => Caption} caption
+ * @property {(face: Shown, t: number, words: Words, history: History) => Caption} caption
  * @property {(history: History, t: number) => (a: number, b: number) => string} links the class of each link
+ * @property {number} [height] of the picture
  * @property {SVGElement} [behind] drawn behind the nodes
  */
 
@@ -65,7 +66,7 @@ export class Nodes {
     this.flights = new Flights(this.places, look.scale);
     this.nodes = ids.map((id) => this.node(() => onNode(id), id));
     this.links = ids.flatMap((a) => ids.slice(a).map((b) => this.link(a, b, onLink)));
-    this.root = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, class: `nodes${look.scale < 1 ? " small" : ""}`, role: "group" },
+    this.root = svg("svg", { viewBox: `0 0 ${WIDTH} ${look.height ?? HEIGHT}`, class: `nodes${look.scale < 1 ? " small" : ""}`, role: "group" },
       look.behind ?? "", svg("g", {}, ...this.links.map((link) => link.group)), this.flights.root,
       ...this.nodes.map((node) => node.group), ...this.nodes.map((node) => node.client));
   }
@@ -78,13 +79,14 @@ export class Nodes {
     const rim = svg("circle", { class: "rim", r: NODE + 5, transform: "rotate(-90)", "stroke-dasharray": AROUND });
     const name = svg("text", { class: "name", y: 3 }, String(id));
     const line = svg("text", { class: "line", y: 24 });
-    const label = svg("text", { class: "role", y: NODE + 25 });
+    const label = svg("text", { class: "role", y: NODE + 27 });
+    const note = svg("text", { class: "role", y: NODE + 49 });
     const client = svg("text", { class: "client", y: -NODE - 13 });
     const title = svg("title");
     const group = svg("g", { class: "node", tabindex: 0, role: "button" }, title,
-      svg("circle", { class: "track", r: NODE + 5 }), rim, svg("circle", { class: "body", r: NODE }), name, line, label);
+      svg("circle", { class: "track", r: NODE + 5 }), rim, svg("circle", { class: "body", r: NODE }), name, line, label, note);
     press(group, act);
-    return { group, rim, name, line, label, client, title };
+    return { group, rim, name, line, label, note, client, title };
   }
 
   /**
@@ -136,7 +138,7 @@ export class Nodes {
       write(title, isCut ? words.mendLink(a, b) : words.cutLink(a, b));
     }
     const clients = clientsAt(history, t, span, words);
-    for (const face of faces) this.drawNode(face, this.look.caption(face, t, words), words, clients.get(face.id) ?? "");
+    for (const face of faces) this.drawNode(face, this.look.caption(face, t, words, history), words, clients.get(face.id) ?? "");
     this.flights.draw(history.between(t, t), t);
   }
 
@@ -154,10 +156,11 @@ export class Nodes {
     write(node.name, caption.name);
     write(node.line, caption.line);
     write(node.label, caption.label);
+    write(node.note, caption.note ?? "");
     write(node.client, client);
     const title = face.up ? words.crashNode(face.id) : words.startNode(face.id);
     write(node.title, title);
-    set(node.group, "aria-label", `${face.id}: ${[caption.label, caption.line].filter(Boolean).join(", ")}. ${title}`);
+    set(node.group, "aria-label", `${face.id}: ${[caption.label, caption.note, caption.line].filter(Boolean).join(", ")}. ${title}`);
   }
 }
 

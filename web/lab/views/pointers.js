@@ -1,5 +1,6 @@
 // What each node of a ring knows of the others.
 
+import { shortHash } from "../messages.js";
 import { Grid } from "./grid.js";
 import { hueClass } from "./svg.js";
 
@@ -22,9 +23,10 @@ export class Pointers {
     members.sort((a, b) => ((a.state.id ?? "") < (b.state.id ?? "") ? -1 : 1));
     const rows = members.map(({ id, hue, state }) => {
       const { predecessor, successors = [], fingers = [], keys = 0 } = state;
-      const far = fingers.filter((node) => !successors.includes(node) && node !== id);
+      const far = fingers.filter((node) => node !== id);
       return [
         { text: String(id), className: `id${hueClass(hue)}` },
+        { text: shortHash(state.id) },
         { text: String(predecessor ?? "?") },
         { text: successors.join(", ") || "?", className: successors.length ? "" : "alarm" },
         { text: far.join(", ") || "–" },

@@ -7,7 +7,7 @@ const LINE = 17;
 const FARTHEST = 2.5 * LINE;
 // Limits the work at a busy moment. Fewer remarks than this fit anyway.
 const MOST = 60;
-const BY_WEIGHT = ["send", "commit", "request", "start", "mend", "cut", "reply", "crash", "role", "violation"];
+const BY_WEIGHT = ["send", "commit", "request", "start", "mend", "cut", "reply", "resolved", "crash", "role", "violation"];
 const ALARMS = new Set(["crash", "violation", "cut"]);
 
 /** @param {Remark} remark */
@@ -44,7 +44,7 @@ function place(all, bottom) {
   const placed = [];
   for (const remark of all.sort((a, b) => b.y - a.y)) {
     const line = Math.min(remark.y + 4, free);
-    if (remark.y - line > FARTHEST) return null;
+    if (remark.y - line > FARTHEST || line < LINE) return null;
     free = line - LINE;
     placed.push({ remark, line });
   }

@@ -33,32 +33,38 @@ export class SpaceTime {
     this.ink = new Ink(canvas);
     this.font = getComputedStyle(canvas).fontFamily;
     this.size = { width: 0, height: 0 };
+    // The diagram gets the room that the table above it leaves, and tables grow.
+    this.isResized = false;
+    new ResizeObserver(() => {
+      this.size = { width: canvas.clientWidth, height: canvas.clientHeight };
+      this.isResized = this.size.width > 0;
+    }).observe(canvas);
   }
 
-  /** Adapts the canvas to its place on the page. Only when that has changed: to ask for it makes the browser lay out the page. */
-  measure() {
-    const { canvas } = this;
+  /** Adapts the canvas to its place on the page, which erases it. */
+  fit() {
+    const { canvas, size: { width, height } } = this;
     const scale = window.devicePixelRatio || 1;
-    const [width, height] = [canvas.clientWidth, canvas.clientHeight];
     [canvas.width, canvas.height] = [Math.round(width * scale), Math.round(height * scale)];
     this.pen.setTransform(scale, 0, 0, scale, 0, 0);
-    this.size = { width, height };
+    this.isResized = false;
   }
 
   /**
    * @param {History} history
    * @param {number} t
-   * @param {number} span how much time is shown
+   * @param {{ since: number, span: number }} period from when on, and how much time is shown
    * @param {Words} words
    */
-  draw(history, t, span, words) {
+  draw(history, t, { since, span }, words) {
+    if (this.isResized) this.fit();
     const { width, height } = this.size;
     if (!width) return;
     this.pen.clearRect(0, 0, width, height);
     const size = history.nodes.length;
-    const isWide = width > 460;
+    const isWide = width > LEFT + REMARKS + 28 * size;
     const column = Math.min((width - LEFT - (isWide ? REMARKS : 0)) / size, 104);
-    const from = Math.max(0, t - span);
+    const from = Math.max(since, t - span);
     /** @type {Frame} */
     const frame = {
       from, t, width,
@@ -72,9 +78,11 @@ export class SpaceTime {
     this.pen.beginPath();
     this.pen.rect(0, TOP, width, height - 8 - TOP);
     this.pen.clip();
-    for (const flight of history.between(from, t)) this.flight(flight, frame);
-    if (isWide) this.remarks(history, frame, words);
+    const flights = history.between(from, t);
+    // The more heartbeats there are, the paler each must be to leave the other messages visible.
+    for (const flight of flights) this.flight(flight, frame, Math.min(0.3, 0.03 + 12 / flights.length));
     this.pen.restore();
+    if (isWide) this.remarks(history, frame, words);
     this.pen.font = `600 14px ${this.font}`;
     this.pen.textAlign = "center";
     this.pen.fillStyle = this.ink.of("ink");
@@ -87,8 +95,9 @@ export class SpaceTime {
    */
   grid({ from, t, y, right }, span) {
     const { pen } = this;
-    const step = 10 ** Math.floor(Math.log10(span / 2));
-    const digits = Math.max(0, 6 - Math.log10(step));
+    const unit = 10 ** Math.floor(Math.log10(span / 2));
+    const step = span / unit > 8 ? 2 * unit : unit;
+    const digits = Math.max(0, 6 - Math.log10(unit));
     pen.font = `11px ${this.font}`;
     pen.textAlign = "right";
     pen.lineWidth = 1;
@@ -162,8 +171,9 @@ export class SpaceTime {
   /**
    * @param {Flight} flight
    * @param {Frame} frame
+   * @param {number} beat the opacity of heartbeats
    */
-  flight(flight, { x, y, t }) {
+  flight(flight, { x, y, t }, beat) {
     const { pen } = this;
     const whole = flight.ends - flight.t || 1;
     const ends = Math.min(flight.lost ? flight.t + whole / 2 : flight.ends, t);
@@ -172,7 +182,7 @@ export class SpaceTime {
     const [x2, y2] = [x1 + (x(flight.to) - x1) * done, y(ends)];
     const isBeat = flight.purpose === "beat";
     const fails = flight.lost !== undefined || flight.dropped <= t;
-    pen.globalAlpha = isBeat ? 0.3 : 1;
+    pen.globalAlpha = isBeat ? beat : 1;
     pen.strokeStyle = pen.fillStyle = fails ? this.ink.of("alarm") : this.ink.ofHue(flight.hue);
     pen.lineWidth = isBeat ? 1 : 1.6;
     this.line(x1, y1, x2, y2);
@@ -203,7 +213,8 @@ export class SpaceTime {
   remarks(history, { from, t, y, right, width }, words) {
     const { pen } = this;
     const recent = history.events.slice(lastAt(history.events, from) + 1, lastAt(history.events, t) + 1);
-    const all = recent.map((event) => ({ kind: event.kind, text: tell(words, event, true), y: y(event.t) }));
+    // The fraction keeps events of one moment in their order.
+    const all = recent.map((event, at) => ({ kind: event.kind, text: tell(words, event, true), y: y(event.t) + at / 1e6 }));
     pen.font = `12.5px ${this.font}`;
     pen.textAlign = "left";
     for (const { text, line, colour } of remarks(all, y(t) - 6)) {

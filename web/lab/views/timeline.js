@@ -1,4 +1,4 @@
-// Who led when, in the colours of the leaderships, and where somebody acted or a promise broke. It lies below the slider.
+// Who led when, in the colours of the leaderships, and where somebody acted or a guarantee broke. It lies below the slider.
 
 import { hueClass } from "./svg.js";
 
