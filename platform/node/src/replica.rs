@@ -15,6 +15,7 @@
 //! waiting, so the orderer and the machine publish that state in a [`Replica`].
 
 pub mod apply;
+pub mod census;
 pub mod checkpoint;
 pub mod cluster_view;
 pub mod conditions;

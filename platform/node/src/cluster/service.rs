@@ -84,7 +84,7 @@ pub trait Service: Any + Send + Sync {
         None
     }
 
-    /// Returns the groups whose replicas on this member run, but have not loaded what they need to serve.
+    /// Returns the groups whose replicas on this member run, but lack the data that they need to serve.
     fn unloaded_groups(&self) -> Vec<GroupId> {
         Vec::new()
     }

@@ -139,7 +139,7 @@ impl KindHost for KeyspaceReplica {
                 is_full: self.capacity.get().is_full(),
             },
             PeerRequest::Retire => self.retire_here(),
-            PeerRequest::HashKv { applied, revision } => self.hash_here(applied, revision),
+            PeerRequest::HashKv { applied, revision } => self.replica.hash_here(applied, revision),
             request => self.cluster.answer(&request),
         }
     }

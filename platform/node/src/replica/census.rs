@@ -1,0 +1,190 @@
+//! Compares the data of a group's replicas, by hashes of the same revisions. The group's kind decides what
+//! follows from a difference.
+//!
+//! A census does not involve the consensus core, so it does not wake a quiescent group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_kv::HashKv;
+use quorate_protocol::NodeId;
+use quorate_wire::{PeerRequest, PeerResponse, StateHash};
+use tokio::time::Instant;
+
+use super::Replica;
+
+/// How many times as long as this member another one may take to hash its data.
+const SLOWNESS: u32 = 4;
+
+/// The maximum number of key versions that are hashed before the state's lock is released again.
+const STEP_RECORDS: usize = 1000;
+
+/// The delay before a member that was behind is asked for its hash again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The members, grouped by the hash of their data.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Census {
+    /// The number of members, including those that have not answered.
+    members: usize,
+    /// Member ids by hash. Members whose data agrees with the local member's are listed under the local hash.
+    by_hash: BTreeMap<u32, Vec<u64>>,
+}
+
+impl Census {
+    pub fn agree(&self) -> bool {
+        self.by_hash.len() <= 1
+    }
+
+    /// Returns the data hash that a majority of the members has.
+    fn right(&self) -> Option<u32> {
+        let majority = |members: &Vec<u64>| members.len() > self.members / 2;
+        self.by_hash.iter().find(|(_, members)| majority(members)).map(|(hash, _)| *hash)
+    }
+
+    /// Returns the members that have the majority's hash. It is empty if no hash has a majority.
+    pub fn majority(&self) -> &[u64] {
+        self.right().map_or(&[], |hash| &self.by_hash[&hash])
+    }
+
+    /// Returns the members whose data could be compared.
+    pub fn compared(&self) -> Vec<u64> {
+        self.by_hash.values().flatten().copied().collect()
+    }
+
+    /// Returns true if no replica was left out.
+    pub fn is_complete(&self) -> bool {
+        self.compared().len() == self.members
+    }
+
+    /// Returns the members that differ from the majority. The id 0 means that the members disagree, but it is
+    /// unknown which are wrong.
+    pub fn suspects(&self) -> Vec<u64> {
+        match self.right() {
+            _ if self.agree() => Vec::new(),
+            None => vec![0],
+            Some(right) => {
+                let wrong = self.by_hash.iter().filter(|(hash, _)| **hash != right);
+                wrong.flat_map(|(_, members)| members.iter().copied()).collect()
+            }
+        }
+    }
+}
+
+/// Returns whether two members have the same data, or `None` if different compactions make their hashes
+/// incomparable. `theirs` must not be behind `ours`.
+fn is_equal(ours: &StateHash, theirs: &StateHash) -> Option<bool> {
+    if theirs.applied == ours.applied {
+        return Some(theirs == ours);
+    }
+    let is_comparable = theirs.compact_revision == ours.compact_revision;
+    is_comparable.then_some(theirs.hash == ours.hash && theirs.revision >= ours.revision)
+}
+
+impl Replica {
+    /// Hashes the stored versions of all keys up to `revision`, or up to the current revision if that is
+    /// lower. Returns `None` if a compaction has intervened.
+    fn hash_state(&self, revision: i64) -> Option<StateHash> {
+        let (applied, last, mut hashing) = self.machine()?.read(|state| {
+            let last = state.revision();
+            Some((state.meta().applied_index, last, state.begin_hash_kv(revision.min(last)).ok()?))
+        })?;
+        loop {
+            // The lock is released between steps, so that entries can be applied.
+            let step = self.machine()?.read(|state| state.continue_hash_kv(&mut hashing, STEP_RECORDS));
+            if let Some(HashKv { hash, compact_revision, .. }) = step.ok()? {
+                return Some(StateHash { applied, revision: last, compact_revision, hash });
+            }
+        }
+    }
+
+    /// Returns the answer to [`PeerRequest::HashKv`].
+    pub fn hash_here(&self, applied: u64, revision: i64) -> PeerResponse {
+        let is_behind = self.applied.load(Ordering::SeqCst) < applied;
+        let hash = if is_behind { None } else { self.hash_state(revision) };
+        hash.map_or(PeerResponse::NotFound, PeerResponse::HashKv)
+    }
+
+    /// Compares this member's data with those of the other replicas for which `is_asked` holds. Members that
+    /// do not answer in time are left out.
+    pub async fn take_census(self: &Arc<Self>, is_asked: impl Fn(NodeId) -> bool) -> Option<Census> {
+        let begun = Instant::now();
+        let replica = Arc::clone(self);
+        let ours = tokio::task::spawn_blocking(move || replica.hash_state(i64::MAX)).await.ok()??;
+        let deadline = Instant::now() + self.node.request_timeout() + begun.elapsed() * SLOWNESS;
+        let mut others = self.view.replicas();
+        others.remove(&NodeId(self.member()));
+        let mut census = Census { members: others.len() + 1, ..Census::default() };
+        census.by_hash.insert(ours.hash, vec![self.member()]);
+        others.retain(|node| is_asked(*node));
+        let answers = join_all(others.iter().map(|node| self.ask_hash(*node, ours, deadline))).await;
+        for (node, theirs) in others.into_iter().zip(answers) {
+            let Some((theirs, is_equal)) =
+                theirs.and_then(|theirs| Some((theirs, is_equal(&ours, &theirs)?)))
+            else {
+                continue;
+            };
+            // A member with our hash can still differ from us, for example in its revision. In that case,
+            // flip a bit of its hash, so that it is not listed among the members that agree with us.
+            let hash = if is_equal { ours.hash } else { theirs.hash ^ u32::from(theirs.hash == ours.hash) };
+            census.by_hash.entry(hash).or_default().push(node.0);
+        }
+        Some(census)
+    }
+
+    async fn ask_hash(&self, node: NodeId, ours: StateHash, deadline: Instant) -> Option<StateHash> {
+        let ask = PeerRequest::HashKv { applied: ours.applied, revision: ours.revision };
+        loop {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            match self.node.peers.ask(self.id, node, &ask, timeout).await? {
+                PeerResponse::HashKv(hash) => return Some(hash),
+                PeerResponse::NotFound if !timeout.is_zero() => tokio::time::sleep(RETRY_INTERVAL).await,
+                // The time is up, or the member runs a release that does not support this request.
+                _ => return None,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn census(members: usize, by_hash: &[(u32, &[u64])]) -> Census {
+        let by_hash = by_hash.iter().map(|(hash, members)| (*hash, members.to_vec())).collect();
+        Census { members, by_hash }
+    }
+
+    #[test]
+    fn the_majority_is_right() {
+        for (census, suspects) in [
+            (census(3, &[(7, &[1, 2, 3])]), vec![]),
+            (census(3, &[(7, &[1])]), vec![]),
+            (census(3, &[(7, &[1, 3]), (8, &[2])]), vec![2]),
+            (census(3, &[(7, &[1]), (8, &[2, 3])]), vec![1]),
+            (census(3, &[(7, &[1]), (8, &[2])]), vec![0]),
+            (census(5, &[(7, &[1]), (8, &[2, 3, 4]), (9, &[5])]), vec![1, 5]),
+        ] {
+            assert_eq!(census.suspects(), suspects, "{census:?}");
+        }
+    }
+
+    #[test]
+    fn hashes_are_compared_where_they_can_be() {
+        let ours = StateHash { applied: 9, revision: 5, compact_revision: 2, hash: 7 };
+        let other = |applied, revision, compact_revision, hash| {
+            is_equal(&ours, &StateHash { applied, revision, compact_revision, hash })
+        };
+        assert_eq!(other(9, 5, 2, 7), Some(true));
+        assert_eq!(
+            [other(9, 4, 2, 7), other(9, 6, 2, 7), other(9, 5, 3, 7), other(9, 5, 2, 8)],
+            [Some(false); 4]
+        );
+        assert_eq!(other(10, 6, 2, 7), Some(true));
+        assert_eq!([other(10, 4, 2, 7), other(10, 6, 2, 8)], [Some(false); 2]);
+        assert_eq!(other(10, 6, 3, 8), None);
+    }
+}
