@@ -24,6 +24,13 @@ pub struct FileSettings {
     /// The id and the secret of an access key that has all permissions. The key is not stored in the cluster.
     /// No flag sets it.
     pub s3_root_key: Option<(String, String)>,
+    /// The file with the master keys of encrypted objects.
+    pub s3_master_key_file: Option<PathBuf>,
+    /// The addresses and networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are
+    /// believed. The S3 service parses them.
+    pub s3_trusted_proxies: Vec<String>,
+    /// The file that gets a line for each S3 request; `-` means standard output.
+    pub s3_access_log: Option<PathBuf>,
     pub limits: RequestLimits,
 }
 
@@ -57,6 +64,9 @@ impl fmt::Debug for FileSettings {
             .field("adopt", &self.adopt)
             .field("listen_s3_urls", &self.listen_s3_urls)
             .field("s3_domains", &self.s3_domains)
+            .field("s3_master_key_file", &self.s3_master_key_file)
+            .field("s3_trusted_proxies", &self.s3_trusted_proxies)
+            .field("s3_access_log", &self.s3_access_log)
             .field("limits", &self.limits)
             .finish_non_exhaustive()
     }

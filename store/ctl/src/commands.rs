@@ -47,6 +47,7 @@ mod upgrade;
 mod user;
 mod watch;
 
+pub use files::add_master_key;
 pub use output::Output;
 use output::print;
 

@@ -128,6 +128,7 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     configs.iter().try_for_each(Config::validate).map_err(|error| error.to_string())?;
     move_members(&mut configs)?;
     let cache_port = dev.cache_port(&configs)?;
+    s3::provide_master_key(home.path(), &mut configs)?;
     let mut cluster = Cluster::start(home, &endings, configs)?;
     let end = match cluster.until_ready() {
         Some(end) => end,

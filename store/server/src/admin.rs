@@ -9,6 +9,7 @@ mod activity;
 mod buckets;
 mod caches;
 mod keys;
+mod master_keys;
 mod objects;
 mod status;
 mod topics;
@@ -84,12 +85,16 @@ async fn bytes_of(files: &ObjectStore, name: &str) -> Option<u64> {
 }
 
 /// Describes a bucket. Returns `None` if it is being deleted.
-async fn describe(files: ObjectStore, name: String, group: DirectoryEntry) -> Option<pb::Bucket> {
+async fn describe(store: Arc<S3Service>, name: String, group: DirectoryEntry) -> Option<pb::Bucket> {
+    let files = &store.files;
     let info = match timeout(INFO_TIMEOUT, async { files.bucket(&name).await?.info().await }).await {
         Ok(Err(Error::NoSuchBucket)) => return None,
         answer => answer.ok().and_then(Result::ok),
     };
-    let bytes = if info.is_some() { bytes_of(&files, &name).await } else { None };
+    let (bytes, own_settings) = match info {
+        Some(_) => tokio::join!(bytes_of(files, &name), buckets::settings(&store, &name)),
+        None => (None, None),
+    };
     let DirectoryEntry { replicas, joining, leaving, settings, .. } = group;
     let (answers, info) = (info.is_some(), info.unwrap_or_default());
     let (objects, created_ms) = (info.objects, info.created_ms);
@@ -104,6 +109,7 @@ async fn describe(files: ObjectStore, name: String, group: DirectoryEntry) -> Op
         bytes: bytes.unwrap_or(0),
         counted: bytes.is_some(),
         own_replicas: settings.replicas,
+        settings: own_settings,
     })
 }
 
@@ -182,13 +188,18 @@ impl pb::files_server::Files for FilesAdmin {
         let listed =
             directory.of_kind(GroupKind::Bucket).filter(|(name, _)| quorate_s3::is_bucket_name(name));
         let listed: Vec<_> = listed.map(|(name, group)| (name.to_owned(), group.clone())).collect();
-        let ask = |store: Arc<S3Service>| {
-            let asked =
-                stream::iter(listed).map(move |(name, group)| describe(store.files.clone(), name, group));
-            asked.buffered(INFO_WINDOW).collect::<Vec<_>>()
+        let ask = |store: Arc<S3Service>| async move {
+            let asked = stream::iter(listed).map(|(name, group)| describe(Arc::clone(&store), name, group));
+            let current = timeout(INFO_TIMEOUT, store.s3.encryption().keyring.current());
+            let (buckets, current) = tokio::join!(asked.buffered(INFO_WINDOW).collect::<Vec<_>>(), current);
+            let current = current.ok().and_then(Result::ok);
+            pb::BucketListResponse {
+                buckets: buckets.into_iter().flatten().collect(),
+                master_key_unknown: current.is_none(),
+                master_key: current.flatten().unwrap_or_default(),
+            }
         };
-        let buckets = in_object_store(&caller, ask).await?.into_iter().flatten().collect();
-        Ok(Response::new(pb::BucketListResponse { buckets }))
+        in_object_store(&caller, ask).await.map(Response::new)
     }
 
     async fn bucket_delete(
@@ -227,7 +238,7 @@ impl pb::files_server::Files for FilesAdmin {
     ) -> Result<Response<pb::FilesStatusResponse>, Status> {
         let (caller, pb::FilesStatusRequest {}) = self.0.admit(request)?;
         let group = Arc::clone(caller.as_node());
-        let ask = |store: Arc<S3Service>| async move { status::current(&group, &store.files).await };
+        let ask = |store: Arc<S3Service>| async move { status::current(&group, &store).await };
         in_object_store(&caller, ask).await.map(Response::new)
     }
 

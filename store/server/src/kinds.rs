@@ -31,7 +31,7 @@ fn service_of(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn Service
             ];
             Some(Box::new(EtcdBuilder::new(config, calls)?))
         }
-        GroupKind::Bucket => Some(Box::new(S3Builder)),
+        GroupKind::Bucket => Some(Box::new(S3Builder::new(config).map_err(StartError::S3)?)),
         GroupKind::Shard => Some(Box::new(KafkaBuilder)),
         GroupKind::Cache => Some(Box::new(RedisBuilder)),
         GroupKind::Volume => None,

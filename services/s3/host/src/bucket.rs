@@ -4,23 +4,41 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quorate_files::bucket::{self, Applied, BucketKind};
 use quorate_files::{Answer, Command, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query};
-use quorate_kv::State;
+use quorate_kv::{GroupKind, State};
 use quorate_protocol::codec::{Reader, Writer};
+use quorate_protocol::layout;
 use quorate_storage::Store;
+use quorate_wire::{PeerRequest, PeerResponse};
 
+use quorate_node::Cluster;
+use quorate_node::groups::GroupId;
 use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::volumes::unavailable;
+
+/// What the last [comparison](crate::comparison) has found about a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Verdict {
+    #[default]
+    Sound,
+    /// The replicas differ, and no majority agrees.
+    Disputed,
+    /// The replica differs from the majority.
+    Diverged,
+}
+
+layout!(enum Verdict "verdict: unknown" { 1 => Sound, 2 => Disputed, 3 => Diverged });
 
 pub struct BucketReplica {
     replica: Arc<Replica>,
     state: RwLock<State<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<Result<Outcome, Error>>,
+    pub verdict: Mutex<Verdict>,
 }
 
 impl BucketReplica {
@@ -30,6 +48,28 @@ impl BucketReplica {
             machine: SharedMachine::new(BucketKind::default(), &state),
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
+            verdict: Mutex::default(),
+        }
+    }
+
+    pub fn accept(&self, verdict: Verdict) {
+        let mut known = self.verdict.lock();
+        // Only a majority can overturn what a majority has found.
+        if *known == verdict || (*known, verdict) == (Verdict::Diverged, Verdict::Disputed) {
+            return;
+        }
+        *known = verdict;
+        drop(known);
+        let group = self.replica.name();
+        match verdict {
+            Verdict::Sound => tracing::info!(group, "this replica agrees with the majority"),
+            Verdict::Disputed => tracing::error!(group, "the replicas differ, and no majority agrees"),
+            Verdict::Diverged => tracing::error!(
+                group,
+                "this replica differs from the majority, and does not serve: stop the member, move {} out of \
+                 the data directory, and start it again",
+                self.replica.files.directory.display()
+            ),
         }
     }
 
@@ -61,7 +101,8 @@ impl BucketReplica {
         }
         self.proposer.check().map_err(unavailable)?;
         // A command that adds data must wait if checkpoints lag behind. Passing `Some` makes `reserve` do
-        // that. The number is the bytes to charge to the quota, and is 0 because a bucket has no quota.
+        // that. The number is the bytes to charge to the quota, and is 0 because a bucket checks its
+        // quota when it applies the command.
         let growth = command.is_growth().then_some(0);
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);
@@ -74,6 +115,14 @@ impl BucketReplica {
             Err(ProposalError::Unknown(_)) => Err(Error::OutcomeUnknown),
         }
     }
+}
+
+/// Returns the buckets whose replica on this member has this verdict.
+pub fn buckets_with(cluster: &Cluster, verdict: Verdict) -> Vec<(String, GroupId)> {
+    let has_it = |id| cluster.host::<BucketReplica>(id).is_some_and(|it| *it.verdict.lock() == verdict);
+    let directory = cluster.directory();
+    let found = directory.of_kind(GroupKind::Bucket).filter(|(_, entry)| has_it(entry.id));
+    found.map(|(name, entry)| (name.to_owned(), entry.id)).collect()
 }
 
 fn encode(origin: Origin, time_ms: u64, command: Command) -> Bytes {
@@ -111,6 +160,13 @@ impl KindHost for BucketReplica {
 
     fn encode_noop(&self, origin: Origin) -> Bytes {
         encode(origin, 0, Command::Change(Vec::new()))
+    }
+
+    fn answer(&self, request: PeerRequest) -> PeerResponse {
+        match request {
+            PeerRequest::HashKv { applied, revision } => self.replica.hash_here(applied, revision),
+            _ => PeerResponse::Unsupported,
+        }
     }
 
     fn carry_out(&self, outputs: Vec<Applied>) {

@@ -69,11 +69,13 @@ impl Frontend for S3Frontend {
 
 /// Serves a connection until it ends. The connection limits treat the client as unauthenticated until it
 /// sends a request with a valid signature.
-async fn serve(s3: quorate_s3::Service, Accepted { socket, mut open, .. }: Accepted) {
+async fn serve(s3: quorate_s3::Service, Accepted { socket, mut open, info, .. }: Accepted) {
     let client = open.client();
     let Ok(socket) = socket.adopt() else { return };
     socket.limit_unsent(MAX_UNSENT_BYTES);
-    let service = service_fn(|request| async { Ok::<_, Infallible>(s3.call_from(&client, request).await) });
+    let from = quorate_s3::Connection { peer: socket.peer_ip(), is_tls: info.has_tls };
+    let service =
+        service_fn(|request| async { Ok::<_, Infallible>(s3.call_on(&client, from, request).await) });
     let mut builder = http1::Builder::new();
     // Use vectored writes, or every block of a download would be copied.
     builder.writev(true).timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);

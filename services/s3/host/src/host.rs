@@ -11,7 +11,7 @@ use quorate_node::cluster::VolumeAccess;
 use quorate_node::rpc::Interface;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
-use crate::bucket::BucketReplica;
+use crate::bucket::{BucketReplica, Verdict};
 
 /// A [`Request`] that concerns buckets: `Query`, `Execute` or `Dates`. The other variants of `Request` are
 /// for the volumes, which use the same tunnels.
@@ -57,7 +57,8 @@ impl MemberHost {
     }
 
     fn bucket(&self, id: u32) -> Result<Arc<BucketReplica>, Error> {
-        self.cluster.host(id).ok_or(Error::NotHere)
+        let bucket = self.cluster.host::<BucketReplica>(id);
+        bucket.filter(|bucket| *bucket.verdict.lock() != Verdict::Diverged).ok_or(Error::NotHere)
     }
 }
 

@@ -4,9 +4,15 @@
 //! the [volumes](quorate_node::volumes).
 #![forbid(unsafe_code)]
 
+mod access_log;
 mod bucket;
+mod comparison;
 mod frontend;
 mod host;
+mod key_file;
+mod observer;
+mod reports;
 mod service;
 
+pub use reports::{MemberReport, Reports};
 pub use service::{S3Builder, S3Service};

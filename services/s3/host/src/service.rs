@@ -1,24 +1,79 @@
 //! The object store as a [`Service`] of a member.
 
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use quorate_config::Config;
 use quorate_files::ObjectStore;
 use quorate_files::bucket::BucketKind;
 use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
 use quorate_node::groups::GroupId;
+use quorate_node::metrics::family::Family;
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service};
+use quorate_s3::{MasterKeys, Settings};
 use quorate_storage::{StorageError, Store};
 use quorate_volumes::Owner;
 use tokio::runtime::Handle;
 
-use crate::bucket::BucketReplica;
+use crate::access_log::AccessLog;
+use crate::bucket::{BucketReplica, Verdict, buckets_with};
+use crate::comparison::Comparisons;
 use crate::frontend::S3Frontend;
 use crate::host::{BucketCalls, BucketRequest, MemberHost};
+use crate::key_file::KeyFile;
+use crate::observer::Observer;
+use crate::reports::Reports;
 
-pub struct S3Builder;
+/// How long the probe on the S3 port waits for a majority.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub struct S3Builder {
+    settings: Settings,
+    observer: Arc<Observer>,
+}
+
+impl S3Builder {
+    /// Reads the master keys, and opens the access log.
+    ///
+    /// # Errors
+    /// Fails if a setting cannot be used. The text names its flag.
+    pub fn new(config: &Config) -> Result<Self, String> {
+        let files = &config.files;
+        let unusable =
+            |flag, path: &Path, error| format!("cannot use {} (--{flag}): {error}", path.display());
+        let mut settings = Settings::default();
+        settings.host_id.clone_from(&config.name);
+        for text in &files.s3_trusted_proxies {
+            settings.trusted_proxies.push(text.parse().map_err(|_| {
+                format!(
+                    "--s3-trusted-proxies has \"{text}\": write an address, or a network such as 10.0.0.0/24"
+                )
+            })?);
+        }
+        if let Some(path) = &files.s3_master_key_file {
+            settings.master_keys =
+                MasterKeys::load(path).map_err(|error| unusable("s3-master-key-file", path, error))?;
+        }
+        let open = |path| AccessLog::open(path).map_err(|error| unusable("s3-access-log", path, error));
+        let observer = Arc::new(Observer::new(files.s3_access_log.as_deref().map(open).transpose()?));
+        let recorder = Arc::clone(&observer);
+        settings.observer = Some(Arc::new(move |served| recorder.record(served)));
+        Ok(S3Builder { settings, observer })
+    }
+}
+
+/// Returns true if this member reaches a majority. The probe asks no bucket, because a bucket that is down
+/// is down at every member, and must not take them all out of a balancer.
+async fn is_ready(cluster: Weak<Cluster>) -> bool {
+    let Some(cluster) = cluster.upgrade() else { return false };
+    let first = &cluster.first;
+    !cluster.node.shutdown.is_draining()
+        && first.leadership.leader().is_some()
+        && first.confirm_read_by(first.deadline(Some(PROBE_TIMEOUT))).await.is_ok()
+}
 
 impl ServiceBuilder for S3Builder {
     fn listeners(&self, config: &Config) -> Vec<Listener> {
@@ -40,8 +95,25 @@ impl ServiceBuilder for S3Builder {
             root_key: settings.s3_root_key.clone(),
             domains: settings.s3_domains.clone(),
         };
-        let s3 = quorate_s3::Service::with_memory(files.clone(), options, cluster.node.memory.clone());
-        Arc::new(S3Service { cluster: Arc::clone(cluster), files, s3, runtime: access.runtime })
+        let S3Builder { mut settings, observer } = *self;
+        let probed = Arc::downgrade(cluster);
+        settings.readiness = Some(Arc::new(move || Box::pin(is_ready(probed.clone()))));
+        let master_keys = settings.master_keys.clone();
+        let s3 =
+            quorate_s3::Service::with_settings(files.clone(), options, cluster.node.memory.clone(), settings);
+        let key_file = Arc::new(KeyFile::new(master_keys.clone()));
+        let reports =
+            Arc::new(Reports { cluster: Arc::clone(cluster), runtime: access.runtime.clone(), key_file });
+        Arc::new(S3Service {
+            cluster: Arc::clone(cluster),
+            files,
+            s3,
+            runtime: access.runtime,
+            master_keys,
+            reports,
+            observer,
+            comparisons: Arc::default(),
+        })
     }
 }
 
@@ -51,12 +123,23 @@ pub struct S3Service {
     pub s3: quorate_s3::Service,
     /// The runtime in which the object store's requests run.
     pub runtime: Handle,
+    pub master_keys: MasterKeys,
+    pub reports: Arc<Reports>,
+    observer: Arc<Observer>,
+    comparisons: Arc<Comparisons>,
 }
 
 impl Service for S3Service {
     fn start(self: Arc<Self>, ports: Vec<Vec<Port>>, opener: &PortOpener) -> Vec<(&'static str, Job)> {
         let node = &self.cluster.node;
         self.files.workers().into_iter().for_each(|worker| _ = node.spawn_when_ready(&self.runtime, worker));
+        if node.config.files.s3_master_key_file.is_some() {
+            let reloads = Arc::clone(&self.reports.key_file).run();
+            node.spawn_when_ready(&self.runtime, ("master-keys", Box::pin(reloads)));
+        }
+        let comparisons = Arc::clone(&self.comparisons).run(Arc::clone(&self.reports));
+        node.spawn_when_ready(&self.runtime, ("comparison", Box::pin(comparisons)));
+        self.reports.serve();
         let files = self.files.clone();
         self.cluster.rpc.serve::<BucketCalls, _>(&self.runtime, move |BucketRequest(request)| {
             let files = files.clone();
@@ -71,6 +154,18 @@ impl Service for S3Service {
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
         Ok(Hosted::new(&Arc::new(BucketReplica::new(new.replica, new.store))))
+    }
+
+    fn unloaded_groups(&self) -> Vec<GroupId> {
+        buckets_with(&self.cluster, Verdict::Diverged).into_iter().map(|(_, id)| id).collect()
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        self.observer.metrics().into_iter().chain(self.comparisons.metrics(&self.cluster)).collect()
+    }
+
+    fn stop(&self) {
+        self.observer.access_log.iter().for_each(AccessLog::flush);
     }
 
     fn readings(&self) -> Vec<Reading> {

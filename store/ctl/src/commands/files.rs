@@ -12,9 +12,11 @@ use super::output::size;
 mod buckets;
 mod keys;
 pub(super) mod lost;
+mod master_keys;
 mod status;
 mod upkeep;
 
+pub use master_keys::add_master_key;
 pub(super) use status::total;
 
 /// Administer the object store: access keys, buckets, repairs
@@ -32,6 +34,9 @@ enum Action {
     /// Create, list, change and delete buckets
     #[command(subcommand)]
     Bucket(buckets::Action),
+    /// Generate, inspect and rotate the master keys of encrypted objects
+    #[command(subcommand)]
+    MasterKey(master_keys::Action),
     /// Show what each member stores, what is being repaired or moved, and the buckets
     Status,
     /// Verify all blocks of object data on all members, repair damaged or missing blocks, and wait until done
@@ -64,6 +69,7 @@ impl Files {
         match self.action {
             Action::Key(action) => action.run(context).await,
             Action::Bucket(action) => action.run(context).await,
+            Action::MasterKey(action) => action.run(context).await,
             Action::Status => status::show(context).await,
             Action::Scrub => upkeep::scrub(context).await,
             Action::Lost { bucket } => lost::show(context, bucket).await,

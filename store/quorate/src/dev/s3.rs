@@ -7,7 +7,9 @@
 //! The reason is that the command may have AWS credentials of its own that cannot be detected here, such as
 //! its machine's role. The variables would override those credentials and redirect the command's requests.
 
+use std::fs::DirBuilder;
 use std::net::TcpListener;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use quorate_server::config::{Config, Url};
@@ -33,6 +35,18 @@ pub(super) fn avoid_taken_ports(configs: &mut [Config]) -> Result<(), String> {
         *url = url.with_port(address.port());
         reserved.push(listener);
     }
+    Ok(())
+}
+
+/// Gives the members the master keys in `home`, and generates one at the first start.
+pub(super) fn provide_master_key(home: &Path, configs: &mut [Config]) -> Result<(), String> {
+    let file = home.join("master.key");
+    if !file.exists() {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(home);
+        let added = created.and_then(|()| quorate_ctl::add_master_key(&file));
+        added.map_err(|error| format!("cannot create {}: {error}", file.display()))?;
+    }
+    configs.iter_mut().for_each(|config| config.files.s3_master_key_file = Some(file.clone()));
     Ok(())
 }
 

@@ -67,6 +67,9 @@ const SECTIONS: [(&str, &[&str]); 14] = [
         &[
             "listen-s3-urls",
             "s3-domains",
+            "s3-master-key-file",
+            "s3-trusted-proxies",
+            "s3-access-log",
             "s3-stop-timeout",
             "s3-stall-timeout",
             "request-memory-bytes",

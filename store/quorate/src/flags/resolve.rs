@@ -189,6 +189,9 @@ impl Values {
             replace_lost: self.truth("replace-lost-files"),
             adopt: self.truth("adopt-files-dir"),
             s3_root_key: None,
+            s3_master_key_file: self.path("s3-master-key-file"),
+            s3_trusted_proxies: self.list("s3-trusted-proxies"),
+            s3_access_log: self.path("s3-access-log"),
             limits: RequestLimits {
                 s3_stop_timeout: self.duration("s3-stop-timeout")?,
                 s3_stall_timeout: self.duration("s3-stall-timeout")?,

@@ -167,6 +167,24 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("listen-s3-urls", Urls, "", "where S3 is served; https:// with the certificates for clients"),
     honoured("s3-domains", Text, "", "an S3 client that asks for the host BUCKET.DOMAIN means that bucket"),
     honoured(
+        "s3-master-key-file",
+        Text,
+        "",
+        "the keys with which objects are encrypted; the same on all members",
+    ),
+    honoured(
+        "s3-trusted-proxies",
+        Text,
+        "",
+        "networks whose X-Forwarded-For and X-Forwarded-Proto are believed",
+    ),
+    honoured(
+        "s3-access-log",
+        Text,
+        "",
+        "a file that gets a line of JSON for each S3 request; - for standard output",
+    ),
+    honoured(
         "s3-stop-timeout",
         Duration,
         "30s",
@@ -354,7 +372,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "corrupt-check-time",
         Duration,
         "0s",
-        "how often the leader compares its followers' data, and raises the alarm CORRUPT for those that differ",
+        "how often replicas of keyspaces and buckets are compared; a keyspace that differs gets the alarm CORRUPT",
     ),
     honoured(
         "experimental-initial-corrupt-check",

@@ -1,6 +1,6 @@
-//! Sets the number of replicas of a single bucket, and deletes buckets that have no replica left. The number
-//! applies only to the bucket's group, which holds the records of the objects. The blocks are in the volumes,
-//! which all buckets share.
+//! Reads and changes the settings of a bucket, and deletes buckets that have no replica left. The number of
+//! replicas applies only to the bucket's group, which holds the records of the objects. The blocks are in the
+//! volumes, which all buckets share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,46 @@ use quorate_etcd_host::grpc::guards::{Guard, is_forced};
 use quorate_etcd_host::keyspace::shared::AdminService;
 use quorate_files::Error;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings};
+use quorate_s3_encryption::{BucketDefault, Envelope};
 use quorate_s3_host::S3Service;
 use tonic::{Request, Response, Status, async_trait};
 
-use super::{check_bucket_name, in_object_store, status_of};
+use super::{INFO_TIMEOUT, check_bucket_name, in_object_store, master_keys, status_of};
 
 pub const BUCKETS: AdminService = (pb::buckets_server::NAME, |keyspace, call| {
     pb::buckets_server::dispatch(Arc::new(BucketsAdmin(Service::new(keyspace))), call)
 });
 
 struct BucketsAdmin(Service);
+
+/// Returns `None` if the bucket does not answer in time.
+pub(super) async fn settings(store: &S3Service, name: &str) -> Option<pb::BucketSettings> {
+    let read = async {
+        let mut bucket = store.files.bucket(name).await.ok()?;
+        let envelope = Envelope::read(&mut bucket).await.ok()?;
+        Some(pb::BucketSettings {
+            quota_bytes: bucket.quota().await.ok()?.unwrap_or(0),
+            object_lock: bucket.lock().await.ok()?.is_some(),
+            encrypts: envelope.as_ref().is_some_and(|envelope| envelope.default != BucketDefault::Off),
+            master_key: match envelope {
+                Some(_) => store.s3.encryption().keyring.master_key_of(name).await.ok()??,
+                None => String::new(),
+            },
+        })
+    };
+    tokio::time::timeout(INFO_TIMEOUT, read).await.ok()?
+}
+
+/// All calls of this service need the default keyspace, and level 6.
+async fn check_level(caller: &Caller<'_>) -> Result<(), Status> {
+    caller.check_cluster()?;
+    let needed = Command::Keyspace(DirectoryChange::SetReplicas { id: 0, replicas: 0 });
+    caller.as_node().cluster.wait_for_level(&needed).await;
+    if caller.as_node().node.level.get() < needed.level() {
+        return Err(ApiError::NeedsLevel6.into());
+    }
+    Ok(())
+}
 
 async fn create(caller: &Caller<'_>, name: String, replicas: u32) -> Result<(), Status> {
     let create = |store: Arc<S3Service>| async move { store.files.create_bucket_with(&name, replicas).await };
@@ -81,17 +111,50 @@ impl pb::buckets_server::Buckets for BucketsAdmin {
     ) -> Result<Response<pb::BucketSetResponse>, Status> {
         let is_forced = is_forced(&request);
         let (caller, request) = self.0.admit(request)?;
-        caller.check_cluster()?;
         check_bucket_name(&request.name)?;
-        let needed = Command::Keyspace(DirectoryChange::SetReplicas { id: 0, replicas: 0 });
-        caller.as_node().cluster.wait_for_level(&needed).await;
-        if caller.as_node().node.level.get() < needed.level() {
-            return Err(ApiError::NeedsLevel6.into());
-        }
+        check_level(&caller).await?;
         match request.create {
             true => create(&caller, request.name, request.replicas).await?,
             false => change(&caller, &request.name, request.replicas, is_forced).await?,
         }
         Ok(Response::new(pb::BucketSetResponse {}))
+    }
+
+    async fn bucket_quota_set(
+        &self,
+        request: Request<pb::BucketQuotaSetRequest>,
+    ) -> Result<Response<pb::BucketQuotaSetResponse>, Status> {
+        let (caller, pb::BucketQuotaSetRequest { name, bytes }) = self.0.admit(request)?;
+        check_bucket_name(&name)?;
+        check_level(&caller).await?;
+        let quota = (bytes > 0).then_some(bytes);
+        let set =
+            |store: Arc<S3Service>| async move { store.files.bucket(&name).await?.set_quota(quota).await };
+        in_object_store(&caller, set).await?.map_err(status_of)?;
+        Ok(Response::new(pb::BucketQuotaSetResponse {}))
+    }
+
+    async fn master_key_rotate(
+        &self,
+        request: Request<pb::MasterKeyRotateRequest>,
+    ) -> Result<Response<pb::MasterKeyRotateResponse>, Status> {
+        let is_forced = is_forced(&request);
+        let (caller, pb::MasterKeyRotateRequest {}) = self.0.admit(request)?;
+        check_level(&caller).await?;
+        caller.confirm_read().await?;
+        let members = caller.as_node().cluster.members();
+        let id = in_object_store(&caller, |store| master_keys::rotate(store, members, is_forced)).await??;
+        Ok(Response::new(pb::MasterKeyRotateResponse { id }))
+    }
+
+    async fn bucket_rewrap(
+        &self,
+        request: Request<pb::BucketRewrapRequest>,
+    ) -> Result<Response<pb::BucketRewrapResponse>, Status> {
+        let (caller, pb::BucketRewrapRequest { name }) = self.0.admit(request)?;
+        check_bucket_name(&name)?;
+        check_level(&caller).await?;
+        let changed = in_object_store(&caller, |store| master_keys::rewrap(store, name)).await??;
+        Ok(Response::new(pb::BucketRewrapResponse { changed }))
     }
 }

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use quorate_etcd_host::keyspace::KeyspaceReplica;
-use quorate_s3_host::S3Service;
+use quorate_s3_host::{MemberReport, S3Service};
 
 pub type ProgressStream = ReceiverStream<Result<pb::FilesProgress, Status>>;
 
@@ -60,10 +60,20 @@ fn health_message(health: Health) -> pb::FilesHealth {
     }
 }
 
+fn buckets_message(report: MemberReport) -> pb::BucketsReport {
+    let MemberReport { diverged, disputed, master_keys, needs_master_keys } = report;
+    pb::BucketsReport { diverged, disputed, master_keys, needs_master_keys }
+}
+
 /// Returns the current status. Every wait has a timeout, so it returns soon even if members hang.
-pub async fn current(group: &KeyspaceReplica, files: &ObjectStore) -> pb::FilesStatusResponse {
+pub async fn current(group: &KeyspaceReplica, store: &S3Service) -> pb::FilesStatusResponse {
     let _ = group.confirm_read_by(group.replica.deadline(Some(CONFIRM_TIMEOUT))).await;
-    let mut status = describe(group, files.volumes().survey_members(Some(REPORT_TIMEOUT_MS)).await);
+    let of_blocks = store.files.volumes().survey_members(Some(REPORT_TIMEOUT_MS));
+    let (of_blocks, mut of_buckets) = tokio::join!(of_blocks, store.reports.collect());
+    let mut status = describe(group, of_blocks);
+    for member in &mut status.members {
+        member.buckets = of_buckets.remove(&member.id).map(buckets_message);
+    }
     if group.node.level.get() < LEVEL {
         let assessed = group.cluster.survey(Duration::ZERO).await;
         for member in status.members.iter_mut().filter(|member| member.report.is_none()) {
@@ -94,6 +104,7 @@ fn describe(
         report: report.map(message),
         health: health.map(health_message),
         older_release: false,
+        buckets: None,
     };
     pb::FilesStatusResponse {
         members: reports.into_iter().map(member).collect(),

@@ -35,6 +35,9 @@ pub enum StartError {
     /// A certificate, a key, or another TLS file cannot be used.
     #[error("cannot use TLS for {who}: {error}")]
     Tls { who: &'static str, error: quorate_tls::TlsError },
+    /// A setting of the S3 port cannot be used.
+    #[error("{0}")]
+    S3(String),
     /// The keys for signed tokens cannot be used.
     #[error(transparent)]
     AuthToken(#[from] quorate_etcd_host::jwt::KeyError),

@@ -1101,6 +1101,23 @@ pub struct Bucket {
     /// The number of replicas set for this bucket; 0 if it uses the cluster's number.
     #[prost(uint32, tag = "10")]
     pub own_replicas: u32,
+    /// Absent if the bucket has not answered.
+    #[prost(message, optional, tag = "11")]
+    pub settings: ::core::option::Option<BucketSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketSettings {
+    /// The limit on `Bucket.bytes`; 0 for none.
+    #[prost(uint64, tag = "1")]
+    pub quota_bytes: u64,
+    #[prost(bool, tag = "2")]
+    pub object_lock: bool,
+    /// New objects are encrypted even if the client does not ask for it.
+    #[prost(bool, tag = "3")]
+    pub encrypts: bool,
+    /// The id of the master key that the bucket's encrypted objects need; empty if it has never had any.
+    #[prost(string, tag = "4")]
+    pub master_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketCreateRequest {
@@ -1116,6 +1133,11 @@ pub struct BucketListRequest {}
 pub struct BucketListResponse {
     #[prost(message, repeated, tag = "1")]
     pub buckets: ::prost::alloc::vec::Vec<Bucket>,
+    /// The id of the cluster's current master key; empty if none has been used, or if `master_key_unknown`.
+    #[prost(string, tag = "2")]
+    pub master_key: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub master_key_unknown: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketDeleteRequest {
@@ -1167,6 +1189,24 @@ pub struct FilesMember {
     /// The member runs, but has no report because its release has no object store.
     #[prost(bool, tag = "8")]
     pub older_release: bool,
+    /// Absent if the member does not answer, below level 6, and in `FilesProgress`.
+    #[prost(message, optional, tag = "9")]
+    pub buckets: ::core::option::Option<BucketsReport>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketsReport {
+    /// The buckets whose replica on this member differs from the majority's, and does not serve.
+    #[prost(string, repeated, tag = "1")]
+    pub diverged: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The buckets whose replicas differ, without a majority that agrees.
+    #[prost(string, repeated, tag = "2")]
+    pub disputed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the member's master keys, in the order of its file.
+    #[prost(string, repeated, tag = "3")]
+    pub master_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The member has an S3 port or a file of master keys.
+    #[prost(bool, tag = "4")]
+    pub needs_master_keys: bool,
 }
 /// How far a member's report can be trusted, and what is wrong with the member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1542,6 +1582,34 @@ pub struct BucketSetRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketSetResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketQuotaSetRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 0 removes the quota.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketQuotaSetResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MasterKeyRotateRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MasterKeyRotateResponse {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketRewrapRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketRewrapResponse {
+    /// False if the bucket has no key, or needed the current master key already.
+    #[prost(bool, tag = "1")]
+    pub changed: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicSetting {
     /// Kafka's name, such as `retention.ms`.
@@ -2358,16 +2426,27 @@ pub mod buckets_server {
     pub const NAME: &str = "quorate.v1.Buckets";
 
     rpc!(Unary, "/quorate.v1.Buckets/BucketSet", BucketSetRequest => BucketSetResponse);
+    rpc!(Unary, "/quorate.v1.Buckets/BucketQuotaSet", BucketQuotaSetRequest => BucketQuotaSetResponse);
+    rpc!(Unary, "/quorate.v1.Buckets/MasterKeyRotate", MasterKeyRotateRequest => MasterKeyRotateResponse);
+    rpc!(Unary, "/quorate.v1.Buckets/BucketRewrap", BucketRewrapRequest => BucketRewrapResponse);
 
     #[tonic::async_trait]
     pub trait Buckets: Send + Sync + 'static {
         /// Changes the settings of a bucket, or creates one with them. Replicas move after the call has returned.
         async fn bucket_set(&self, request: Request<BucketSetRequest>) -> RpcResult<BucketSetResponse>;
+        async fn bucket_quota_set(&self, request: Request<BucketQuotaSetRequest>) -> RpcResult<BucketQuotaSetResponse>;
+        /// Makes the first key in the members' files the current master key. Then list the buckets, and rewrap each.
+        async fn master_key_rotate(&self, request: Request<MasterKeyRotateRequest>) -> RpcResult<MasterKeyRotateResponse>;
+        /// Encrypts a bucket's own key with the current master key. Its objects are not rewritten.
+        async fn bucket_rewrap(&self, request: Request<BucketRewrapRequest>) -> RpcResult<BucketRewrapResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Buckets>, call: Call) -> ResponseFuture {
         match call.method() {
             "BucketSet" => call.unary(|request| async move { service.bucket_set(request).await }),
+            "BucketQuotaSet" => call.unary(|request| async move { service.bucket_quota_set(request).await }),
+            "MasterKeyRotate" => call.unary(|request| async move { service.master_key_rotate(request).await }),
+            "BucketRewrap" => call.unary(|request| async move { service.bucket_rewrap(request).await }),
             _ => call.unknown(),
         }
     }

@@ -9,7 +9,8 @@
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
 //! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
-//! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches.
+//! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches, and
+//! `include=blocks` until it has the blocks of its volumes.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ enum Check {
     LinearizableRead,
     NonLearner,
     Caches,
+    Blocks,
 }
 
 /// How long health probes and metrics scrapes reuse a survey of the cluster. They need no authentication, so
@@ -45,6 +47,9 @@ const LIVEZ: &[Check] = &[Check::SerializableRead];
 
 const READYZ: &[Check] =
     &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+
+/// The checks that run only on request.
+const OPTIONAL: &[Check] = &[Check::Caches, Check::Blocks];
 
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let mut router = Router::new().route("/health", any(health));
@@ -60,6 +65,7 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
         }
     }
     router = router.route("/readyz/caches", any(|state, request| run(state, request, &[Check::Caches])));
+    router = router.route("/readyz/blocks", any(|state, request| run(state, request, &[Check::Blocks])));
     router.with_state(Arc::clone(group))
 }
 
@@ -145,6 +151,20 @@ fn is_behind_another(group: &Health, member: u64) -> bool {
     group.kind == GroupKind::Cache && group.absent.contains(&member) && !group.current.is_empty()
 }
 
+async fn awaits_blocks(group: &KeyspaceReplica) -> bool {
+    let cluster = &group.cluster;
+    let has_volumes = cluster.directory().of_kind(GroupKind::Volume).next().is_some();
+    has_volumes && lacks_blocks(&cluster.survey(SURVEY_AGE).await.groups, cluster.member())
+}
+
+/// Returns true if `member` may lack blocks that another member has. A member that is current in any volume
+/// passes, because during a move every member can be joining one.
+fn lacks_blocks(groups: &[Health], member: u64) -> bool {
+    let volumes = || groups.iter().filter(|group| group.kind == GroupKind::Volume);
+    volumes().all(|volume| !volume.current.contains(&member))
+        && volumes().any(|volume| volume.absent.contains(&member) && !volume.current.is_empty())
+}
+
 /// Runs these checks, and reports those that failed.
 async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks: &[Check]) -> Response {
     if request.method() != Method::GET {
@@ -152,11 +172,13 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
     }
     let uri = request.uri();
     let (mut report, mut is_good) = (String::new(), true);
-    if parameters(uri, "include").any(|name| name != Check::Caches.name()) {
-        return (StatusCode::BAD_REQUEST, "only the check `caches` can be included\n").into_response();
+    if parameters(uri, "include").any(|name| OPTIONAL.iter().all(|check| check.name() != name)) {
+        return (StatusCode::BAD_REQUEST, "only the checks `caches` and `blocks` can be included\n")
+            .into_response();
     }
-    let optional = parameters(uri, "include").next().is_some();
-    for check in checks.iter().chain(optional.then_some(&Check::Caches)) {
+    let is_included = |check: &&Check| parameters(uri, "include").any(|name| name == check.name());
+    let optional = Vec::from_iter(OPTIONAL.iter().filter(is_included));
+    for check in checks.iter().chain(optional) {
         if parameters(uri, "exclude").any(|excluded| excluded == check.name()) {
             continue;
         }
@@ -184,6 +206,7 @@ impl Check {
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
             Check::Caches => "caches",
+            Check::Blocks => "blocks",
         }
     }
 
@@ -192,7 +215,8 @@ impl Check {
             Check::DataCorruption if alarms(group).contains(&"CORRUPT") => Err("alarm activated: CORRUPT"),
             Check::NonLearner if group.replica.is_learner() => Err("not supported for learner"),
             Check::Caches if awaits_caches(group).await => Err("a replica of a cache is not up to date"),
-            Check::DataCorruption | Check::NonLearner | Check::Caches => Ok(()),
+            Check::Blocks if awaits_blocks(group).await => Err("blocks are missing, or not counted yet"),
+            Check::DataCorruption | Check::NonLearner | Check::Caches | Check::Blocks => Ok(()),
             Check::SerializableRead => read(group, true).await.map_err(ApiError::text),
             Check::LinearizableRead => read(group, false).await.map_err(ApiError::text),
         }
@@ -217,21 +241,31 @@ pub fn only_get() -> Response {
 mod tests {
     use super::*;
 
+    fn health(kind: GroupKind, current: &[u64], absent: &[u64]) -> Health {
+        Health {
+            id: 2,
+            kind,
+            name: String::new(),
+            state: GroupState::UnderReplicated,
+            wanted: 3,
+            current: current.into(),
+            absent: absent.into(),
+            tolerance: None,
+        }
+    }
+
+    #[test]
+    fn a_member_awaits_only_blocks_that_another_member_has() {
+        let volume = |current: &[u64], absent: &[u64]| health(GroupKind::Volume, current, absent);
+        assert!(lacks_blocks(&[volume(&[2], &[1, 3]), health(GroupKind::Bucket, &[1], &[])], 1));
+        assert!(!lacks_blocks(&[volume(&[], &[1, 2, 3])], 1));
+        assert!(!lacks_blocks(&[volume(&[2], &[1]), volume(&[1], &[2])], 1));
+    }
+
     #[test]
     fn a_member_awaits_only_a_cache_that_another_replica_has_loaded() {
-        let awaits = |kind, current: &[u64], absent: &[u64]| {
-            let group = Health {
-                id: 2,
-                kind,
-                name: String::new(),
-                state: GroupState::UnderReplicated,
-                wanted: 3,
-                current: current.into(),
-                absent: absent.into(),
-                tolerance: None,
-            };
-            is_behind_another(&group, 1)
-        };
+        let awaits =
+            |kind, current: &[u64], absent: &[u64]| is_behind_another(&health(kind, current, absent), 1);
         assert!(awaits(GroupKind::Cache, &[2], &[1, 3]));
         assert!(!awaits(GroupKind::Cache, &[], &[1, 2, 3]));
         assert!(!awaits(GroupKind::Cache, &[2], &[3, 4]));

@@ -124,6 +124,7 @@ unary! {
         AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
         FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
         KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
+        BucketQuotaSetRequest, MasterKeyRotateRequest, BucketRewrapRequest,
 }
 
 unary! {

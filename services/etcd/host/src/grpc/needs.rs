@@ -87,6 +87,7 @@ needs! {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
         KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
+        BucketQuotaSetRequest, MasterKeyRotateRequest, BucketRewrapRequest,
         RecoverRequest, TransactionCommitRequest, TransactionListRequest,
         AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
         BucketCreateRequest, BucketListRequest, BucketDeleteRequest,

@@ -2,6 +2,7 @@
 
 use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
+use quorate_client::memory::parse_memory;
 use serde_json::{Value, json};
 
 use super::{bytes, date};
@@ -9,7 +10,7 @@ use crate::commands::names::Names;
 use crate::commands::output::with_commas;
 use crate::commands::{Context, Force, cluster, keyspace};
 
-pub(super) const COLUMNS: [&str; 5] = ["BUCKET", "CREATED", "OBJECTS", "REPLICAS", "SIZE"];
+pub(super) const COLUMNS: [&str; 6] = ["BUCKET", "CREATED", "OBJECTS", "REPLICAS", "SIZE", "SETTINGS"];
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(super) enum Action {
@@ -33,6 +34,13 @@ pub(super) enum Action {
         replicas: u32,
         #[command(flatten)]
         force: Force,
+    },
+    /// Limit the size of all versions and unfinished uploads in a bucket
+    Quota {
+        name: String,
+        /// A size such as 500GiB (all units are powers of 1024); 0 removes the limit
+        #[arg(value_parser = parse_memory)]
+        size: u64,
     },
     /// List the buckets with their object count, their size and the members that store their metadata
     List,
@@ -70,13 +78,17 @@ impl Action {
                 context.client.write(&pb::BucketCreateRequest { name: name.clone() }).await?;
                 done(&name, "created")
             }
+            Action::Quota { name, size } => {
+                context.client.write(&pb::BucketQuotaSetRequest { name: name.clone(), bytes: size }).await?;
+                done(&name, "changed")
+            }
             Action::Delete { name, force } => {
                 let request = pb::BucketDeleteRequest { name: name.clone() };
                 Force { force }.client(context).write(&request).await?;
                 done(&name, "deleted")
             }
             Action::List => {
-                let buckets = list(context).await?;
+                let buckets = list(context).await?.buckets;
                 let json = json!({ "buckets": buckets.iter().map(in_json).collect::<Vec<_>>() });
                 let names = Names::for_table(context).await?;
                 let rows: Vec<Vec<String>> = buckets.iter().map(|bucket| row(bucket, &names)).collect();
@@ -101,8 +113,8 @@ async fn explain_blocks(context: &Context, replicas: u32) {
     }
 }
 
-pub(super) async fn list(context: &Context) -> Result<Vec<pb::Bucket>, ClientError> {
-    Ok(context.client.read(&pb::BucketListRequest {}).await?.buckets)
+pub(super) async fn list(context: &Context) -> Result<pb::BucketListResponse, ClientError> {
+    context.client.read(&pb::BucketListRequest {}).await
 }
 
 pub(super) fn row(bucket: &pb::Bucket, names: &Names) -> Vec<String> {
@@ -112,16 +124,32 @@ pub(super) fn row(bucket: &pb::Bucket, names: &Names) -> Vec<String> {
         if bucket.answers { bucket.objects.to_string() } else { "no answer".into() },
         keyspace::replicas(names, &bucket.replicas, &bucket.joining, &bucket.leaving),
         if bucket.counted { bytes(bucket.bytes) } else { "-".into() },
+        bucket.settings.as_ref().map_or_else(|| "?".into(), settings),
     ]
 }
 
+fn settings(settings: &pb::BucketSettings) -> String {
+    let words = [
+        settings.object_lock.then(|| "lock".into()),
+        settings.encrypts.then(|| "encryption".into()),
+        (settings.quota_bytes > 0).then(|| format!("quota {}", bytes(settings.quota_bytes))),
+    ];
+    let words: Vec<String> = words.into_iter().flatten().collect();
+    if words.is_empty() { "-".into() } else { words.join("; ") }
+}
+
 pub(super) fn in_json(bucket: &pb::Bucket) -> Value {
+    let settings = bucket.settings.as_ref();
     json!({
         "name": bucket.name,
         "answers": bucket.answers,
         "created_ms": bucket.answers.then_some(bucket.created_ms),
         "objects": bucket.answers.then_some(bucket.objects),
         "bytes": bucket.counted.then_some(bucket.bytes),
+        "quota_bytes": settings.map(|settings| settings.quota_bytes),
+        "object_lock": settings.map(|settings| settings.object_lock),
+        "encrypts": settings.map(|settings| settings.encrypts),
+        "master_key": settings.map(|settings| &settings.master_key),
         "own_replicas": bucket.own_replicas,
         "replicas": bucket.replicas,
         "joining": bucket.joining,

@@ -9,7 +9,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
-use super::{buckets, bytes, counted};
+use super::{buckets, bytes, counted, master_keys};
 use crate::commands::Context;
 use crate::commands::names::Names;
 use crate::commands::output::with_commas;
@@ -55,14 +55,18 @@ pub(super) async fn show(context: &Context) -> Result<(), ClientError> {
     let (status, listed) = tokio::join!(context.client.read(&request), buckets::list(context));
     let mut status = status?;
     status.members.sort_by(|a, b| a.name.cmp(&b.name));
+    let lacking = Vec::from_iter(listed.iter().flat_map(|listed| master_keys::lacking(&status, listed)));
+    let listed = listed.map(|listed| listed.buckets);
     let json = json!({
         "members": status.members.iter().map(in_json).collect::<Vec<_>>(),
         "volumes": status.volumes,
         "moving": status.moving,
+        "missing_master_keys": master_keys::in_json(&lacking),
         "buckets": listed.as_ref().ok().map(|listed| listed.iter().map(buckets::in_json).collect::<Vec<_>>()),
     });
     let rows: Vec<Vec<String>> = status.members.iter().map(row).collect();
     let mut text = format!("{}\n{}\n", context.output.rows(&COLUMNS, &rows, with_commas), summary(&status));
+    text += &master_keys::in_words(&lacking);
     let named = status.members.iter().filter(|_| context.output.is_table());
     let names: Names = named.map(|member| (member.id, member.name.clone())).collect();
     let rows: Vec<Vec<String>> = listed.iter().flatten().map(|bucket| buckets::row(bucket, &names)).collect();
@@ -82,7 +86,10 @@ fn summary(status: &pb::FilesStatusResponse) -> String {
     let older = without_report().filter(|member| member.older_release).count() as u64;
     let silent = without_report().count() as u64 - older;
     let uncounted = status.members.iter().filter(|member| is_uncounted(member)).count() as u64;
+    let of_buckets = status.members.iter().filter_map(|member| member.buckets.as_ref());
+    let differing = BTreeSet::from_iter(of_buckets.flat_map(|it| it.diverged.iter().chain(&it.disputed)));
     let troubles = [
+        (differing.len() as u64, "bucket", "whose replicas differ"),
         (silent, "member", "not answering"),
         (older, "member", "of an older release"),
         (total(status, |report| report.full.into()), "member", "full"),
@@ -129,7 +136,10 @@ fn state(member: &pb::FilesMember) -> String {
     let health = member.health.clone().unwrap_or_default();
     // Some overhead is normal, because pack files have tables and their blocks are aligned.
     let is_wasteful = health.used_bytes / 2 > report.bytes + (32 << 20);
+    let pb::BucketsReport { diverged, disputed, .. } = member.buckets.clone().unwrap_or_default();
     let states = [
+        (!diverged.is_empty()).then(|| format!("diverged ({})", diverged.join(" "))),
+        (!disputed.is_empty()).then(|| format!("disputed ({})", disputed.join(" "))),
         (!health.disk_failure.is_empty()).then(|| format!("disk unusable ({})", health.disk_failure)),
         health.stalled.then(|| "disk stalls".into()),
         (health.unreadable > 0).then(|| counted(health.unreadable, "failed read")),
@@ -178,6 +188,8 @@ fn in_json(member: &pb::FilesMember) -> Value {
         "failed_reads": health.map(|health| health.unreadable),
         "used_bytes": health.map(|health| health.used_bytes),
         "clock_offset_ms": health.map(|health| health.clock_offset_ms),
+        "diverged": member.buckets.as_ref().map(|buckets| &buckets.diverged),
+        "disputed": member.buckets.as_ref().map(|buckets| &buckets.disputed),
         "state": state(member),
     })
 }
