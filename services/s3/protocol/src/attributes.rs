@@ -5,6 +5,7 @@ use quorate_files::Attributes;
 use s3s::dto::Tag;
 use s3s::{S3Result, s3_error};
 
+use crate::error::Detailed;
 use crate::text::{header, parse_query};
 
 pub const METADATA_PREFIX: &str = "x-amz-meta-";
@@ -29,6 +30,32 @@ const MAX_TAG_KEY_CHARS: usize = 128;
 const MAX_TAG_VALUE_CHARS: usize = 256;
 
 pub type Pairs = Vec<(String, String)>;
+
+pub const STANDARD: &str = "STANDARD";
+
+/// The system attribute for a storage class other than [`STANDARD`]. All classes are stored alike.
+const STORAGE_CLASS: &str = ":storage-class";
+
+pub fn storage_class(attributes: &Attributes) -> &str {
+    attributes.system(STORAGE_CLASS).unwrap_or(STANDARD)
+}
+
+/// Records the storage class that a request names. `level` is the cluster's.
+pub fn set_storage_class(attributes: &mut Attributes, headers: &HeaderMap, level: u32) -> S3Result {
+    match header(headers, "x-amz-storage-class") {
+        None | Some("" | STANDARD) => {}
+        Some(class) if class != "REDUCED_REDUNDANCY" => {
+            let error =
+                s3_error!(InvalidStorageClass, "the storage class must be STANDARD or REDUCED_REDUNDANCY");
+            return Err(error.with("StorageClassRequested", class));
+        }
+        Some(class) if level < 6 => {
+            return Err(s3_error!(NotImplemented, "{class} needs cluster level 6: run `quorate upgrade`"));
+        }
+        Some(class) => attributes.set_system(STORAGE_CLASS, Some(class.into())),
+    }
+    Ok(())
+}
 
 pub fn attributes(headers: &HeaderMap) -> S3Result<Attributes> {
     Ok(Attributes { headers: stored_headers(headers)?, tags: tags_of_header(headers)?, checksum: None })
@@ -59,13 +86,16 @@ pub fn stored_headers(headers: &HeaderMap) -> S3Result<Pairs> {
         return Err(s3_error!(
             MetadataTooLarge,
             "metadata have {metadata_bytes} bytes, of {MAX_METADATA_BYTES} at most"
-        ));
+        )
+        .with("Size", metadata_bytes)
+        .with("MaxSizeAllowed", MAX_METADATA_BYTES));
     }
     if bytes > MAX_HEADER_BYTES {
         return Err(s3_error!(
             RequestHeaderSectionTooLarge,
             "an object keeps {MAX_HEADER_BYTES} bytes of headers at most"
-        ));
+        )
+        .with("MaxSizeAllowed", MAX_HEADER_BYTES));
     }
     Ok(stored)
 }
@@ -98,10 +128,11 @@ fn checked_tags(tags: Pairs, most: usize) -> S3Result<Pairs> {
             return Err(s3_error!(
                 InvalidTag,
                 "a tag has a key of 1 to {MAX_TAG_KEY_CHARS} characters and a value of at most {MAX_TAG_VALUE_CHARS}"
-            ));
+            )
+            .with("TagKey", key));
         }
         match sorted.binary_search_by(|(other, _)| other.cmp(&key)) {
-            Ok(_) => return Err(s3_error!(InvalidTag, "the tag {key:?} is there twice")),
+            Ok(_) => return Err(s3_error!(InvalidTag, "the tag {key:?} is there twice").with("TagKey", key)),
             Err(at) => sorted.insert(at, (key, value)),
         }
     }

@@ -7,10 +7,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
 use http::HeaderMap;
-use quorate_files::{Checksum, Part};
+use quorate_files::{Checksum, Object, ObjectPart, Part};
 use s3s::crypto::{self, Checksum as _, Md5};
 use s3s::{S3Result, s3_error};
 
+use crate::error::Detailed;
 use crate::text::{from_hex, header, hex, set_header};
 
 /// The checksum types of a multipart upload: the checksum is computed over all its bytes (`FULL_OBJECT`), or
@@ -178,7 +179,9 @@ impl Verifier {
     pub fn of_md5(headers: &HeaderMap) -> S3Result<Verifier> {
         let decode = |value: &str| {
             let md5 = STANDARD.decode(value).ok().filter(|md5| md5.len() == 16);
-            md5.ok_or_else(|| s3_error!(InvalidDigest, "Content-MD5 must be 16 bytes in base64"))
+            md5.ok_or_else(|| {
+                s3_error!(InvalidDigest, "Content-MD5 must be 16 bytes in base64").with("Content-MD5", value)
+            })
         };
         Ok(Verifier {
             expected_md5: header(headers, "content-md5").map(decode).transpose()?,
@@ -220,6 +223,11 @@ impl Verifier {
         }
     }
 
+    /// Makes the verifier compute S3's default checksum, unless the client has chosen another.
+    pub fn compute_default(&mut self) {
+        self.hasher.get_or_insert_with(|| (Algorithm::Crc64Nvme, Hasher::new(Algorithm::Crc64Nvme)));
+    }
+
     pub fn update(&mut self, data: &[u8]) {
         self.md5.update(data);
         if let Some((_, hasher)) = &mut self.hasher {
@@ -230,8 +238,11 @@ impl Verifier {
     /// Verifies the body, and returns its ETag and checksum.
     pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
         let md5 = self.md5.finalize();
-        if self.expected_md5.is_some_and(|expected| expected != md5) {
-            return Err(s3_error!(BadDigest, "Content-MD5 is not that of the bytes that have arrived"));
+        if let Some(expected) = self.expected_md5.filter(|expected| *expected != md5) {
+            let error = s3_error!(BadDigest, "Content-MD5 is not that of the bytes that have arrived");
+            return Err(error
+                .with("ExpectedDigest", STANDARD.encode(expected))
+                .with("CalculatedDigest", STANDARD.encode(md5)));
         }
         let Some((algorithm, hasher)) = self.hasher else { return Ok((hex(&md5), None)) };
         let trailer = match trailers.and_then(|trailers| header(trailers, algorithm.header())) {
@@ -258,6 +269,11 @@ impl Verifier {
 pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     let sums = parts.iter().map(|(_, etag)| from_hex(etag)).collect::<Option<Vec<_>>>()?;
     Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))
+}
+
+pub fn checksum_of_part(object: &Object, part: &ObjectPart) -> Option<Checksum> {
+    let algorithm = object.attributes.checksum.as_ref()?.algorithm.clone();
+    Some(Checksum { algorithm, value: part.checksum.clone()? })
 }
 
 pub fn kind_of(checksum: &Checksum) -> &'static str {

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use http::HeaderMap;
 use quorate_files::{Condition, Error, Summary};
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
-use crate::error::{from_files, with_headers};
+use crate::error::{Detailed, from_files, with_headers};
 use crate::text::{header, parse_http_date, set_header};
 
 fn unquoted(etag: &str) -> &str {
@@ -29,9 +29,11 @@ pub fn of_write(matches: Option<&str>, none_matches: Option<&str>) -> S3Result<C
         (None, None) => Ok(Condition::Always),
         (Some(etags), None) => Ok(if_match(etags)),
         (None, Some("*")) => Ok(Condition::Absent),
-        (None, Some(_)) => Err(s3_error!(NotImplemented, "in a write, If-None-Match can only be *")),
+        (None, Some(_)) => Err(s3_error!(NotImplemented, "in a write, If-None-Match can only be *")
+            .with("Header", "If-None-Match")),
         (Some(_), Some(_)) => {
-            Err(s3_error!(NotImplemented, "a write has If-Match or If-None-Match, not both"))
+            Err(s3_error!(NotImplemented, "a write has If-Match or If-None-Match, not both")
+                .with("Header", "If-Match,If-None-Match"))
         }
     }
 }
@@ -44,42 +46,45 @@ pub fn of_write_headers(headers: &HeaderMap) -> S3Result<Condition> {
 /// `If-None-Match`, `If-Modified-Since`.
 pub type Names = [&'static str; 4];
 
-pub const OF_READ: Names = ["if-match", "if-unmodified-since", "if-none-match", "if-modified-since"];
+pub const OF_READ: Names = ["If-Match", "If-Unmodified-Since", "If-None-Match", "If-Modified-Since"];
 pub const OF_COPY: Names = [
-    "x-amz-copy-source-if-match",
-    "x-amz-copy-source-if-unmodified-since",
-    "x-amz-copy-source-if-none-match",
-    "x-amz-copy-source-if-modified-since",
+    "x-amz-copy-source-If-Match",
+    "x-amz-copy-source-If-Unmodified-Since",
+    "x-amz-copy-source-If-None-Match",
+    "x-amz-copy-source-If-Modified-Since",
 ];
 
-/// Evaluates the conditional headers of a read. Returns false if `If-None-Match` or `If-Modified-Since` shows
-/// that the client already has this version. An ETag takes precedence over a date, and an invalid date is
-/// ignored.
+pub fn failed(condition: &str) -> S3Error {
+    from_files(Error::PreconditionFailed).with("Condition", condition)
+}
+
+/// Evaluates the conditional headers of a read. If `If-None-Match` or `If-Modified-Since` shows that the
+/// client already has this version, returns the name of that header. An ETag takes precedence over a date,
+/// and an invalid date is ignored.
 ///
 /// # Errors
 /// Fails if `If-Match` or `If-Unmodified-Since` does not hold.
-pub fn is_modified(headers: &HeaderMap, names: Names, version: &Summary) -> S3Result<bool> {
-    let [matches, unmodified_since, none_matches, modified_since] = names.map(|name| header(headers, name));
-    let is_after = |date: Option<&str>| Some((version.modified_ms / 1000) as i64 > parse_http_date(date?)?);
-    match matches {
-        Some(etags) => if_match(etags).check(Some(version)).map_err(from_files)?,
-        None if is_after(unmodified_since) == Some(true) => {
-            return Err(from_files(Error::PreconditionFailed));
-        }
-        None => {}
+pub fn unmodified_by(headers: &HeaderMap, names: Names, version: &Summary) -> S3Result<Option<&'static str>> {
+    let [matches, unmodified_since, none_matches, modified_since] = names;
+    let is_after =
+        |name| Some((version.modified_ms / 1000) as i64 > parse_http_date(header(headers, name)?)?);
+    let is_among = |etags: &str| if_match(etags).check(Some(version)).is_ok();
+    match header(headers, matches) {
+        Some(etags) if !is_among(etags) => return Err(failed(matches)),
+        None if is_after(unmodified_since) == Some(true) => return Err(failed(unmodified_since)),
+        _ => {}
     }
-    Ok(match none_matches {
-        Some(etags) => if_match(&etags.replace("W/", "")).check(Some(version)).is_err(),
-        None => is_after(modified_since) != Some(false),
+    Ok(match header(headers, none_matches) {
+        Some(etags) => is_among(&etags.replace("W/", "")).then_some(none_matches),
+        None => (is_after(modified_since) == Some(false)).then_some(modified_since),
     })
 }
 
 /// Returns the requested range, or `None` for the whole object. Several ranges and an invalid range also
 /// yield `None`, as in S3.
 pub fn range(headers: &HeaderMap, version: &Summary) -> S3Result<Option<Range<u64>>> {
-    let Some(range) = header(headers, "range").and_then(|text| s3s::dto::Range::parse(text).ok()) else {
-        return Ok(None);
-    };
+    let text = header(headers, "range").unwrap_or_default();
+    let Ok(range) = s3s::dto::Range::parse(text) else { return Ok(None) };
     let is_current = |validator: &str| {
         unquoted(validator) == version.etag
             || parse_http_date(validator) == Some((version.modified_ms / 1000) as i64)
@@ -91,6 +96,8 @@ pub fn range(headers: &HeaderMap, version: &Summary) -> S3Result<Option<Range<u6
         let mut headers = HeaderMap::new();
         set_header(&mut headers, "content-range", format!("bytes */{}", version.size));
         with_headers(s3_error!(InvalidRange, "the object has {} bytes", version.size), headers)
+            .with("RangeRequested", text)
+            .with("ActualObjectSize", version.size)
     })?;
     Ok(Some(range).filter(|range| !range.is_empty()))
 }
@@ -116,9 +123,9 @@ mod tests {
 
     #[test]
     fn conditions_of_a_read() {
-        let status = |said: &[(&str, &str)]| match is_modified(&headers(said), OF_READ, &version(1)) {
-            Ok(true) => 200,
-            Ok(false) => 304,
+        let status = |said: &[(&str, &str)]| match unmodified_by(&headers(said), OF_READ, &version(1)) {
+            Ok(None) => 200,
+            Ok(Some(_)) => 304,
             Err(_) => 412,
         };
         for etags in ["ab", "\"ab\"", "\"x\", \"ab\"", "*"] {

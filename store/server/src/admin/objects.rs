@@ -13,9 +13,9 @@ use quorate_budget::{Client, Lease, Memory, Standing};
 use quorate_etcd_host::grpc::admission::Service;
 use quorate_etcd_host::keyspace::shared::AdminService;
 use quorate_files::{Attributes, Bucket, Condition, Delete, Error, List, NewObject, Operation, Summary};
-use quorate_files::{MAX_KEY_BYTES, MAX_PAGE, Writer};
+use quorate_files::{MAX_KEY_BYTES, MAX_PAGE};
 use quorate_kv::Auth;
-use quorate_s3::{ETagHasher, MAX_PUT_BYTES};
+use quorate_s3::{Download, ETagHasher, EncryptionError, MAX_PUT_BYTES, Writer};
 use quorate_s3_host::S3Service;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming, async_trait};
@@ -48,6 +48,14 @@ async fn lease(memory: &Memory, bytes: u64) -> Result<Lease, Status> {
     client.set_standing(Standing::Known);
     let lease = memory.blocks.acquire(&client, bytes as usize).await;
     lease.map_err(|error| Status::resource_exhausted(format!("quorate: {error}")))
+}
+
+fn failure(error: EncryptionError) -> Status {
+    match error {
+        EncryptionError::Files(error) => status_of(error),
+        EncryptionError::Damaged => Status::data_loss(format!("quorate: {error}")),
+        error => Status::failed_precondition(format!("quorate: {error}")),
+    }
 }
 
 fn describe(key: String, Summary { size, modified_ms, etag, .. }: Summary) -> pb::ObjectSummary {
@@ -84,9 +92,10 @@ async fn read(
     }
     // Reserve twice the size: once for the answer, and once for the blocks that are copied into the answer.
     let _lease = lease(&memory, 2 * READ_BYTES.min(object.summary.size)).await?;
-    let mut download = bucket.download(&object.content, offset..offset.saturating_add(READ_BYTES));
+    let cipher = store.s3.encryption().open(&mut bucket, &object.attributes).await.map_err(failure)?;
+    let mut download = Download::new(&bucket, &object, cipher, offset..offset.saturating_add(READ_BYTES));
     let mut data = Vec::new();
-    while let Some(piece) = download.next().await.map_err(status_of)? {
+    while let Some(piece) = download.next().await.map_err(failure)? {
         data.extend_from_slice(&piece);
     }
     Ok(pb::ObjectReadResponse { object: Some(describe(key, object.summary)), data: data.into() })
@@ -118,25 +127,27 @@ async fn put(store: Arc<S3Service>, memory: Memory, mut parts: Parts) -> Result<
     let first = next_part(&mut parts).await?.unwrap_or_default();
     check_upload(&first)?;
     let pb::ObjectPutRequest { mut data, bucket, key, size, content_type, replace } = first;
-    let mut writer = open(&store, &bucket).await?.writer(size);
-    let in_flight = Writer::MAX_BLOCKS as u64 * u64::from(store.files.options().block_bytes);
-    let _lease = lease(&memory, size.min(in_flight)).await?;
+    let mut bucket = open(&store, &bucket).await?;
+    let headers = (!content_type.is_empty()).then(|| ("content-type".to_owned(), content_type));
+    let mut attributes = Attributes { headers: headers.into_iter().collect(), ..Attributes::default() };
+    let cipher = store.s3.encryption().by_default(&mut bucket, &mut attributes).await.map_err(failure)?;
+    let mut writer = Writer::new(bucket, cipher.as_ref(), 0, size).map_err(failure)?;
+    let in_flight = quorate_files::Writer::MAX_BLOCKS as u64 * u64::from(store.files.options().block_bytes);
+    let _lease = lease(&memory, size.min(in_flight) + Writer::BUFFER_BYTES as u64).await?;
     let wrong_size = || Status::invalid_argument(format!("quorate: the upload does not have {size} bytes"));
     let mut hasher = ETagHasher::default();
     let mut missing = size;
     loop {
         missing = missing.checked_sub(data.len() as u64).ok_or_else(wrong_size)?;
         hasher.update(&data);
-        writer.write(&data).await.map_err(status_of)?;
+        writer.write(&data).await.map_err(failure)?;
         let Some(part) = next_part(&mut parts).await? else { break };
         data = part.data;
     }
     if missing > 0 {
         return Err(wrong_size());
     }
-    let (mut bucket, content) = writer.finish().await.map_err(status_of)?;
-    let headers = (!content_type.is_empty()).then(|| ("content-type".to_owned(), content_type));
-    let attributes = Attributes { headers: headers.into_iter().collect(), ..Attributes::default() };
+    let (mut bucket, content) = writer.close().await.map_err(failure)?.finish().await.map_err(status_of)?;
     let etag = hasher.finish();
     let object = NewObject { etag: etag.clone(), attributes, content };
     let condition = if replace { Condition::Always } else { Condition::Absent };

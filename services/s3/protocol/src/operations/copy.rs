@@ -2,8 +2,8 @@
 //!
 //! A copy within a bucket shares the blobs of its source, and takes one command whatever its size. Blobs
 //! belong to their bucket, so a copy to another bucket reads the bytes and stores them again. The bytes are
-//! also read and stored again if they must be hashed. That is the case if the copy creates a part of a
-//! multipart upload, or changes the checksum algorithm.
+//! also read and stored again if the copy creates a part of a multipart upload, changes the checksum
+//! algorithm or the encryption, or involves a customer's key.
 //!
 //! A copy replaces its destination only after all bytes of the source have been stored. If an object is
 //! copied to itself, the command also checks that neither the object nor its tags have changed since they
@@ -12,25 +12,28 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use quorate_files::system::{ENCRYPTION, PARTS};
 use quorate_files::{
-    Attributes, Bucket, Command, Condition, Error, NewObject, Operation, Outcome, VersionId, Versioning,
+    Attributes, Bucket, Command, Condition, Content, Error, NewObject, Operation, Outcome, VersionId,
+    Versioning,
 };
+use quorate_s3_encryption::{Cipher, Download, Mode};
 use s3s::dto::{self, CopySource, ETag};
-use s3s::{Body, S3Response, S3Result, s3_error};
+use s3s::{Body, S3Error, S3ErrorCode, S3Response, S3Result, s3_error};
 
 use super::Call;
 use super::answer::{answer, with_header};
 use super::keep_alive::keep_alive;
 use super::multipart::PartOf;
-use super::read::{Found, find};
 use super::source::{Readings, find_readings, with_spaces};
-use super::write::{MAX_PUT_BYTES, Sink, check_early};
-use crate::access::Rights;
+use super::write::{Destination, MAX_PUT_BYTES, Sink, Verified, check_early};
+use crate::access::{Found, Rights, Write};
 use crate::action::{Action, Resource};
 use crate::attributes::attributes;
 use crate::checksum::{Algorithm, Verifier, checksum_fields, fill, kind_of};
-use crate::conditions::{OF_COPY, is_modified, of_write_headers};
-use crate::error::{OrS3, from_files};
+use crate::conditions::{OF_COPY, failed, of_write_headers, unmodified_by};
+use crate::encryption::{self, OF_SOURCE, Wanted, is_by_customer};
+use crate::error::{Detailed, OrS3, from_files, invalid_argument};
 use crate::request::Target;
 use crate::text::{header, parse_version, timestamp, version_text};
 
@@ -41,8 +44,12 @@ const SILENCE: Duration = Duration::from_secs(2);
 const SILENCE_WITH_VERSIONING: Duration = Duration::from_secs(20);
 
 const SOURCE_VERSION: &str = "x-amz-copy-source-version-id";
+const SOURCE_RANGE: &str = "x-amz-copy-source-range";
+const METADATA_DIRECTIVE: &str = "x-amz-metadata-directive";
+const TAGGING_DIRECTIVE: &str = "x-amz-tagging-directive";
 
 /// The object that `x-amz-copy-source` names.
+#[derive(Clone)]
 struct Location {
     bucket: Box<str>,
     key: Box<str>,
@@ -57,9 +64,24 @@ impl Location {
                 NotImplemented,
                 "the source of a copy is bucket/key: there are no access points"
             )),
-            Err(_) => {
-                Err(s3_error!(InvalidArgument, "x-amz-copy-source must be bucket/key, percent-encoded"))
+            Err(_) => Err(invalid_argument(
+                "x-amz-copy-source",
+                header,
+                "x-amz-copy-source must be bucket/key, percent-encoded",
+            )),
+        }
+    }
+
+    /// Makes an error name the source. It would otherwise name the request's own bucket and key.
+    fn name_in(&self, error: S3Error) -> S3Error {
+        match error.code() {
+            S3ErrorCode::NoSuchBucket => error.with("BucketName", &self.bucket),
+            S3ErrorCode::NoSuchKey => error.with("Key", &self.key),
+            S3ErrorCode::NoSuchVersion => {
+                error.with("Key", &self.key).with("VersionId", self.version_id.as_deref().unwrap_or_default())
             }
+            S3ErrorCode::MethodNotAllowed => s3_error!(InvalidRequest, "a delete marker cannot be copied"),
+            _ => error,
         }
     }
 }
@@ -67,33 +89,25 @@ impl Location {
 /// A CopyObject request that has passed its checks, and is ready to be executed.
 struct Plan {
     source: Found,
-    bucket: Bucket,
+    destination: Destination,
     key: String,
-    attributes: Attributes,
     condition: Condition,
     /// The check that the tags are unchanged. It is set only when an object is copied onto itself. The tags
     /// read at the start of such a copy determine both the tags to write and the rights required.
     tags_check: Option<Operation>,
-    /// Hashes the bytes while they are copied. It is `None` if the copy shares the content of its source, so
-    /// that no bytes are transferred.
-    verifier: Option<Verifier>,
+    /// `None` if the copy shares the content of its source.
+    transfer: Option<Transfer>,
 }
 
 impl Plan {
     async fn execute(self) -> S3Result<S3Response<Body>> {
-        let Plan { source, mut bucket, key, mut attributes, condition, tags_check, verifier } = self;
-        let (etag, content);
-        if let Some(verifier) = verifier {
-            let writer;
-            (writer, etag, attributes.checksum) =
-                transfer(&source, 0..source.object.summary.size, bucket, verifier).await?.verify(None)?;
-            (bucket, content) = writer.finish().await.or_s3()?;
-        } else {
-            (bucket, etag, content) = (source.bucket, source.object.summary.etag, source.object.content);
-        }
-        let (mut result, is_guarded) =
-            (describe_copy(&etag, &attributes), matches!(condition, Condition::Sequence(_)));
-        let object = NewObject { etag, attributes, content };
+        let Plan { source, destination, key, condition, tags_check, transfer } = self;
+        let (mut bucket, object) = match transfer {
+            Some(transfer) => transfer.run().await?.into_object(destination.attributes).await?,
+            None => share(source, destination.attributes),
+        };
+        let mut result = describe_copy(&object.etag, &object.attributes);
+        let is_guarded = matches!(condition, Condition::Sequence(_));
         let operations = tags_check.into_iter().chain([Operation::Put { key, object, condition }]).collect();
         let changed = match bucket.execute(Command::Change(operations)).await {
             Ok(Outcome::Changed(mut changes)) => changes.pop().ok_or(Error::Damaged).or_s3(),
@@ -108,17 +122,41 @@ impl Plan {
     }
 }
 
-async fn transfer(source: &Found, range: Range<u64>, to: Bucket, verifier: Verifier) -> S3Result<Sink> {
-    let size = range.end - range.start;
-    if size > MAX_PUT_BYTES {
-        return Err(s3_error!(InvalidRequest, "{size} bytes are more than 5 GiB: copy them in parts"));
+/// Returns true if a copy within a bucket is encrypted as its source is, and so can have the same content.
+fn can_share(source: &Attributes, copy: &Attributes) -> bool {
+    Mode::of(source) == Mode::of(copy) && !is_by_customer(source)
+}
+
+/// Returns an object that has the content of `source`, and the attributes that belong to that content.
+fn share(Found { bucket, object: source, .. }: Found, mut attributes: Attributes) -> (Bucket, NewObject) {
+    for name in [ENCRYPTION, PARTS] {
+        attributes.set_system(name, source.attributes.system(name).map(String::from));
     }
-    let mut download = source.bucket.download(&source.object.content, range);
-    let mut sink = Sink::new(to, size, verifier);
-    while let Some(piece) = download.next().await.or_s3()? {
-        sink.write(piece).await?;
+    attributes.checksum = source.attributes.checksum;
+    (bucket, NewObject { etag: source.summary.etag, attributes, content: source.content })
+}
+
+/// Reads bytes and stores them again.
+struct Transfer {
+    download: Download,
+    sink: Sink,
+}
+
+impl Transfer {
+    fn new(source: &Found, cipher: Option<Cipher>, range: Range<u64>, sink: Sink) -> S3Result<Transfer> {
+        let size = range.end - range.start;
+        if size > MAX_PUT_BYTES {
+            return Err(s3_error!(InvalidRequest, "{size} bytes are more than 5 GiB: copy them in parts"));
+        }
+        Ok(Transfer { download: Download::new(&source.bucket, &source.object, cipher, range), sink })
     }
-    Ok(sink)
+
+    async fn run(mut self) -> S3Result<Verified> {
+        while let Some(piece) = self.download.next().await.or_s3()? {
+            self.sink.write(piece).await?;
+        }
+        self.sink.verify(None).await
+    }
 }
 
 async fn silence(mut bucket: Bucket) {
@@ -139,126 +177,196 @@ async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
     }
 }
 
-/// Checks that the caller may read the copied tags at the source and write them at the destination.
-pub fn check_copied_tags(source: &mut Found, destination: &Rights, key: &str) -> S3Result {
-    if source.object.attributes.tags.is_empty() {
-        return Ok(());
-    }
-    source.tags_refusal.take().map_or(Ok(()), Err)?;
-    destination.check(Action::PutObjectTagging, Resource::Object(key))
-}
-
 impl Call<'_> {
-    async fn source(&self) -> S3Result<(Found, Location)> {
+    /// Returns the source with its cipher, and its name.
+    async fn source(&self) -> S3Result<(Found, Option<Cipher>, Location)> {
         let named = header(&self.headers, "x-amz-copy-source").unwrap_or_default();
-        let (spaced, literal) = (Location::parse(&with_spaces(named))?, Location::parse(named)?);
+        let literal = Location::parse(named)?;
+        let spaced = Location::parse(&with_spaces(named))?;
         let rights = self.gate.rights(self.caller(), &spaced.bucket).await?;
         let names = (Resource::Object(&spaced.key), Resource::Object(&literal.key));
-        let readings = find_readings(&rights, names, parse_version(spaced.version_id.as_deref())?).await?;
-        let is_literal = readings == Readings::Literal;
-        let key = if is_literal { &literal.key } else { &spaced.key };
-        let found = find(&rights, Action::GetObject, key, spaced.version_id.as_deref()).await?;
-        match is_modified(&self.headers, OF_COPY, &found.object.summary)? {
-            true => Ok((found, if is_literal { literal } else { spaced })),
-            false => Err(from_files(Error::PreconditionFailed)),
+        let readings = find_readings(&rights, names, parse_version(spaced.version_id.as_deref())?).await;
+        let is_literal = readings.map_err(|error| spaced.name_in(error))? == Readings::Literal;
+        let at = if is_literal { &literal } else { &spaced };
+        let found = rights.find(Action::GetObject, &at.key, spaced.version_id.as_deref()).await;
+        let mut found = found.map_err(|error| at.name_in(error))?;
+        let customers = self.check_customer_key(&found.object.attributes, OF_SOURCE)?;
+        if let Some(condition) = unmodified_by(&self.headers, OF_COPY, &found.object.summary)? {
+            return Err(failed(condition));
         }
+        let cipher = self.cipher(customers, &mut found.bucket, &found.object.attributes).await?;
+        Ok((found, cipher, at.clone()))
     }
 
     fn is_replaced(&self, directive: &str) -> S3Result<bool> {
         match header(&self.headers, directive) {
             None | Some("COPY") => Ok(false),
             Some("REPLACE") => Ok(true),
-            Some(_) => Err(s3_error!(InvalidArgument, "{directive} is COPY or REPLACE")),
+            Some(other) => Err(invalid_argument(directive, other, format!("{directive} is COPY or REPLACE"))),
         }
     }
 
+    /// Authorizes a copy of `source`, whose bucket and key are `from`.
+    async fn destination_of_copy(
+        &self,
+        rights: &Rights<'_>,
+        key: &str,
+        condition: &Condition,
+        from: (&str, &str),
+        source: &mut Found,
+    ) -> S3Result<Destination> {
+        let old = &source.object.attributes;
+        let mut attributes = attributes(&self.headers)?;
+        let mut tags = std::mem::take(&mut attributes.tags);
+        if !self.is_replaced(METADATA_DIRECTIVE)? {
+            attributes.headers = old.client_headers().cloned().collect();
+        }
+        if !self.is_replaced(TAGGING_DIRECTIVE)? {
+            source.tags_refusal.take().map_or(Ok(()), Err)?;
+            tags.clone_from(&old.tags);
+        }
+        let wanted = match encryption::wanted(&self.headers, self.is_tls())? {
+            // All of Amazon's buckets encrypt by default, so no client expects a copy to be decrypted.
+            Wanted::BucketDefault if Mode::of(old) == Some(Mode::Bucket) => Wanted::BucketKey,
+            wanted => wanted,
+        };
+        let write =
+            Write { headers: &self.headers, tags: &tags, condition: Some(condition), source: Some(from) };
+        self.destination(rights, key, write, attributes, wanted).await
+    }
+
+    /// Prepares a copy within a transaction, which transfers no blocks.
+    pub(super) async fn copy_in_command(
+        &self,
+        rights: &Rights<'_>,
+        key: &str,
+        condition: &Condition,
+        from: (&str, &str),
+        mut source: Found,
+    ) -> S3Result<(Bucket, NewObject)> {
+        let mut destination = self.destination_of_copy(rights, key, condition, from, &mut source).await?;
+        let old = &source.object.attributes;
+        if can_share(old, &destination.attributes) {
+            return Ok(share(source, destination.attributes));
+        }
+        match (source.object.content, Mode::of(old)) {
+            (Content::Inline(data), None) => {
+                destination.attributes.checksum.clone_from(&old.checksum);
+                destination.inline(data)
+            }
+            _ => Err(s3_error!(
+                InvalidRequest,
+                "this copy must be encrypted anew: use CopyObject, and rename it"
+            )),
+        }
+    }
+
+    /// Returns true if the request changes an object that it copies to itself.
+    fn has_change(&self) -> S3Result<bool> {
+        let names = ["x-amz-checksum-algorithm", "x-amz-storage-class"];
+        Ok(self.is_replaced(METADATA_DIRECTIVE)?
+            || self.is_replaced(TAGGING_DIRECTIVE)?
+            || names.iter().any(|name| self.optional(name).is_some()))
+    }
+
     async fn plan_copy(&self, target: &Target) -> S3Result<Plan> {
-        let (given, mut condition) = (attributes(&self.headers)?, of_write_headers(&self.headers)?);
-        let mut bucket = self.destination(&target.bucket, &target.key, &given).await?;
-        let (mut source, at) = self.source().await?;
-        let (has_headers, has_tags) =
-            (self.is_replaced("x-amz-metadata-directive")?, self.is_replaced("x-amz-tagging-directive")?);
-        let wanted = self.optional("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?;
+        let key = target.key.clone();
+        let mut condition = of_write_headers(&self.headers)?;
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        // The exact check needs the source's tags, but errors about the destination take precedence.
+        rights.open_if_may(Action::PutObject, Resource::Object(&key)).await?;
+        let (mut source, cipher, at) = self.source().await?;
         let is_same_bucket = *at.bucket == target.bucket;
-        let is_same_key = is_same_bucket && *at.key == target.key;
-        let has_change =
-            has_headers || has_tags || wanted.is_some() || self.optional("x-amz-storage-class").is_some();
-        if is_same_key && at.version_id.is_none() && !has_change {
+        let is_same_key = is_same_bucket && *at.key == key;
+        let from = (&*at.bucket, &*at.key);
+        let mut destination = self.destination_of_copy(&rights, &key, &condition, from, &mut source).await?;
+        let old = &source.object.attributes;
+        let is_shared = is_same_bucket && can_share(old, &destination.attributes);
+        // As in S3, encryption counts as a change, even if it is only the bucket's default.
+        let is_plain = cipher.is_none() && destination.cipher.is_none();
+        if is_same_key && is_plain && at.version_id.is_none() && !self.has_change()? {
             return Err(s3_error!(InvalidRequest, "a copy of an object to itself must replace something"));
         }
-        let old = source.object.attributes.clone();
-        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
-        if !has_tags {
-            check_copied_tags(&mut source, &rights, &target.key)?;
-        } else if is_same_key && !old.tags.is_empty() && given.tags.is_empty() {
-            rights.check_not_denied(Action::PutObjectTagging, Resource::Object(&target.key))?;
-            rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&target.key))?;
+        let tags = &destination.attributes.tags;
+        if is_same_key && old.tags != *tags {
+            let rights = rights.tagging(tags).on_record(&source.object);
+            rights.check_side_effect(Action::PutObjectTagging, Resource::Object(&key))?;
+            if tags.is_empty() {
+                rights.check_not_denied(Action::DeleteObjectTagging, Resource::Object(&key))?;
+            }
         }
+        let own = old.checksum.as_ref().map(|checksum| Algorithm::parse(&checksum.algorithm)).transpose()?;
+        let wanted = self.optional("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?.or(own);
         // A copy of an object onto itself must fail if the object was overwritten after it was read, or it
         // would restore the old bytes.
         let mut tags_check = None;
         if is_same_key && is_in_place(&mut source, &at).await? {
             condition.check(Some(&source.object.summary)).or_s3()?;
             condition = Condition::Sequence(source.object.summary.sequence);
-            tags_check = Some(bucket.check_unchanged(&target.key, &source.object));
+            tags_check = Some(source.bucket.check_unchanged(&key, &source.object));
         }
-        let own = old.checksum.as_ref().map(|checksum| Algorithm::parse(&checksum.algorithm)).transpose()?;
-        let mut verifier = None;
-        if !is_same_bucket || wanted.is_some_and(|wanted| Some(wanted) != own) {
+        let mut transfer = None;
+        if !is_shared || wanted != own {
             if !is_same_key {
-                check_early(&mut bucket, &target.key, &condition).await?;
+                check_early(&mut destination.bucket, &key, &condition).await?;
             }
-            let verifier = verifier.insert(Verifier::default());
-            wanted.or(own).map(|algorithm| verifier.compute(algorithm)).transpose()?;
+            let mut verifier = Verifier::default();
+            wanted.map(|algorithm| verifier.compute(algorithm)).transpose()?;
+            let size = source.object.summary.size;
+            transfer =
+                Some(Transfer::new(&source, cipher, 0..size, destination.sink(0, Some(size), verifier)?)?);
         }
-        let attributes = Attributes {
-            headers: if has_headers { given.headers } else { old.headers },
-            tags: if has_tags { given.tags } else { old.tags },
-            checksum: old.checksum,
-        };
-        Ok(Plan { source, bucket, key: target.key.clone(), attributes, condition, tags_check, verifier })
+        Ok(Plan { source, destination, key, condition, tags_check, transfer })
     }
 
     pub async fn copy_object(&self, target: &Target) -> S3Result<S3Response<Body>> {
         let plan = self.plan_copy(target).await?;
-        let (bucket, source_version) = (plan.bucket.clone(), plan.source.version_id.clone());
-        let response = match plan.verifier {
-            Some(_) => keep_alive(plan.execute(), self.extensions.clone(), silence(bucket)).await,
-            None => plan.execute().await,
+        let size = plan.source.object.summary.size;
+        let headers =
+            self.headers_of_new(&target.bucket, &target.key, size, &plan.destination.attributes).await;
+        let bucket = plan.destination.bucket.clone();
+        let source_version = plan.source.version_id.clone();
+        let mut response = match plan.transfer.is_some() {
+            true => keep_alive(plan.execute(), self.extensions.clone(), silence(bucket)).await?,
+            false => plan.execute().await?,
         };
-        Ok(with_header(response?, SOURCE_VERSION, source_version))
+        response.headers.extend(headers);
+        Ok(with_header(response, SOURCE_VERSION, source_version))
     }
 
     pub async fn upload_part_copy(&self, target: &Target) -> S3Result<S3Response<Body>> {
-        let (of, mut verifier) = (PartOf::parse(target)?, Verifier::default());
-        let bucket = self.begin_part(&target.bucket, &of, &mut verifier).await?;
-        let (source, _) = self.source().await?;
-        let range = source_range(self.optional("x-amz-copy-source-range"), source.object.summary.size)?;
-        let source_version = source.version_id.clone();
+        let of = PartOf::parse(target)?;
+        let (source, cipher, at) = self.source().await?;
+        let upload = self.begin_part(&target.bucket, &of, Some((&*at.bucket, &*at.key))).await?;
+        let range = source_range(self.optional(SOURCE_RANGE), source.object.summary.size)?;
+        let sink = of.sink(&upload, range.end - range.start, Verifier::default())?;
+        let transfer = Transfer::new(&source, cipher, range, sink)?;
         let work = async move {
-            let (writer, etag, checksum) = transfer(&source, range, bucket, verifier).await?.verify(None)?;
-            of.commit(writer, &etag, &checksum).await?;
+            let part = of.commit(transfer.run().await?).await?;
             let mut result = dto::CopyPartResult {
-                e_tag: Some(ETag::Strong(etag)),
+                e_tag: Some(ETag::Strong(part.etag)),
                 last_modified: Some(std::time::SystemTime::now().into()),
                 ..Default::default()
             };
-            fill(checksum_fields!(result), checksum.as_ref());
+            fill(checksum_fields!(result), part.checksum.as_ref());
             answer(&result)
         };
-        let response = keep_alive(work, self.extensions.clone(), tokio::time::sleep(SILENCE)).await?;
-        Ok(with_header(response, SOURCE_VERSION, source_version))
+        let mut response = keep_alive(work, self.extensions.clone(), tokio::time::sleep(SILENCE)).await?;
+        encryption::set_headers(&mut response.headers, Mode::of(&upload.attributes), &self.headers);
+        Ok(with_header(response, SOURCE_VERSION, source.version_id))
     }
 }
 
 fn source_range(header: Option<&str>, size: u64) -> S3Result<Range<u64>> {
-    match header.map(dto::Range::parse) {
-        None => Ok(0..size),
-        Some(Ok(dto::Range::Int { first, last: Some(last) })) if last < size => Ok(first..last + 1),
-        Some(Ok(dto::Range::Int { last: Some(_), .. })) => {
-            Err(s3_error!(InvalidArgument, "the range ends after the source, which has {size} bytes"))
-        }
-        Some(_) => Err(s3_error!(InvalidArgument, "x-amz-copy-source-range is bytes=FIRST-LAST")),
+    let Some(text) = header else { return Ok(0..size) };
+    match dto::Range::parse(text) {
+        Ok(dto::Range::Int { first, last: Some(last) }) if last < size => Ok(first..last + 1),
+        Ok(dto::Range::Int { last: Some(_), .. }) => Err(invalid_argument(
+            SOURCE_RANGE,
+            text,
+            format!("the range ends after the source, which has {size} bytes"),
+        )),
+        _ => Err(invalid_argument(SOURCE_RANGE, text, "the range of a copy is bytes=FIRST-LAST")),
     }
 }
 

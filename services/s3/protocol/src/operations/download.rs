@@ -11,7 +11,8 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use quorate_files::{Bucket, Content, Download, Error, Options};
+use quorate_files::{Bucket, Object, Options};
+use quorate_s3_encryption::{Cipher, Download, Error};
 use s3s::{Body, S3Result};
 use tokio::sync::Semaphore;
 
@@ -45,13 +46,15 @@ impl Pieces {
 /// status, not the status 200 with a truncated body.
 pub async fn body(
     bucket: &Bucket,
-    content: &Content,
+    object: &Object,
+    cipher: Option<Cipher>,
     range: Range<u64>,
     options: &Options,
     ticket: &Ticket,
 ) -> S3Result<Body> {
     let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-    let mut download = bucket.download(content, range);
+    let margin = if cipher.is_some() { Download::MARGIN_BYTES } else { 0 };
+    let mut download = Download::new(bucket, object, cipher, range);
     if length <= SMALL_BYTES {
         // Copy the bytes. They are a slice of a larger buffer that was read to verify a checksum, and the
         // slice would keep that whole buffer alive.
@@ -63,10 +66,12 @@ pub async fn body(
     }
     // Reserve memory for the blocks that are read at a time, plus one that the connection is still writing.
     let ahead = length.min((options.read_blocks + 1) * options.block_bytes as usize);
-    let (list, mut turn) = (size_of_val(content.blobs()), None);
-    if !ticket.hold_spare_blocks(list + ahead) {
-        ticket.hold_blocks(list + PIECE_BYTES as usize + TLS_BYTES).await?;
-        (download, turn) = (download.in_pieces(PIECE_BYTES), Some(Arc::new(Semaphore::new(1))));
+    let overhead = margin + object.content.blobs().len() * Download::PART_BYTES;
+    let mut turn = None;
+    if !ticket.hold_spare_blocks(overhead + ahead) {
+        ticket.hold_blocks(overhead + PIECE_BYTES as usize + TLS_BYTES).await?;
+        download = download.in_pieces(PIECE_BYTES);
+        turn = Some(Arc::new(Semaphore::new(1)));
     }
     let mut pieces = Pieces { download, ticket: ticket.clone(), turn };
     let first = pieces.next().await.or_s3()?.unwrap_or_default();

@@ -7,17 +7,20 @@
 //! stops if the client disconnects.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, stream};
 use http::Extensions;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::{Body, S3Response, S3Result};
 
 use super::answer::DECLARATION;
-use crate::text::{escape_controls, set_header, to_xml};
+use crate::error::to_document;
+use crate::exchange::Exchange;
+use crate::text::{escape_controls, set_header};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,6 +34,7 @@ pub async fn keep_alive(
     held: Extensions,
     delay: impl Future,
 ) -> Answer {
+    let exchange = held.get::<Arc<Exchange>>().cloned();
     let mut work = Box::pin(async move {
         let _held = held;
         work.await
@@ -40,6 +44,10 @@ pub async fn keep_alive(
         answer = &mut work => return answer,
         _ = delay => {}
     }
+    let work = work.map_err(move |error| match exchange {
+        Some(exchange) => exchange.conclude(error),
+        None => error,
+    });
     let rest = stream::unfold(Some(work), |work| async {
         let mut work = work?;
         Some(match tokio::time::timeout(INTERVAL, &mut work).await {
@@ -57,7 +65,7 @@ pub async fn keep_alive(
 fn root_element(answer: Answer) -> Bytes {
     let xml = match answer {
         Ok(response) => response.output.bytes(),
-        Err(error) => to_xml(&error).ok(),
+        Err(error) => Some(to_document(&error)),
     };
     let xml = xml.unwrap_or(Bytes::from_static(b"<Error><Code>InternalError</Code></Error>"));
     let root = xml.strip_prefix(DECLARATION.as_bytes()).unwrap_or(&xml);
@@ -67,7 +75,6 @@ fn root_element(answer: Answer) -> Bytes {
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
-    use std::sync::Arc;
 
     use s3s::dto::CopyObjectResult;
     use s3s::s3_error;
@@ -92,7 +99,7 @@ mod tests {
             (answer(&CopyObjectResult::default()), "<CopyObjectResult></CopyObjectResult>"),
             (
                 Err(s3_error!(SlowDown, "a\u{1}")),
-                "<Error><Code>SlowDown</Code><Message>a&#x1;</Message></Error>",
+                "<Error><Code>SlowDown</Code><Message>a\u{fffd}</Message></Error>",
             ),
         ] {
             let (end, work) = oneshot::channel();

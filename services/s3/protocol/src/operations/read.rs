@@ -1,78 +1,52 @@
-//! GetObject, HeadObject and GetObjectAttributes: each reads the object's record with one query, and
-//! GetObject then reads its blocks.
+//! GetObject and HeadObject: each reads the object's record with one query, and GetObject then reads its
+//! blocks.
 
 use std::ops::Range;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header as names};
-use quorate_files::{Bucket, Content, Error, Object, Summary};
-use s3s::dto::{self, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts};
-use s3s::{Body, S3Error, S3Response, S3Result, s3_error};
+use quorate_files::{Checksum, Object};
+use quorate_s3_encryption::Mode;
+use s3s::{Body, S3Response, S3Result, s3_error};
 
-use super::listing::page_size;
 use super::multipart::part_number;
-use super::{Call, download};
-use crate::access::Rights;
-use crate::action::{Action, Resource};
-use crate::attributes::STANDARD_HEADERS;
-use crate::checksum::{checksum_fields, fill, kind_of, set_checksum_headers};
+use super::{Call, download, lock};
+use crate::access::Found;
+use crate::action::Action;
+use crate::attributes::{STANDARD, STANDARD_HEADERS, storage_class};
+use crate::checksum::{checksum_of_part, kind_of, set_checksum_headers};
 use crate::conditions::{self, OF_READ};
-use crate::error::{custom, from_files, with_headers};
+use crate::encryption;
+use crate::error::{Detailed, custom};
 use crate::request::Target;
-use crate::text::{header, http_date, parse_version, set_header, timestamp, version_text};
+use crate::text::{http_date, set_header, timestamp};
 
-/// The object version that was found by a read. It is never a delete marker.
-pub struct Found {
-    pub bucket: Bucket,
-    pub object: Object,
-    /// The version id for the answer. For the null version, it is set only if the request named that version.
-    pub version_id: Option<String>,
-    /// The error to return for a read of the object's tags. It is set if the object has tags and the caller
-    /// may not read them.
-    pub tags_refusal: Option<S3Error>,
-}
-
-pub async fn find(rights: &Rights<'_>, action: Action, key: &str, version: Option<&str>) -> S3Result<Found> {
-    let version = parse_version(version)?;
-    rights.check_version(action, key, version).await?;
-    let mut bucket = rights.open(action.of_version(version.is_some()), Resource::Object(key)).await?;
-    let error = match bucket.object(key, version).await {
-        Ok(object) if object.summary.is_delete_marker => at_delete_marker(&object.summary, version.is_some()),
-        Ok(object) => {
-            let is_named = version.is_some() || !object.summary.is_null;
-            let tags_refusal = match object.attributes.tags.is_empty() {
-                true => None,
-                false => rights.check_version(Action::GetObjectTagging, key, version).await.err(),
-            };
-            return Ok(Found {
-                tags_refusal,
-                version_id: is_named.then(|| version_text(object.summary.version())),
-                bucket,
-                object,
-            });
-        }
-        Err(error @ (Error::NoSuchKey | Error::NoSuchVersion)) => from_files(error),
-        Err(error) => return Err(from_files(error)),
-    };
-    // As in S3, only callers who may list a bucket learn that a key does not exist. Others are denied.
-    rights.check(Action::ListBucket, Resource::Bucket)?;
-    Err(error)
-}
-
-fn at_delete_marker(marker: &Summary, is_named: bool) -> S3Error {
-    let mut headers = HeaderMap::new();
-    set_header(&mut headers, "x-amz-delete-marker", "true");
-    set_header(&mut headers, "x-amz-version-id", version_text(marker.version()));
-    let error = match is_named {
-        true => s3_error!(MethodNotAllowed, "this version is a delete marker"),
-        false => from_files(Error::NoSuchKey),
-    };
-    with_headers(error, headers)
+/// The bytes that a read asks for.
+struct Selection {
+    /// `None` for the whole object, with the status 200.
+    range: Option<Range<u64>>,
+    /// The checksum of exactly these bytes, if there is one.
+    checksum: Option<Checksum>,
 }
 
 pub fn set_version_headers(headers: &mut HeaderMap, etag: &str, version_id: Option<String>) {
     set_header(headers, names::ETAG, ["\"", etag, "\""].concat());
     if let Some(version_id) = version_id {
         set_header(headers, "x-amz-version-id", version_id);
+    }
+}
+
+fn set_stored_headers(headers: &mut HeaderMap, Object { summary, attributes, .. }: &Object) {
+    set_header(headers, names::LAST_MODIFIED, http_date(&timestamp(summary.modified_ms)));
+    headers.insert(names::CONTENT_TYPE, HeaderValue::from_static("binary/octet-stream"));
+    // Without this, a browser would run an upload of an unspecific type if it looks like HTML.
+    headers.insert(names::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    for (name, value) in attributes.client_headers() {
+        if let Ok(name) = HeaderName::try_from(name) {
+            set_header(headers, name, value);
+        }
+    }
+    if storage_class(attributes) != STANDARD {
+        set_header(headers, "x-amz-storage-class", storage_class(attributes));
     }
 }
 
@@ -84,38 +58,46 @@ impl Call<'_> {
         key: &str,
         version: Option<&str>,
     ) -> S3Result<Found> {
-        find(&self.gate.rights(self.caller(), bucket).await?, action, key, version).await
+        self.gate.rights(self.caller(), bucket).await?.find(action, key, version).await
     }
 
     pub async fn get_object(&self, target: &Target, is_head: bool) -> S3Result<S3Response<Body>> {
-        let found =
-            self.object(Action::GetObject, &target.bucket, &target.key, target.parameter("versionId"));
-        let Found { bucket, object: Object { summary, attributes, content }, version_id, tags_refusal } =
-            found.await?;
+        let key = &target.key;
+        let rights = self.gate.rights(self.caller(), &target.bucket).await?;
+        let version = target.parameter("versionId");
+        let Found { mut bucket, object, version_id, tags_refusal } =
+            rights.find(Action::GetObject, key, version).await?;
+        let Object { summary, attributes, .. } = &object;
+        let customers = self.check_read_key(attributes)?;
         let mut response = S3Response::with_headers(Body::empty(), HeaderMap::with_capacity(12));
         let headers = &mut response.headers;
         set_version_headers(headers, &summary.etag, version_id);
-        set_header(headers, names::LAST_MODIFIED, http_date(&timestamp(summary.modified_ms)));
-        headers.insert(names::CONTENT_TYPE, HeaderValue::from_static("binary/octet-stream"));
-        for (name, value) in attributes.headers {
-            if let Ok(name) = HeaderName::try_from(name) {
-                set_header(headers, name, value);
-            }
-        }
+        set_stored_headers(headers, &object);
         self.override_headers(target, headers)?;
-        if !conditions::is_modified(&self.headers, OF_READ, &summary)? {
+        if conditions::unmodified_by(&self.headers, OF_READ, summary)?.is_some() {
+            for name in STANDARD_HEADERS.into_iter().filter(|name| name.starts_with("content-")) {
+                headers.remove(name);
+            }
             response.status = Some(StatusCode::NOT_MODIFIED);
             return Ok(response);
         }
-        let part = target.parameter("partNumber").map(|number| self.part_range(number, &content, headers));
-        let range = part.unwrap_or_else(|| conditions::range(&self.headers, &summary))?;
+        let Selection { range, checksum } = self.select(target, &object, headers)?;
         if let Some(Range { start, end }) = range {
             response.status = Some(StatusCode::PARTIAL_CONTENT);
             set_header(headers, names::CONTENT_RANGE, format!("bytes {start}-{}/{}", end - 1, summary.size));
-        } else if header(&self.headers, "x-amz-checksum-mode")
-            .is_some_and(|it| it.eq_ignore_ascii_case("enabled"))
+        }
+        if let Some((selected, whole)) = checksum.zip(attributes.checksum.as_ref())
+            && self.optional("x-amz-checksum-mode").is_some_and(|it| it.eq_ignore_ascii_case("enabled"))
         {
-            set_checksum_headers(headers, attributes.checksum.as_ref());
+            set_checksum_headers(headers, Some(&selected));
+            set_header(headers, "x-amz-checksum-type", kind_of(whole));
+        }
+        encryption::set_headers(headers, Mode::of(attributes), &self.headers);
+        lock::set_headers(headers, &rights.on_record(&object), key, attributes);
+        if version.is_none() {
+            let modified_ms = Some(summary.modified_ms);
+            self.set_expiration(headers, &target.bucket, key, summary.size, modified_ms, &attributes.tags)
+                .await;
         }
         if !attributes.tags.is_empty() && tags_refusal.is_none() {
             headers.insert("x-amz-tagging-count", attributes.tags.len().into());
@@ -127,7 +109,9 @@ impl Call<'_> {
         if !is_head {
             let ticket =
                 self.extensions.get().ok_or_else(|| s3_error!(InternalError, "it was not admitted"))?;
-            response.output = download::body(&bucket, &content, range, self.gate.options(), ticket).await?;
+            let cipher = self.cipher(customers, &mut bucket, attributes).await?;
+            response.output =
+                download::body(&bucket, &object, cipher, range, self.gate.options(), ticket).await?;
         }
         Ok(response)
     }
@@ -140,7 +124,7 @@ impl Call<'_> {
             };
             // Overriding a header needs a signature. Otherwise anybody could override the content type of a
             // public object, and have it served as a web page.
-            if self.caller().is_none() {
+            if !self.caller().is_signed() {
                 return Err(s3_error!(InvalidRequest, "{parameter} needs a signature"));
             }
             let invalid = |_| s3_error!(InvalidArgument, "{parameter} has a control character");
@@ -149,91 +133,37 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Returns the byte range of a part. An object that was not uploaded in parts is its own first part.
-    fn part_range(
-        &self,
-        number: &str,
-        content: &Content,
-        headers: &mut HeaderMap,
-    ) -> S3Result<Option<Range<u64>>> {
+    /// Evaluates `Range` or `partNumber`. An object that was not uploaded in parts is its own first part.
+    fn select(&self, target: &Target, object: &Object, headers: &mut HeaderMap) -> S3Result<Selection> {
+        let whole = 0..object.summary.size;
+        let checksum = object.attributes.checksum.clone();
+        let Some(number) = target.parameter("partNumber") else {
+            let range = conditions::range(&self.headers, &object.summary)?;
+            let is_whole = range.as_ref().is_none_or(|range| *range == whole);
+            return Ok(Selection { range, checksum: checksum.filter(|_| is_whole) });
+        };
         if self.headers.contains_key(names::RANGE) {
             return Err(s3_error!(InvalidRequest, "a read has Range or partNumber, not both"));
         }
-        let index = part_number(number.parse().ok())? as usize - 1;
-        let sizes: Vec<u64> = match content {
-            Content::Parts { blobs, .. } => {
-                headers.insert("x-amz-mp-parts-count", blobs.len().into());
-                blobs.iter().map(|blob| blob.size).collect()
+        let index = part_number(number)? as usize - 1;
+        let parts = object.parts();
+        let (range, checksum) = match parts.get(index) {
+            Some(part) => {
+                headers.insert("x-amz-mp-parts-count", parts.len().into());
+                let start: u64 = parts[..index].iter().map(|part| part.size).sum();
+                (start..start + part.size, checksum_of_part(object, part))
             }
-            whole => vec![whole.size()],
-        };
-        let Some(size) = sizes.get(index) else {
-            let message = format!("the last part of the object is {}", sizes.len());
-            return Err(custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message));
-        };
-        let start: u64 = sizes[..index].iter().sum();
-        match (size, content.size()) {
-            (_, 0) => Ok(None),
-            (0, _) => Err(s3_error!(InvalidRange, "the part is empty")),
-            _ => Ok(Some(start..start + size)),
-        }
-    }
-
-    pub async fn get_object_attributes(
-        &self,
-        input: GetObjectAttributesInput,
-    ) -> S3Result<GetObjectAttributesOutput> {
-        let found =
-            self.object(Action::GetObject, &input.bucket, &input.key, input.version_id.as_deref()).await?;
-        let Object { summary, attributes, content } = found.object;
-        let mut output = GetObjectAttributesOutput {
-            version_id: found.version_id,
-            last_modified: Some(timestamp(summary.modified_ms)),
-            ..Default::default()
-        };
-        for name in input.object_attributes.iter().flat_map(|names| names.as_str().split(',')) {
-            match name.trim() {
-                "ETag" => output.e_tag = Some(dto::ETag::Strong(summary.etag.clone())),
-                "ObjectSize" => output.object_size = Some(summary.size.cast_signed()),
-                "StorageClass" => output.storage_class = Some(dto::StorageClass::from_static("STANDARD")),
-                "ObjectParts" => output.object_parts = describe_parts(&content, &input)?,
-                "Checksum" => output.checksum = attributes.checksum.as_ref().map(describe_checksum),
-                other => return Err(s3_error!(InvalidArgument, "an object has no attribute {other:?}")),
+            None if index == 0 => (whole.clone(), checksum),
+            None => {
+                let count = parts.len().max(1);
+                let message = format!("the last part of the object is {count}");
+                let error = custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message);
+                return Err(error.with("PartNumberRequested", number).with("ActualPartCount", count));
             }
+        };
+        if range.is_empty() && !whole.is_empty() {
+            return Err(s3_error!(InvalidRange, "the part is empty"));
         }
-        Ok(output)
+        Ok(Selection { range: Some(range).filter(|range| !range.is_empty()), checksum })
     }
-}
-
-/// Converts a checksum for `GetObjectAttributes`, where S3 omits the suffix `-N` with the number of parts.
-fn describe_checksum(checksum: &quorate_files::Checksum) -> dto::Checksum {
-    let checksum_type = Some(dto::ChecksumType::from_static(kind_of(checksum)));
-    let mut described = dto::Checksum { checksum_type, ..Default::default() };
-    let value = checksum.value.split('-').next().unwrap_or_default().into();
-    fill(checksum_fields!(described), Some(&quorate_files::Checksum { value, ..checksum.clone() }));
-    described
-}
-
-fn describe_parts(
-    content: &Content,
-    input: &GetObjectAttributesInput,
-) -> S3Result<Option<GetObjectAttributesParts>> {
-    let Content::Parts { blobs, .. } = content else { return Ok(None) };
-    let (after, limit) = (input.part_number_marker.unwrap_or(0), page_size(input.max_parts)?);
-    let listed = (1..).zip(blobs).filter(|(number, _)| *number > after).take(limit as usize);
-    let part = |(number, blob): (i32, &quorate_files::Blob)| dto::ObjectPart {
-        part_number: Some(number),
-        size: Some(blob.size.cast_signed()),
-        ..Default::default()
-    };
-    let parts: Vec<_> = listed.map(part).collect();
-    let (last, count) = (parts.last().and_then(|part| part.part_number), blobs.len() as i32);
-    Ok(Some(GetObjectAttributesParts {
-        total_parts_count: Some(count),
-        part_number_marker: Some(after),
-        next_part_number_marker: last,
-        max_parts: Some(limit.cast_signed()),
-        is_truncated: Some(last.is_some_and(|last| last < count)),
-        parts: Some(parts),
-    }))
 }

@@ -1,22 +1,24 @@
-//! Implements PutObject, and the upload of an object through an HTML form (POST). Also defines `Sink`, which
-//! hashes and stores the bytes of every upload or copy.
+//! PutObject, and what all ways to write share: a [`Destination`] is a new object whose rights and attributes
+//! have been decided, and a [`Sink`] hashes, encrypts and stores its bytes.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use quorate_files::{Attributes, Bucket, Changed, Checksum, Condition, Error, NewObject, Operation, Writer};
-use s3s::dto::{ETag, PostObjectInput, PostObjectOutput};
+use quorate_files::{Attributes, Bucket, Checksum, Condition, Content, Error, NewObject, Operation};
+use quorate_s3_encryption::{Cipher, Mode, Writer};
 use s3s::{Body, S3Error, S3Response, S3Result, StdError, s3_error};
 
 use super::Call;
 use super::read::set_version_headers;
+use crate::access::{Rights, Write};
 use crate::action::{Action, Resource};
-use crate::attributes::{METADATA_PREFIX, attributes};
-use crate::checksum::{Algorithm, Verifier, checksum_fields, fill, set_checksum_headers};
+use crate::attributes::{attributes, set_storage_class};
+use crate::checksum::{ETagHasher, Verifier, set_checksum_headers};
 use crate::conditions::of_write_headers;
-use crate::error::{OrS3, from_files};
-use crate::request::{FileName, Target, sha256_mismatch};
-use crate::text::{header, http_date, version_text};
+use crate::encryption::{self, Wanted, is_by_customer};
+use crate::error::{Detailed, OrS3, from_files};
+use crate::request::{Target, sha256_mismatch};
+use crate::text::{header, version_text};
 
 /// The maximum size of one PUT, of one part, or of a copy that has to transfer the object's bytes.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
@@ -25,23 +27,77 @@ pub const MAX_PUT_BYTES: u64 = 5 << 30;
 /// millisecond for that many.
 const TURN_BYTES: usize = 256 << 10;
 
+fn too_large(size: u64) -> S3Error {
+    let error = s3_error!(EntityTooLarge, "{size} bytes are more than 5 GiB: upload them in parts");
+    error.with("ProposedSize", size).with("MaxSizeAllowed", MAX_PUT_BYTES)
+}
+
+/// A new object, or a multipart upload, that the caller may write.
+pub struct Destination {
+    pub bucket: Bucket,
+    pub attributes: Attributes,
+    pub cipher: Option<Cipher>,
+}
+
+impl Destination {
+    /// Returns an object that has `data` in its record.
+    pub fn inline(self, data: Bytes) -> S3Result<(Bucket, NewObject)> {
+        let mut hasher = ETagHasher::default();
+        hasher.update(&data);
+        let (etag, data) = match self.cipher {
+            Some(cipher) => (cipher.etag(hasher.finish()), cipher.encrypt(&data).or_s3()?),
+            None => (hasher.finish(), data),
+        };
+        Ok((self.bucket, NewObject { etag, attributes: self.attributes, content: Content::Inline(data) }))
+    }
+
+    /// `part` is the number of a part, or 0 for a whole object. `announced` is the size, if it is known.
+    pub fn sink(&self, part: u32, announced: Option<u64>, mut verifier: Verifier) -> S3Result<Sink> {
+        // Checksums are not encrypted, so none is added unasked to what a customer's key protects.
+        if part == 0 && !is_by_customer(&self.attributes) {
+            verifier.compute_default();
+        }
+        let cipher = self.cipher.clone();
+        let writer =
+            Writer::new(self.bucket.clone(), cipher.as_ref(), part, announced.unwrap_or(0)).or_s3()?;
+        Ok(Sink { writer, verifier, cipher, announced, size: 0, since_yield: 0 })
+    }
+}
+
 /// Hashes the bytes of an upload or a copy, and stores them.
 pub struct Sink {
     writer: Writer,
     verifier: Verifier,
-    /// The announced size, minus the number of bytes that have arrived so far.
-    missing: u64,
+    cipher: Option<Cipher>,
+    announced: Option<u64>,
+    size: u64,
     since_yield: usize,
 }
 
-impl Sink {
-    pub fn new(bucket: Bucket, size: u64, verifier: Verifier) -> Sink {
-        Sink { writer: bucket.writer(size), verifier, missing: size, since_yield: 0 }
-    }
+/// Bytes that have all arrived and been verified. The writer must still be finished.
+pub struct Verified {
+    pub writer: quorate_files::Writer,
+    pub etag: String,
+    pub checksum: Option<Checksum>,
+}
 
+impl Verified {
+    pub async fn into_object(self, attributes: Attributes) -> S3Result<(Bucket, NewObject)> {
+        let (bucket, content) = self.writer.finish().await.or_s3()?;
+        let attributes = Attributes { checksum: self.checksum, ..attributes };
+        Ok((bucket, NewObject { etag: self.etag, attributes, content }))
+    }
+}
+
+impl Sink {
     pub async fn write(&mut self, data: Bytes) -> S3Result {
-        let too_long = || s3_error!(IncompleteBody, "the body is longer than announced");
-        self.missing = self.missing.checked_sub(data.len() as u64).ok_or_else(too_long)?;
+        self.size += data.len() as u64;
+        if self.announced.is_some_and(|announced| self.size > announced) {
+            return Err(s3_error!(IncompleteBody, "the body is longer than announced"));
+        }
+        if self.size > MAX_PUT_BYTES {
+            return Err(too_large(self.size));
+        }
         for piece in data.chunks(TURN_BYTES) {
             self.verifier.update(piece);
             self.writer.write(piece).await.or_s3()?;
@@ -57,18 +113,17 @@ impl Sink {
         Ok(())
     }
 
-    /// Verifies the bytes. Returns the writer, the ETag and the checksum. The caller must still finish the
-    /// writer.
-    pub fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<(Writer, String, Option<Checksum>)> {
-        if self.missing > 0 {
-            return Err(s3_error!(
-                IncompleteBody,
-                "the body is {} bytes shorter than announced",
-                self.missing
-            ));
+    pub async fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<Verified> {
+        if let Some(announced) = self.announced.filter(|announced| self.size < *announced) {
+            let missing = announced - self.size;
+            let error = s3_error!(IncompleteBody, "the body is {missing} bytes shorter than announced");
+            return Err(error.with("NumberBytesExpected", announced).with("NumberBytesProvided", self.size));
         }
-        let (etag, checksum) = self.verifier.finish(trailers)?;
-        Ok((self.writer, etag, checksum))
+        let (mut etag, checksum) = self.verifier.finish(trailers)?;
+        if let Some(cipher) = self.cipher {
+            etag = cipher.etag(etag);
+        }
+        Ok(Verified { writer: self.writer.close().await.or_s3()?, etag, checksum })
     }
 }
 
@@ -76,6 +131,10 @@ impl Sink {
 /// function matches on the text. If the request's `Intake` has recorded why the body failed, the client gets
 /// that reason instead.
 pub fn from_body(error: StdError) -> S3Error {
+    let error = match error.downcast::<S3Error>() {
+        Ok(error) => return *error,
+        Err(error) => error,
+    };
     match error.to_string() {
         text if text.ends_with("Sha256Mismatch") => sha256_mismatch(),
         text if text.ends_with("SignatureMismatch") => {
@@ -98,25 +157,63 @@ pub async fn check_early(bucket: &mut Bucket, key: &str, condition: &Condition) 
     }
 }
 
-struct Stored {
-    etag: String,
-    checksum: Option<Checksum>,
-    changed: Changed,
+pub struct Stored {
+    pub etag: String,
+    /// The headers of the answer.
+    pub headers: HeaderMap,
 }
 
 impl Call<'_> {
-    /// Returns the bucket, after checking the rights to write a new object with these attributes.
+    /// Authorizes a new object that `headers` describe. `condition` is `None` when a multipart upload begins.
+    pub(super) async fn new_object(
+        &self,
+        rights: &Rights<'_>,
+        key: &str,
+        headers: &HeaderMap,
+        condition: Option<&Condition>,
+    ) -> S3Result<Destination> {
+        let mut attributes = attributes(headers)?;
+        let tags = std::mem::take(&mut attributes.tags);
+        let write = Write { headers, tags: &tags, condition, source: None };
+        self.destination(rights, key, write, attributes, encryption::wanted(headers, self.is_tls())?).await
+    }
+
+    /// Checks the rights for a write, and adds its tags, storage class, ACL, lock and encryption to
+    /// `attributes`. Every new object passes here.
     pub(super) async fn destination(
         &self,
-        bucket: &str,
+        rights: &Rights<'_>,
         key: &str,
-        attributes: &Attributes,
-    ) -> S3Result<Bucket> {
-        let rights = self.gate.rights(self.caller(), bucket).await?;
+        write: Write<'_>,
+        mut attributes: Attributes,
+        wanted: Wanted,
+    ) -> S3Result<Destination> {
+        let headers = write.headers;
+        attributes.tags = write.tags.into();
+        let rights = rights.writing(write);
         if !attributes.tags.is_empty() {
             rights.check(Action::PutObjectTagging, Resource::Object(key))?;
         }
-        rights.open(Action::PutObject, Resource::Object(key)).await
+        let mut bucket = rights.open(Action::PutObject, Resource::Object(key)).await?;
+        set_storage_class(&mut attributes, headers, bucket.level())?;
+        self.acl_of_new_object(&rights, key, headers, &mut attributes).await?;
+        self.lock_new_object(&rights, &mut bucket, key, headers, &mut attributes).await?;
+        let cipher = self.gate.encryption.create(&mut bucket, wanted, &mut attributes).await.or_s3()?;
+        Ok(Destination { bucket, attributes, cipher })
+    }
+
+    /// Returns the headers that tell the client the encryption and the expiry of a new object.
+    pub(super) async fn headers_of_new(
+        &self,
+        bucket: &str,
+        key: &str,
+        size: u64,
+        attributes: &Attributes,
+    ) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        encryption::set_headers(&mut headers, Mode::of(attributes), &self.headers);
+        self.set_expiration(&mut headers, bucket, key, size, None, &attributes.tags).await;
+        headers
     }
 
     /// Returns the size that the request's headers announce for an object, or for a part of a multipart
@@ -143,93 +240,48 @@ impl Call<'_> {
             .ok_or_else(|| s3_error!(MissingContentLength, "{name} is missing"))?;
         match size.parse().map_err(|_| s3_error!(InvalidArgument, "{name} is not a number"))? {
             size @ ..=MAX_PUT_BYTES => Ok(size),
-            size => Err(s3_error!(EntityTooLarge, "{size} bytes are more than 5 GiB: upload them in parts")),
+            size => Err(too_large(size)),
         }
     }
 
-    pub(super) async fn receive(
-        &self,
-        mut body: Body,
-        mut sink: Sink,
-    ) -> S3Result<(Writer, String, Option<Checksum>)> {
+    pub(super) async fn receive(&self, mut body: Body, mut sink: Sink) -> S3Result<Verified> {
         while let Some(piece) = body.next().await {
             sink.write(piece.map_err(from_body)?).await?;
         }
-        sink.verify(self.trailers.as_ref().and_then(s3s::TrailingHeaders::take).as_ref())
+        sink.verify(self.trailers.as_ref().and_then(s3s::TrailingHeaders::take).as_ref()).await
     }
 
-    async fn store(
+    /// Stores the body of a PUT, or the file of a form, whose size is not known in advance.
+    pub(super) async fn store(
         &self,
-        bucket: &str,
+        name: &str,
         key: &str,
         headers: &HeaderMap,
-        size: u64,
+        size: Option<u64>,
         body: Body,
     ) -> S3Result<Stored> {
-        let (attributes, condition) = (attributes(headers)?, of_write_headers(headers)?);
-        let mut bucket = self.destination(bucket, key, &attributes).await?;
-        if size > self.gate.inline_bytes() as u64 {
-            check_early(&mut bucket, key, &condition).await?;
+        let condition = of_write_headers(headers)?;
+        let rights = self.gate.rights(self.caller(), name).await?;
+        let mut destination = self.new_object(&rights, key, headers, Some(&condition)).await?;
+        if size.is_none_or(|size| size > self.gate.inline_bytes() as u64) {
+            check_early(&mut destination.bucket, key, &condition).await?;
         }
-        let (writer, etag, checksum) =
-            self.receive(body, Sink::new(bucket, size, Verifier::new(headers)?)).await?;
-        let (mut bucket, content) = writer.finish().await.or_s3()?;
-        let attributes = Attributes { checksum: checksum.clone(), ..attributes };
-        let object = NewObject { etag: etag.clone(), attributes, content };
+        let verified = self.receive(body, destination.sink(0, size, Verifier::new(headers)?)?).await?;
+        let (mut bucket, object) = verified.into_object(destination.attributes).await?;
+        let size = object.attributes.size_of(&object.content);
+        let mut headers = self.headers_of_new(name, key, size, &object.attributes).await;
+        set_checksum_headers(&mut headers, object.attributes.checksum.as_ref());
+        let etag = object.etag.clone();
         let changed = bucket.change(Operation::Put { key: key.into(), object, condition }).await.or_s3()?;
-        Ok(Stored { etag, checksum, changed })
+        set_version_headers(&mut headers, &etag, changed.version.map(version_text));
+        Ok(Stored { etag, headers })
     }
 
     pub async fn put_object(&self, target: &Target, body: Body) -> S3Result<S3Response<Body>> {
-        let stored =
-            self.store(&target.bucket, &target.key, &self.headers, self.announced_size()?, body).await?;
-        let mut response = S3Response::new(Body::empty());
-        set_version_headers(&mut response.headers, &stored.etag, stored.changed.version.map(version_text));
-        set_checksum_headers(&mut response.headers, stored.checksum.as_ref());
-        Ok(response)
+        let size = Some(self.announced_size()?);
+        let stored = self.store(&target.bucket, &target.key, &self.headers, size, body).await?;
+        Ok(S3Response::with_headers(Body::empty(), stored.headers))
     }
-
-    pub async fn post_object(&self, mut input: PostObjectInput) -> S3Result<PostObjectOutput> {
-        let FileName(file_name) = self.extensions.get().ok_or_else(|| s3_error!(MalformedPOSTRequest))?;
-        let (key, headers) = (input.key.replace("${filename}", file_name), form_headers(&mut input)?);
-        let (size, body) =
-            (input.content_length.unwrap_or(0), input.body.map(Body::from).unwrap_or_default());
-        let stored = self.store(&input.bucket, &key, &headers, size.unsigned_abs(), body).await?;
-        let mut output = PostObjectOutput {
-            e_tag: Some(ETag::Strong(stored.etag)),
-            version_id: stored.changed.version.map(version_text),
-            ..Default::default()
-        };
-        fill(checksum_fields!(output), stored.checksum.as_ref());
-        Ok(output)
-    }
-}
-
-/// Converts the fields of a form to the headers of a PUT.
-fn form_headers(form: &mut PostObjectInput) -> S3Result<HeaderMap> {
-    let condition =
-        |it: Option<s3s::dto::ETagCondition>| Some(it?.into_etag().map_or("*".into(), ETag::into_value));
-    let mut fields = vec![
-        ("cache-control", form.cache_control.take()),
-        ("content-disposition", form.content_disposition.take()),
-        ("content-encoding", form.content_encoding.take()),
-        ("content-language", form.content_language.take()),
-        ("content-md5", form.content_md5.take()),
-        ("content-type", form.content_type.take()),
-        ("expires", form.expires.as_ref().map(http_date)),
-        ("if-match", condition(form.if_match.take())),
-        ("if-none-match", condition(form.if_none_match.take())),
-        ("x-amz-tagging", form.tagging.take()),
-        ("x-amz-checksum-algorithm", form.checksum_algorithm.as_ref().map(|it| it.as_str().into())),
-    ];
-    fields.extend(
-        Algorithm::ALL.map(Algorithm::header).into_iter().zip(checksum_fields!(form).map(Option::take)),
-    );
-    let fields = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    let metadata = form.metadata.take().into_iter().flatten();
-    as_headers(
-        fields.chain(metadata.map(|(name, value)| (format!("{METADATA_PREFIX}{name}"), value))).collect(),
-    )
 }
 
 pub fn as_headers(fields: Vec<(String, String)>) -> S3Result<HeaderMap> {

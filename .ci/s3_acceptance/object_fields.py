@@ -1,0 +1,226 @@
+"""The fields of answers and errors about objects."""
+
+import hashlib
+import re
+from typing import Any
+
+from .setting import MIB, Answer, Check, Setting, refused, same
+
+
+def upload(
+    it: Setting, key: str, bodies: list[bytes], **more: Any
+) -> tuple[Any, list[Any], Any]:
+    """Returns the answer to the beginning, the parts, and the answer to the completion."""
+    begun = it.s3.create_multipart_upload(
+        **it.at(key), ChecksumAlgorithm="SHA256", **more
+    )
+    at = it.at(key) | {"UploadId": begun["UploadId"]}
+    parts = []
+    for number, body in enumerate(bodies, 1):
+        part = it.s3.upload_part(
+            **at, PartNumber=number, Body=body, ChecksumAlgorithm="SHA256"
+        )
+        parts.append(
+            {
+                "PartNumber": number,
+                "ETag": part["ETag"],
+                "ChecksumSHA256": part["ChecksumSHA256"],
+            }
+        )
+    return (
+        begun,
+        parts,
+        it.s3.complete_multipart_upload(**at, MultipartUpload={"Parts": parts}),
+    )
+
+
+def has(answer: Answer, **elements: str) -> None:
+    found = dict(re.findall(r"<(\w+)>([^<]*)</", answer.body.decode()))
+    same({name: found.get(name) for name in elements}, elements)
+
+
+def location_of_a_completion(it: Setting) -> None:
+    same(
+        upload(it, "a b", [b"data"])[2]["Location"], f"{it.endpoint}/{it.bucket}/a%20b"
+    )
+
+
+def etag_among_attributes(it: Setting) -> None:
+    it.put("k")
+    same(
+        it.s3.get_object_attributes(**it.at("k"), ObjectAttributes=["ETag"])["ETag"],
+        hashlib.md5(b"data").hexdigest(),
+    )
+
+
+def checksums_by_part_number(it: Setting) -> None:
+    sums = [
+        part["ChecksumSHA256"] for part in upload(it, "k", [bytes(5 * MIB), b"end"])[1]
+    ]
+    heads = [
+        it.s3.head_object(**it.at("k"), PartNumber=number, ChecksumMode="ENABLED")
+        for number in [1, 2]
+    ]
+    same([head.get("ChecksumSHA256") for head in heads], sums)
+    page = it.s3.get_object_attributes(
+        **it.at("k"), ObjectAttributes=["ObjectParts"], PartNumberMarker=1
+    )["ObjectParts"]
+    same(
+        (page["TotalPartsCount"], page["Parts"]),
+        (2, [{"PartNumber": 2, "Size": 3, "ChecksumSHA256": sums[1]}]),
+    )
+
+
+def default_checksum(it: Setting) -> None:
+    same(
+        it.signed("PUT", f"/{it.bucket}/k", b"123456789").headers[
+            "x-amz-checksum-crc64nvme"
+        ],
+        "rosUhgp5mIg=",
+    )
+
+
+def expiry_in_every_answer(it: Setting) -> None:
+    rule: Any = {
+        "ID": "old",
+        "Status": "Enabled",
+        "Filter": {},
+        "Expiration": {"Days": 2},
+    }
+    rule["AbortIncompleteMultipartUpload"] = {"DaysAfterInitiation": 1}
+    it.s3.put_bucket_lifecycle_configuration(
+        Bucket=it.bucket, LifecycleConfiguration={"Rules": [rule]}
+    )
+    begun, _, done = upload(it, "parts", [b"data"])
+    for answer in [
+        it.put("k"),
+        it.s3.head_object(**it.at("k")),
+        it.s3.copy_object(**it.at("c"), CopySource=it.at("k")),
+        done,
+    ]:
+        assert answer["Expiration"].endswith('rule-id="old"')
+    same((begun["AbortRuleId"], "AbortDate" in begun), ("old", True))
+
+
+def reduced_redundancy(it: Setting) -> None:
+    reduced = "REDUCED_REDUNDANCY"
+    it.put("k", StorageClass=reduced)
+    upload(it, "parts", [b"data"], StorageClass=reduced)
+    it.s3.copy_object(**it.at("copy"), CopySource=it.at("k"))
+    same(
+        [
+            it.s3.head_object(**it.at(key)).get("StorageClass")
+            for key in ["k", "parts", "copy"]
+        ],
+        [reduced, reduced, None],
+    )
+    with refused("InvalidStorageClass"):
+        it.put("k", StorageClass="GLACIER")
+
+
+def browsers_do_not_guess_types(it: Setting) -> None:
+    it.put("k", b"<script>", ContentType="*/*")
+    same(
+        it.signed("GET", f"/{it.bucket}/k").headers["x-content-type-options"], "nosniff"
+    )
+
+
+def headers_of_not_modified(it: Setting) -> None:
+    it.put("k", ContentLanguage="de", CacheControl="no-cache")
+    answer = it.signed("GET", f"/{it.bucket}/k", b"", {"if-none-match": "*"})
+    same(
+        (
+            answer.status,
+            answer.headers["cache-control"],
+            answer.headers["content-language"],
+        ),
+        (304, "no-cache", None),
+    )
+
+
+def all_writes_take_the_same_headers(it: Setting) -> None:
+    headers = {
+        "content-disposition": 'attachment; filename="Résumé.pdf"',
+        "expires": "0",
+    }
+    copy = {
+        "x-amz-copy-source": f"{it.bucket}/k",
+        "x-amz-metadata-directive": "REPLACE",
+    }
+    for method, rest, more in [
+        ("PUT", "k", {}),
+        ("PUT", "copy", copy),
+        ("POST", "parts?uploads", {}),
+    ]:
+        same(it.signed(method, f"/{it.bucket}/{rest}", b"", headers | more).code, "200")
+    same(it.signed("HEAD", f"/{it.bucket}/copy").headers["expires"], "0")
+
+
+def elements_of_object_errors(it: Setting) -> None:
+    it.put("k")
+    path = f"/{it.bucket}/k"
+    has(it.signed("PUT", path, b"", {"if-none-match": "*"}), Condition="If-None-Match")
+    has(
+        it.signed("GET", path, b"", {"if-match": "a", "if-none-match": "b"}),
+        Condition="If-Match",
+    )
+    has(
+        it.signed("GET", path, b"", {"range": "bytes=9-"}),
+        RangeRequested="bytes=9-",
+        ActualObjectSize="4",
+    )
+    has(
+        it.signed("GET", f"{path}?partNumber=2"),
+        PartNumberRequested="2",
+        ActualPartCount="1",
+    )
+    has(
+        it.signed("GET", f"{path}?partNumber=0"),
+        ArgumentName="partNumber",
+        ArgumentValue="0",
+    )
+    has(
+        it.signed("PUT", path, b"", {"x-amz-meta-a": "v" * 2048}),
+        Size="2049",
+        MaxSizeAllowed="2048",
+    )
+    has(
+        it.signed("PUT", path, b"", {"content-md5": "A" * 22 + "=="}),
+        CalculatedDigest="1B2M2Y8AsgTpgAmY7PhCfg==",
+    )
+    has(
+        it.signed("PUT", path, b"", {"x-amz-copy-source": f"{it.bucket}/gone"}),
+        Key="gone",
+    )
+    has(
+        it.signed("PUT", path, b"", {"x-amz-copy-source": "no-such-bucket/k"}),
+        BucketName="no-such-bucket",
+    )
+    unmatched = {"x-amz-copy-source": path, "x-amz-copy-source-if-none-match": "*"}
+    has(
+        it.signed("PUT", f"{path}2", b"", unmatched),
+        Condition="x-amz-copy-source-If-None-Match",
+    )
+    id = it.s3.create_multipart_upload(**it.at("k"))["UploadId"]
+    body = b"<CompleteMultipartUpload><Part><PartNumber>3</PartNumber><ETag>x</ETag></Part></CompleteMultipartUpload>"
+    has(
+        it.signed("POST", f"{path}?uploadId={id}", body),
+        Code="InvalidPart",
+        UploadId=id,
+        PartNumber="3",
+        ETag="x",
+    )
+
+
+CHECKS: list[Check] = [
+    location_of_a_completion,
+    etag_among_attributes,
+    checksums_by_part_number,
+    default_checksum,
+    expiry_in_every_answer,
+    reduced_redundancy,
+    browsers_do_not_guess_types,
+    headers_of_not_modified,
+    all_writes_take_the_same_headers,
+    elements_of_object_errors,
+]
