@@ -165,7 +165,8 @@ test("an object with an odd name is uploaded, downloaded and deleted", async () 
   await assert.rejects(api.call("files/object/read", request), { code: 5 });
 });
 
-test("a bucket shows its bytes", async () => {
+test("a bucket shows its bytes and its quota", async () => {
+  await api.change("files/bucket/quota", { name: "photos", bytes: 5e9 });
   await go("Buckets");
   await page.getByRole("link", { name: "photos" }).click();
   await page.getByLabel("Files").setInputFiles({ name: "cat", mimeType: "", buffer: randomBytes(120_000) });
@@ -173,6 +174,7 @@ test("a bucket shows its bytes", async () => {
   await page.getByRole("button", { name: "Download cat" }).waitFor();
   await go("Buckets");
   await rowOf("photos").getByRole("cell", { name: "120 kB" }).waitFor();
+  await rowOf("photos").getByText(`quota ${size(5e9)}`).waitFor();
 });
 
 test("repairs show the figures of the command", async () => {

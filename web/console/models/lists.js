@@ -168,7 +168,7 @@ function toTransaction({ id = "", keyspace = "", keyspaces = [], protocol = "PAR
  *
  * @typedef {{
  *   name: string, answers: boolean, objects: number, bytes: number | null,
- *   joining: string[], leaving: string[],
+ *   joining: string[], leaving: string[], quota: number, hasLock: boolean, encrypts: boolean,
  * }} Bucket
  */
 
@@ -185,8 +185,10 @@ export async function readBuckets(api) {
  * @param {Answer} bucket
  * @returns {Bucket}
  */
-function toBucket({ name, answers = false, objects = 0, bytes = 0, counted, joining = [], leaving = [] }) {
-  return { name, answers, objects: Number(objects), bytes: counted ? Number(bytes) : null, joining, leaving };
+function toBucket({ name, answers = false, objects = 0, bytes = 0, counted, joining = [], leaving = [], settings = {} }) {
+  const { quota_bytes: quota = 0, object_lock: hasLock = false, encrypts = false } = settings;
+  const own = { quota: Number(quota), hasLock, encrypts };
+  return { name, answers, objects: Number(objects), bytes: counted ? Number(bytes) : null, joining, leaving, ...own };
 }
 
 /** @typedef {{ id: string, name: string, created: number, grants: { bucket: string, access: "READ" | "WRITE" | "ADMIN" }[] }} AccessKey */

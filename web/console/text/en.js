@@ -177,6 +177,11 @@ export const en = {
     name: "Bucket",
     objects: "Objects",
     size: "Size of all versions",
+    settings: "Settings",
+    lock: "object lock",
+    encryption: "encrypted by default",
+    /** @param {string} size */
+    quota: (size) => `quota ${size}`,
     create: "Create bucket",
     /** @param {string} name */
     sureDelete: (name) => `Delete the bucket ${name} with its settings? It must be empty.`,
@@ -300,12 +305,13 @@ export const en = {
     fetched: "Fetched",
     swept: "Swept",
     state: "State",
-    /** @type {Record<"silent" | "older" | "full" | "unusable" | "missing" | "uncounted" | "moving", (count: number) => string>} */
+    /** @type {Record<"silent" | "older" | "full" | "unusable" | "missing" | "uncounted" | "differing" | "moving", (count: number) => string>} */
     troubles: {
       silent: (count) => `${counted(count, "member", "members")} not answering`,
       older: (count) => `${counted(count, "member", "members")} of an older release`,
       full: (count) => `${counted(count, "member", "members")} full`,
       unusable: (count) => `${counted(count, "disk", "disks")} unusable`,
+      differing: (count) => `${counted(count, "member", "members")} with buckets that differ`,
       missing: (count) => `${counted(count, "block", "blocks")} missing`,
       uncounted: (count) => `${counted(count, "member", "members")} not counted`,
       moving: (count) => `${counted(count, "volume", "volumes")} moving`,
@@ -315,6 +321,10 @@ export const en = {
       silent: "no answer",
       older: "older release",
       stalled: "disk stalls",
+      /** @param {string} buckets */
+      diverged: (buckets) => `differs from the majority in ${buckets}`,
+      /** @param {string} buckets */
+      disputed: (buckets) => `no majority agrees on ${buckets}`,
       full: "full",
       uncounted: "may lack more blocks",
       /** @param {string} size */

@@ -27,15 +27,17 @@ export function bucketsView(words, cluster, { api, data: { buckets: list, action
     const own = listed.get(name);
     const remove = () => actions.bucket.ask(text.sureDelete(name), words.key.delete, () => change("delete", name));
     const bytes = own?.bytes ?? null;
+    const settings = [own?.hasLock && text.lock, own?.encrypts && text.encryption, own?.quota && text.quota(size(own.quota))];
+    const objects = own?.answers ? own.objects.toLocaleString(words.locale) : "–";
     return {
       name: h("a", { href: keyHash(fromText(`${name}/`), "buckets") }, name),
-      cells: [own?.answers ? own.objects.toLocaleString(words.locale) : "–", bytes === null ? "–" : size(bytes), wanted],
+      cells: [objects, bytes === null ? "–" : size(bytes), wanted, settings.filter(Boolean).join(" · ") || "–"],
       placement: own,
       action: rowButton(words.key.delete, name, remove),
     };
   };
   const fields = [field(text.name, "name", { required: true, maxlength: 63 })];
-  const heads = [text.name, text.objects, text.size, words.group.replicas];
+  const heads = [text.name, text.objects, text.size, words.group.replicas, text.settings];
   return h(
     "section.card",
     { key: "buckets" },

@@ -62,6 +62,7 @@ export function repairSummary({ repair: text }, { members = [], volumes = 0, mov
     [sum(({ report }) => report?.full), text.troubles.full],
     [sum(({ health }) => Boolean(health?.disk_failure)), text.troubles.unusable],
     [sum(({ report }) => report?.missing), text.troubles.missing],
+    [sum(({ buckets }) => Boolean(buckets?.diverged ?? buckets?.disputed)), text.troubles.differing],
     [sum(isUncounted), text.troubles.uncounted],
     [moving, text.troubles.moving],
   ];
@@ -74,12 +75,14 @@ export function repairSummary({ repair: text }, { members = [], volumes = 0, mov
  * @param {Answer} member
  */
 function state({ states: text }, member) {
-  const { report, health = {}, joining = 0, leaving = 0 } = member;
+  const { report, health = {}, buckets = {}, joining = 0, leaving = 0 } = member;
   if (!report) return member.older_release ? h("span.badge.warn", {}, text.older) : h("span.badge.down", {}, text.silent);
   const [blocks = 0, missing = 0, scrubbed = 0] = [report.blocks, report.missing, report.scrubbed].map((count) => Number(count ?? 0));
   const offset = Number(health.clock_offset_ms ?? 0);
   const used = Number(health.used_bytes ?? 0);
   const bad = [
+    buckets.diverged && text.diverged(buckets.diverged.join(", ")),
+    buckets.disputed && text.disputed(buckets.disputed.join(", ")),
     health.disk_failure && text.unusable(health.disk_failure),
     health.stalled && text.stalled,
     health.unreadable && text.unreadable(Number(health.unreadable)),
