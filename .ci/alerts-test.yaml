@@ -39,6 +39,11 @@ tests:
       - {series: 'quorate_files_disk_failed', values: 0x40}
       - {series: 'quorate_files_counted', values: 1x40}
       - {series: 'quorate_files_full', values: 0x40}
+      - {series: 'quorate_files_differing_buckets', values: 0x40}
+      - {series: 'quorate_s3_requests_total{operation="GetObject",status="404"}', values: 0+50x40}
+      - {series: 'quorate_s3_requests_total{operation="PutObject",status="501"}', values: 0+46x40}
+      - {series: 'quorate_s3_requests_total{operation="PutObject",status="503"}', values: 0+4x40}
+      - {series: 'quorate_s3_requests_total{operation="Health",status="503"}', values: 0+60x40}
       - {series: 'quorate_streams_tail_bytes{shard="shard/0"}', values: 62000000x40}
       - {series: 'quorate_streams_tail_bytes{shard="shard/1"}', values: 62000000x40}
       - {series: 'quorate_streams_requests_total{call="Produce"}', values: 0+100x40}
@@ -97,6 +102,11 @@ tests:
       - {series: 'quorate_files_disk_failed', values: 1x40}
       - {series: 'quorate_files_counted', values: 0x40}
       - {series: 'quorate_files_full', values: 1x40}
+      - {series: 'quorate_files_differing_buckets', values: 1x40}
+      - {series: 'quorate_s3_requests_total{operation="GetObject",status="200"}', values: 0+94x40}
+      - {series: 'quorate_s3_requests_total{operation="GetObject",status="500"}', values: 0+3x40}
+      - {series: 'quorate_s3_requests_total{operation="PutObject",status="507"}', values: 0+3x40}
+      - {series: 'quorate_s3_requests_total{operation="Health",status="200"}', values: 0+60x40}
       - {series: 'quorate_streams_tail_bytes{shard="shard/0"}', values: 0x40}
       - {series: 'quorate_streams_tail_bytes{shard="shard/1"}', values: 64000000x40}
       - {series: 'quorate_streams_requests_total{call="Produce"}', values: 0+100x40}
@@ -136,6 +146,8 @@ tests:
           - {labels: '{alertname="QuorateWritesWait"}', value: 1}
           - {labels: '{alertname="QuorateApplyBehind"}', value: 1}
           - {labels: '{alertname="QuorateRequestsFail"}', value: 1}
+          - {labels: '{alertname="QuorateS3RequestsFail"}', value: 1}
+          - {labels: '{alertname="QuorateBucketReplicasDiffer"}', value: 1}
           - {labels: '{alertname="QuorateBlocksMissing"}', value: 1}
           - {labels: '{alertname="QuorateBlocksDamaged"}', value: 1}
           - {labels: '{alertname="QuorateBlockDiskFailing"}', value: 1}

@@ -1,8 +1,9 @@
 # An image with the program alone, from the root of the repository:
 #
 #   docker build --file packaging/Dockerfile --tag quorate .
-#   docker run --publish 2379:2379 --volume quorate:/data quorate serve \
-#       --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379
+#   docker run --publish 2379:2379 --publish 9000:9000 --volume quorate:/data quorate serve \
+#       --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 \
+#       --listen-s3-urls http://0.0.0.0:9000
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -14,6 +15,6 @@ COPY --from=build /source/target/dist/quorate /usr/bin/quorate
 COPY --from=build --chown=65532:65532 /data /data
 ENV ETCD_DATA_DIR=/data/member
 VOLUME /data
-EXPOSE 2379 2380 2381 6379 9092
+EXPOSE 2379 2380 2381 6379 9000 9092
 ENTRYPOINT ["quorate"]
 CMD ["serve"]

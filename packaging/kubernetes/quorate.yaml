@@ -1,6 +1,6 @@
 # Three members, each on a node and a volume of its own. Clients in the cluster use http://quorate-client:2379,
-# and Kafka's clients quorate-client:9092. A cache that is created with --port 6379 is at quorate-client:6379;
-# add the port of each further cache to both services.
+# S3's clients http://quorate-client:9000, and Kafka's quorate-client:9092. A cache that is created with --port 6379
+# is at quorate-client:6379; add the port of each further cache to both services.
 #
 #   kubectl apply -f quorate.yaml
 #
@@ -19,6 +19,7 @@ spec:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
+    - {name: s3, port: 9000}
     - {name: kafka, port: 9092}
     - {name: cache, port: 6379}
 ---
@@ -31,6 +32,7 @@ spec:
   selector: {app: quorate}
   ports:
     - {name: client, port: 2379}
+    - {name: s3, port: 9000}
     - {name: kafka, port: 9092}
     - {name: cache, port: 6379}
 ---
@@ -92,6 +94,11 @@ spec:
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).quorate:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
+            - --listen-s3-urls=http://0.0.0.0:9000
+            # For encrypted objects, after `kubectl create secret generic quorate-master-key --from-file=master.key`:
+            # - --s3-master-key-file=/keys/master.key
+            # For blocks on a volume of their own, enable this and the two entries named `blocks` before the first start:
+            # - --files-dir=/blocks/files
             - --listen-kafka-urls=http://0.0.0.0:9092
             # Kafka's clients connect to this name, so it has the namespace: they may run in another one.
             - --advertise-kafka-urls=http://$(POD).quorate.$(NAMESPACE).svc:9092
@@ -111,12 +118,13 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+            - {name: s3, containerPort: 9000}
             - {name: kafka, containerPort: 9092}
             - {name: cache, containerPort: 6379}
           # Clients are sent here only while the member can read with a majority. A rolling update, and the disruption
-          # budget, also wait until it has loaded its caches.
+          # budget, also wait until it has loaded its caches, and fetched the blocks that it has missed.
           readinessProbe:
-            httpGet: {path: "/readyz?include=caches", port: metrics}
+            httpGet: {path: "/readyz?include=caches&include=blocks", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
@@ -135,6 +143,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: keys, mountPath: /keys, readOnly: true}
+            # - {name: blocks, mountPath: /blocks}
+      volumes:
+        - name: keys
+          secret: {secretName: quorate-master-key, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -142,6 +155,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+    # - {metadata: {name: blocks}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 500Gi}}}}
 ---
 # For the backups. It should be on other storage than the members' volumes, and has the size of all data and of what changes in two weeks.
 apiVersion: v1

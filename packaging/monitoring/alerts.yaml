@@ -95,6 +95,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail."
+      - alert: QuorateS3RequestsFail
+        # 501 refuses a feature. The probes of a balancer would dilute the share.
+        expr: |
+          sum by (job, instance) (rate(quorate_s3_requests_total{operation!="Health",status=~"5..",status!="501"}[5m]))
+            / sum by (job, instance) (rate(quorate_s3_requests_total{operation!="Health"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the S3 requests to {{ $labels.instance }} fail: its log has the causes."
+      - alert: QuorateBucketReplicasDiffer
+        expr: quorate_files_differing_buckets > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} buckets differ between {{ $labels.instance }} and other members: see quorate files status."
       - alert: QuorateBlocksMissing
         # A member that is being filled lacks blocks, too, but fetches them.
         expr: quorate_files_missing_blocks > 0 and rate(quorate_files_fetched_blocks_total[5m]) == 0

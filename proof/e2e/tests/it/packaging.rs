@@ -94,7 +94,7 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
                 .replace("$(POD)", &format!("quorate-{at}"))
                 .replace(".$(NAMESPACE).svc", "")
                 .replace("/data/", &format!("{}/{at}/", home.path().display()));
-            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3)] {
+            for (from, offset) in [(2379, 0), (2380, 1), (2381, 2), (9092, 3), (9000, 4)] {
                 *arg = arg.replace(&format!("0.0.0.0:{from}"), &format!("127.0.0.1:{}", port(at, offset)));
                 for of in 0..3 {
                     *arg = arg.replace(
@@ -110,7 +110,7 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
     for (member, metrics) in &mut members {
         member.says("ready to serve client requests");
         wait_until!(
-            get(metrics, "/readyz").status == 200,
+            get(metrics, "/readyz?include=caches&include=blocks").status == 200,
             TIMEOUT,
             "{}",
             get(metrics, "/readyz?verbose").body
@@ -118,6 +118,8 @@ fn the_members_of_the_stateful_set_form_a_cluster() {
         assert_eq!(get(metrics, "/livez").status, 200);
         assert!(!member.said().contains("no effect"), "{}", member.said());
     }
+    let probe = || get(&format!("http://127.0.0.1:{}", ports + 4), "/_health").status;
+    wait_until!(probe() == 200, TIMEOUT, "{}", probe());
     let mut kafka = crate::topics::client::Client::new(vec![ports + 3]);
     let mut advertised = || {
         BTreeSet::from_iter(

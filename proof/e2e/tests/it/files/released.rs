@@ -13,6 +13,7 @@ use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
+use super::comparison;
 use super::store::{BLOCK_BYTES, BUCKET, INLINE_BYTES, Objects, Roaming, SetOnDrop, Store, content};
 use crate::common::{Process, free_ports, ok, program, quorate};
 use crate::released::{program_of, unpack};
@@ -186,7 +187,7 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
     let Some(release) = release() else { return };
     let directory = tempfile::tempdir().expect("a directory");
     let (old, new) = (&*program_of(&release, directory.path()), Path::new(program()));
-    let mut store = Store::of(Cluster::start(Setup::new(old, 3).with_s3()));
+    let mut store = Store::of(Cluster::start(Setup::new(old, 3).with_s3().flag(comparison::FLAG)));
     store.create_bucket(VERSIONED);
     store.cluster.retry(&[0], &["upgrade", "hold"], TIMEOUT);
     let (rounds, is_enough) = (&AtomicUsize::new(0), &AtomicBool::new(false));
@@ -221,6 +222,7 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
         writers.into_iter().flat_map(|writer| writer.join().expect("it succeeds")).collect()
     });
     (0..3).for_each(|at| store.verify(at, BUCKET, &objects));
+    comparison::assert_all_agree(&store.cluster);
     // Each member lists the versions from its own replica. A version id depends on all earlier changes, so
     // equal ids show that the replicas have applied the same changes.
     let versions = [0, 1, 2].map(|at| {
