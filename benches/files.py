@@ -2,11 +2,12 @@
 
 Both sync what they acknowledge, and get the same requests from the same load generator. They take turns, each time with new
 processes and empty folders, so that neither pays for what the other does in the background. Prints a Markdown table of medians.
-With the defaults it takes about six minutes.
+With the defaults it takes about eight minutes.
 
 cells:
   small      PUT, then GET, of 4 KiB with 32 clients
   large      PUT, then GET, of 16 MiB with 4 clients
+  encrypted  the same in a plain bucket and in one that encrypts by default, in turn; and what encryption costs
   list       all keys, and the first page of 1,000 folders; the memory for each object. Filled once, listed in every round
   neighbour  one client's put of a key beside uploads at full rate; for MinIO that is three members of genuine etcd
 """
@@ -31,6 +32,10 @@ MOST_SMALL, MOST_LARGE, MOST_BESIDE = 200_000, 128, 500
 # For checkpoints, after which a member keeps no value in memory.
 SETTLE_SECONDS = 15
 
+ENCRYPTION = """<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>
+<SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"""
+FIRST_OBJECT = f"/folder-000/object-{0:042}"
+
 
 def small(servers, options):
     put = servers.load("put", SMALL_CLIENTS, SMALL_BYTES, MOST_SMALL, options.seconds)
@@ -47,6 +52,14 @@ def large(servers, options):
     for name, run in ("PUT", put), ("GET", get):
         yield f"{name} of 16 MiB, {LARGE_CLIENTS} clients: MiB per second", run["count"] * LARGE_BYTES / MIB / run["seconds"]
         yield f"{name} of 16 MiB: processor time of the servers, ms per request", 1e3 * run["cpu_seconds"] / run["count"]
+
+
+def encrypted(servers, options):
+    servers.put("?encryption=", ENCRYPTION)
+    for name, value in large(servers, options):
+        yield f"encrypted {name}", value
+    if b"AES256" not in subprocess.check_output(servers.curl_command(FIRST_OBJECT, "--head")):
+        raise SystemExit("the objects are not encrypted")
 
 
 def neighbour(servers, options):
@@ -100,7 +113,8 @@ def listing(servers, options):
         yield "memory after a restart: bytes per object and replica", (servers.resident_bytes() - empty) / 3 / count
 
 
-CELLS = {"small": small, "large": large, "list": listing, "neighbour": neighbour}
+# Each run of a cell gets new servers.
+CELLS = {"small": [small], "large": [large], "encrypted": [large, encrypted], "list": [listing], "neighbour": [neighbour]}
 
 
 def figure(value):
@@ -113,10 +127,15 @@ def measure(cell: str, options: argparse.Namespace) -> None:
     for number in range(1 if cell == "list" else options.rounds):
         for side, (kind, path) in enumerate([(Quorate, options.quorate), (Minio, options.minio)]):
             print(f"{cell}, round {number + 1}, {kind.__name__}", file=sys.stderr)
-            with kind(path) as servers:
-                for name, value in CELLS[cell](servers, options):
-                    print(f"  {name}: {figure(value)}", file=sys.stderr)
-                    rows.setdefault(name, ([], []))[side].append(value)
+            for run in reversed(CELLS[cell]) if number % 2 else CELLS[cell]:
+                with kind(path, has_master_key=run is encrypted) as servers:
+                    for name, value in run(servers, options):
+                        print(f"  {name}: {figure(value)}", file=sys.stderr)
+                        rows.setdefault(name, ([], []))[side].append(value)
+    for name in [it for it in rows if it.endswith("MiB per second") and f"encrypted {it}" in rows]:
+        shares = rows[f"encrypted {name.split(',')[0]}: % of the plain throughput"] = ([], [])
+        for share, parts, wholes in zip(shares, rows[f"encrypted {name}"], rows[name]):
+            share.extend(100 * part / whole for part, whole in zip(parts, wholes))
     for name, sides in rows.items():
         ours, theirs = (statistics.median(values) if values else None for values in sides)
         ratio = f"{ours / theirs:.2f}" if ours and theirs else ""

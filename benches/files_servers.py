@@ -1,5 +1,7 @@
-"""The servers of files.py and files_checks.py. All listen on loopback only, and end with their `with` block."""
+"""The servers of files.py and its neighbours. All listen on loopback only, and end with their `with` block."""
 
+import base64
+import hashlib
 import json
 import os
 import pathlib
@@ -13,6 +15,8 @@ import time
 KEY_ID = "QUORATETESTKEY000001"
 SECRET = "secret0of0the0tests0secret0of0the0tests0"
 BUCKET = "bench"
+
+MASTER_KEY = base64.b64encode(b"the master key of the benchmarks").decode()
 
 TICKS = os.sysconf("SC_CLK_TCK")
 START_SECONDS = 120
@@ -56,6 +60,8 @@ class Servers:
 
     commands: list[list[str]]
     s3_ports: list[int]
+    # A folder with public.crt and private.key, if S3 is served over TLS.
+    certificates: str | None = None
 
     def __init__(self):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="quorate-bench-"))
@@ -109,6 +115,20 @@ class Servers:
         pages = (pathlib.Path(f"/proc/{process.pid}/statm").read_text().split()[1] for process in self.processes.values())
         return sum(map(int, pages)) * os.sysconf("SC_PAGE_SIZE")
 
+    def s3_url(self, port):
+        return f"https://127.0.0.1:{port}" if self.certificates else url(port)
+
+    def curl_command(self, target, *flags):
+        authority = ["--cacert", f"{self.certificates}/public.crt"] if self.certificates else []
+        return ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3",
+                "--user", f"{KEY_ID}:{SECRET}", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *authority, *flags,
+                f"{self.s3_url(self.s3_ports[0])}/{BUCKET}{target}"]
+
+    def put(self, target="", text=""):
+        """Create the bucket, or with a target such as `?encryption=` write one of its settings."""
+        digest = base64.b64encode(hashlib.md5(text.encode()).digest()).decode()
+        self.until_success(*self.curl_command(target, "--request", "PUT", "--header", f"Content-MD5: {digest}", "--data", text))
+
     def load_command(self, *words):
         return [load_generator(), ",".join(map(str, self.s3_ports)), *map(str, words)]
 
@@ -122,12 +142,12 @@ class Servers:
 
 
 class Etcd(Servers):
-    """Three members that take etcd's flags. `quorate` is their client."""
+    """Members that take etcd's flags. `quorate` is their client."""
 
-    def __init__(self, command, quorate):
+    def __init__(self, command, quorate, members=3):
         super().__init__()
-        ports = free_ports(9)
-        clients, peers, self.s3_ports = ports[0:3], ports[3:6], ports[6:9]
+        ports = free_ports(3 * members)
+        clients, peers, self.s3_ports = ports[0::3], ports[1::3], ports[2::3]
         self.quorate, self.endpoints = quorate, ",".join(map(url, clients))
         listed = ",".join(f"m{at}={url(peer)}" for at, peer in enumerate(peers))
         self.commands = [
@@ -145,18 +165,25 @@ class Etcd(Servers):
 
 
 class Quorate(Etcd):
-    """Three members with S3 ports, an access key and a bucket."""
+    """Members with S3 ports, an access key and a bucket."""
 
-    def __init__(self, quorate):
-        super().__init__([quorate, "serve"], quorate)
+    def __init__(self, quorate, members=3, has_master_key=False, certificates=None):
+        super().__init__([quorate, "serve"], quorate, members)
+        self.certificates = certificates
+        flags = [f"--cert-file={certificates}/public.crt", f"--key-file={certificates}/private.key"] if certificates else []
+        if has_master_key:
+            file = self.folder / "master.key"
+            file.touch(0o600)
+            file.write_text(MASTER_KEY)
+            flags.append(f"--s3-master-key-file={file}")
         for command, port in zip(self.commands, self.s3_ports):
-            command.append(f"--listen-s3-urls={url(port)}")
+            command += [f"--listen-s3-urls={self.s3_url(port)}", *flags]
 
     def prepare(self):
         super().prepare()
         key = ["files", "key", "create", "bench", "--admin", "*", "--id", KEY_ID, "--secret", SECRET]
         self.until_success(*self.client_command(*key))
-        self.until_success(*self.load_command("create"))
+        self.put()
 
     def fill(self, count):
         self.load("put", 128, 16, count, 3_600)
@@ -165,17 +192,20 @@ class Quorate(Etcd):
 class Minio(Servers):
     """One process with four folders and a bucket: two shards of data and two of parity, synced as by default."""
 
-    def __init__(self, minio):
+    def __init__(self, minio, has_master_key=False, certificates=None):
         super().__init__()
+        self.certificates = certificates
         self.s3_ports = free_ports(1)
         self.commands = [[minio, "server", "--quiet", f"--address=127.0.0.1:{self.s3_ports[0]}",
-                          f"--certs-dir={self.folder}/certs", f"{self.folder}/disk{{1...4}}"]]
+                          f"--certs-dir={certificates or self.folder / 'certs'}", f"{self.folder}/disk{{1...4}}"]]
         # MINIO_CI_CD lets it use folders of the root file system.
         self.environment |= {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_CI_CD": "on",
                              "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        if has_master_key:
+            self.environment["MINIO_KMS_SECRET_KEY"] = f"bench:{MASTER_KEY}"
 
     def prepare(self):
-        self.until_success(*self.load_command("create"))
+        self.put()
 
     def fill(self, count):
         """Put one small object into each folder, and make the others on its disks: by S3, a million would take an hour.
