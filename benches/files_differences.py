@@ -163,6 +163,9 @@ DOCUMENTED = {
         answers("^PutObject (?=.*Match=).*(SSECustomer|#over-sse-c)", "412 PreconditionFailed", "400 InvalidRequest"),
         answers("^PutObject .*IfMatch.*#over-(missing|marker)", "404 NoSuchKey", "200", diverges=True),
     ],
+    "API/API_GetObject: a read needs the customer's key with which the object was written, even if it is empty": [
+        answers(f"{READ}.*#other-customer-key.*#sse-c.*#empty", "403( AccessDenied)?", "200"),
+    ],
     "API/API_GetObject: the number of tags needs the right to read tags": [
         only_theirs(f"{READ}.*#anonymous", "x-amz-tagging-count"),
     ],
