@@ -22,6 +22,11 @@ tar --extract --file target/package/quorate-*.tar.gz --directory "$scratch/local
 "$scratch/local/bin/quorate" version
 gzip --test "$scratch"/local/share/man/man1/*.gz
 
+# The lab's archive has its modules, and the pages and sources that it links to.
+mkdir "$scratch/lab"
+tar --extract --file target/package/lab-*.tar.gz --directory "$scratch/lab" --strip-components 1
+ls "$scratch"/lab/{index.html,libraries.txt,lab/{lab,scenes}.wasm,files/docs/learn/raft.md,files/protocols/raft/src/*.rs}
+
 # Not every container may do this.
 if ! unshare --mount --net --pid --fork true; then
     echo 'the package cannot be installed: that needs the right to create namespaces' >&2

@@ -1,9 +1,10 @@
 //! `cargo xtask lab`: builds the lab, a web page that runs the simulator, and serves it on this machine. The
 //! output is a folder that any web server can serve.
 //!
-//! The page is hand-written (`web/lab`). Its WebAssembly module is the simulator (`proof/web`), which runs
-//! the same consensus cores as the server.
+//! The page is hand-written (`web/lab`). Its WebAssembly modules are the simulator (`proof/web`) and the
+//! scenes (`proof/scenes`), which run the same code as the server.
 
+mod files;
 mod serve;
 
 use std::fs;
@@ -16,14 +17,23 @@ use crate::tree::root;
 const TARGET: &str = "wasm32-unknown-unknown";
 
 /// The folder in which the lab's web page is built, separate from Cargo's own output.
-const OUTPUT: &str = "target/lab-page";
+pub const OUTPUT: &str = "target/lab-page";
 
 /// The folders that are copied into the output: each one's path in the repository, and its name there.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
-/// The path at which the lab's web page expects the WebAssembly module. The tests in `web/tests` load it from
-/// the same path. The file is not committed.
-const MODULE: &str = "web/lab/lab.wasm";
+/// The WebAssembly modules: each one's package, and the path at which the page and the tests in `web/tests`
+/// expect it. The files are not committed.
+const MODULES: [(&str, &str); 2] =
+    [("quorate-web", "web/lab/lab.wasm"), ("quorate-scenes", "web/lab/scenes.wasm")];
+
+/// The page at the root of the output. It leads to the lab, and keeps the part of the address after `#`.
+const START: &str = "<!doctype html><meta charset=\"utf-8\"><title>Quorate</title>\
+                     <script>location.replace(`lab/${location.hash}`)</script><a href=\"lab/\">The lab</a>";
+
+/// Says how to get what the build needs besides Rust.
+pub const TARGET_MISSING: &str =
+    "Rust cannot build for the browser yet: rustup target add wasm32-unknown-unknown";
 
 const PORT: u16 = 8931;
 
@@ -43,26 +53,25 @@ pub fn run(arguments: &[&str]) -> Result<(), String> {
     port.map_or(Ok(()), |port| serve::until_stopped(&root().join(OUTPUT), port))
 }
 
-fn build() -> Result<(), String> {
+/// Builds the page into [`OUTPUT`].
+///
+/// # Errors
+/// Fails if the modules cannot be compiled, or a file cannot be copied.
+pub fn build() -> Result<(), String> {
     if !has_target() {
-        return Err(format!("Rust cannot build for the browser yet: rustup target add {TARGET}"));
+        return Err(TARGET_MISSING.to_owned());
     }
-    cargo::cargo(&[
-        "build",
-        "--locked",
-        "--package",
-        "quorate-web",
-        "--lib",
-        "--profile",
-        "web",
-        "--target",
-        TARGET,
-        "--target-dir",
-        "target",
-    ])?;
-    let built = root().join("target").join(TARGET).join("web/quorate_web.wasm");
-    fs::copy(&built, root().join(MODULE))
-        .map_err(|error| format!("cannot copy {} to {MODULE}: {error}", built.display()))?;
+    let mut arguments = vec!["build", "--locked", "--lib", "--profile", "web", "--target-dir", "target"];
+    arguments.extend(selection());
+    let status = cargo::command(&arguments).env("RUSTC", compiler()).status();
+    if !status.map_err(|error| format!("cannot run cargo: {error}"))?.success() {
+        return Err("the lab's WebAssembly modules do not compile".to_owned());
+    }
+    for (package, module) in MODULES {
+        let built = format!("target/{TARGET}/web/{}.wasm", package.replace('-', "_"));
+        fs::copy(root().join(&built), root().join(module))
+            .map_err(|error| format!("cannot copy {built} to {module}: {error}"))?;
+    }
     let page = root().join(OUTPUT);
     if page.exists() {
         fs::remove_dir_all(&page).map_err(|error| format!("cannot empty {OUTPUT}: {error}"))?;
@@ -70,18 +79,28 @@ fn build() -> Result<(), String> {
     for (source, folder) in FOLDERS {
         copy(&root().join(source), &page.join(folder))?;
     }
-    let start = "<!doctype html><meta charset=\"utf-8\"><title>Quorate</title><meta http-equiv=\"refresh\" content=\"0; url=lab/\">";
-    fs::write(page.join("index.html"), start).map_err(|error| format!("cannot write {OUTPUT}: {error}"))
+    files::copy_into(&page.join("files"))?;
+    fs::write(page.join("index.html"), START).map_err(|error| format!("cannot write {OUTPUT}: {error}"))
+}
+
+/// Returns the arguments with which Cargo selects the modules and their target.
+pub fn selection() -> Vec<&'static str> {
+    MODULES.iter().flat_map(|&(package, _)| ["--package", package]).chain(["--target", TARGET]).collect()
+}
+
+/// Returns the compiler for the browser. `QUORATE_WASM_RUSTC` names one other than the product's.
+fn compiler() -> std::ffi::OsString {
+    ["QUORATE_WASM_RUSTC", "RUSTC"].into_iter().find_map(std::env::var_os).unwrap_or_else(|| "rustc".into())
 }
 
 /// Returns true if the standard library for the WebAssembly target is installed.
-fn has_target() -> bool {
-    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let output = Command::new(rustc).args(["--print", "target-libdir", "--target", TARGET]).output();
+pub fn has_target() -> bool {
+    let output = Command::new(compiler()).args(["--print", "target-libdir", "--target", TARGET]).output();
     output.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists())
 }
 
-fn copy(from: &Path, to: &Path) -> Result<(), String> {
+/// Copies a folder with all that is below it.
+pub fn copy(from: &Path, to: &Path) -> Result<(), String> {
     let failed = |error| format!("cannot copy {}: {error}", from.display());
     fs::create_dir_all(to).map_err(failed)?;
     for entry in fs::read_dir(from).map_err(failed)? {

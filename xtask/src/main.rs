@@ -9,7 +9,7 @@
 //! | `flags` | writes | `docs/operate/flags.md`; a test of `store/quorate` fails if it is outdated |
 //! | `fuzz` | writes below `target/` | runs a fuzzer on the decoders: [`fuzz`] |
 //! | `lab` | writes below `target/` | builds the lab (the simulator in a browser) as a web page, and serves it: [`lab`] |
-//! | `package` | writes below `target/` | an archive and a Debian package: [`package`] |
+//! | `package` | writes below `target/` | an archive, a Debian package, and the archive of the lab: [`package`] |
 //!
 //! Rule: a command that checks never writes, and one that writes says what it wrote. Each command is a
 //! module; this file only picks one.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `quorate-VERSION-ARCH-linux.tar.gz` | a tree to unpack into `/usr/local` |
 //! | `quorate_VERSION_ARCH.deb` | the same tree in `/usr`, with the scripts and settings of `packaging/debian` |
+//! | `lab-VERSION.tar.gz` | the lab, as static files for any web server |
 //!
 //! Man pages, completions and the list of licences are generated here, from the binary and the libraries
 //! linked into it. Nothing needs a network once Cargo has fetched the libraries.
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cargo::{capture, cargo};
+use crate::lab;
 use crate::tree::root;
 
 mod debian;
@@ -64,6 +66,10 @@ pub fn run(profile: &str) -> Result<(), String> {
     fill(&tree, &binary)?;
     debian::build(&output, &tree)?;
     archive(&output, &name)?;
+    match lab::has_target() {
+        true => lab_archive(&output)?,
+        false => eprintln!("the lab's archive is left out. {}", lab::TARGET_MISSING),
+    }
     for entry in fs::read_dir(&output).map_err(|error| format!("cannot read {OUTPUT}: {error}"))?.flatten() {
         if entry.path().is_file() {
             println!("{OUTPUT}/{}", entry.file_name().to_string_lossy());
@@ -87,7 +93,7 @@ fn fill(tree: &Path, binary: &Path) -> Result<(), String> {
     let pages = tree.join("share/man/man1");
     capture(Command::new(&installed).arg("manual").arg(&pages))?;
     let libraries = tree.join("share/doc/quorate/libraries.txt");
-    write(&libraries, &licences::collect()?)?;
+    write(&libraries, &licences::collect(&["--package", "quorate"])?)?;
     let mut compress = Command::new("gzip");
     let pages = fs::read_dir(pages).map_err(|error| format!("no man pages: {error}"))?;
     compress.args(["--best", "--no-name"]).arg(libraries).args(pages.flatten().map(|page| page.path()));
@@ -118,7 +124,26 @@ fn archive(output: &Path, name: &str) -> Result<(), String> {
             fs::read_to_string(units.join(unit)).map_err(|error| format!("cannot read {unit}: {error}"))?;
         write(&units.join(unit), &text.replace("ExecStart=/usr/", "ExecStart=/usr/local/"))?;
     }
+    pack(output, name)
+}
+
+/// Builds the lab, and packs it with the licences of all that it contains.
+fn lab_archive(output: &Path) -> Result<(), String> {
+    lab::build()?;
+    let name = format!("lab-{VERSION}");
+    let tree = output.join(&name);
+    lab::copy(&root().join(lab::OUTPUT), &tree)?;
+    for licence in ["LICENSE-MIT", "LICENSE-APACHE"] {
+        copy(&root().join(licence), &tree.join(licence), false)?;
+    }
+    write(&tree.join("libraries.txt"), &licences::collect(&lab::selection())?)?;
+    pack(output, &name)
+}
+
+/// Replaces the folder `name` by an archive of it.
+fn pack(output: &Path, name: &str) -> Result<(), String> {
     let mut tar = Command::new("tar");
+    tar.arg("--mode=a+rX");
     tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);
     capture(tar.arg(format!("{name}.tar.gz")).arg(name).current_dir(output))?;
     fs::remove_dir_all(output.join(name)).map_err(|error| format!("cannot remove {name}: {error}"))

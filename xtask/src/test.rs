@@ -12,8 +12,8 @@ use self::scratch::Scratch;
 use crate::cargo;
 use crate::tree::root;
 
-/// The web tests need Node.js and these files: the npm packages, and the lab's WebAssembly module.
-const PAGES_NEED: [&str; 2] = ["web/node_modules", "web/lab/lab.wasm"];
+/// The web tests need Node.js and these files: the npm packages, and the lab's WebAssembly modules.
+const PAGES_NEED: [&str; 3] = ["web/node_modules", "web/lab/lab.wasm", "web/lab/scenes.wasm"];
 
 /// The environment variable that, if set, makes a skipped test a failure.
 const NO_SKIPS: &str = "QUORATE_TEST_NO_SKIPS";

@@ -7,11 +7,15 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-const TYPES: [(&str, &str); 6] = [
+const TYPES: [(&str, &str); 10] = [
     ("html", "text/html; charset=utf-8"),
     ("css", "text/css; charset=utf-8"),
     ("js", "text/javascript; charset=utf-8"),
     ("json", "application/json"),
+    ("md", "text/plain; charset=utf-8"),
+    ("png", "image/png"),
+    ("rs", "text/plain; charset=utf-8"),
+    ("txt", "text/plain; charset=utf-8"),
     ("svg", "image/svg+xml"),
     ("wasm", "application/wasm"),
 ];

@@ -18,17 +18,16 @@ const NAMES: [&str; 4] = ["licen", "copying", "copyright", "notice"];
 /// A library: name and version, licence, and repository.
 type Library = [String; 3];
 
-/// Returns one text that lists all libraries in the binary with their licences.
+/// Returns one text that lists libraries with their licences. `selection` has the arguments that tell Cargo
+/// whose libraries these are.
 ///
 /// # Errors
 /// Fails if a library's licence cannot be found.
-pub fn collect() -> Result<String, String> {
-    let tree = output(&[
+pub fn collect(selection: &[&str]) -> Result<String, String> {
+    let listing = [
         "tree",
         "--locked",
         "--offline",
-        "--package",
-        "quorate",
         "--edges",
         "normal,no-proc-macro",
         "--prefix",
@@ -36,7 +35,8 @@ pub fn collect() -> Result<String, String> {
         "--no-dedupe",
         "--format",
         "{p}|{l}|{r}",
-    ])?;
+    ];
+    let tree = output(&[&listing, selection].concat())?;
     let libraries = libraries(&tree);
     let sources = sources()?;
     let mut texts: BTreeMap<&Library, Vec<String>> = BTreeMap::new();
