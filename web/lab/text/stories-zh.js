@@ -68,7 +68,7 @@ export const stories = {
   "broken-promise": {
     title: "没有遵守的承诺",
     mistake: "节点承诺跟随新领导者之后，又接受了旧领导者的提案。",
-    rule: "Lamport《Paxos Made Simple》2.2 节阶段 2b：除非承诺过更高的编号，接受者才接受提案。",
+    rule: "Lamport《Paxos Made Simple》2.2 节阶段 2b：只要没承诺过更高编号，接受者就接受提案。",
     steps: [
       "节点 1 是投票轮次 1 的领导者。网络把它隔离了。它没有察觉，以为自己仍是领导者。",
       "节点 2 想领导轮次 2。节点 3 承诺：从现在起不再接受编号更低的提案。",
@@ -176,7 +176,7 @@ export const stories = {
   "two-sides": {
     title: "对沉默的两种理解",
     mistake: "听不到其他银行时，已准备好的银行继续执行，没准备好的银行放弃。",
-    rule: "Skeen，Nonblocking Commit Protocols，第 5 节：只有机器会故障、网络从不故障时，这才正确。否则必须由过半数决定。",
+    rule: "Skeen，Nonblocking Commit Protocols，第 5 节：仅当机器会故障而网络从不故障时，这才正确。否则必须由过半数决定。",
     steps: [
       "客户端要从银行 1 转 30 元给银行 2。三阶段提交声称：谁也不必等待出了故障的银行。",
       "银行 2 说：能。",

@@ -89,7 +89,7 @@ export const worlds = {
     paxos: "A node that wants to lead (a proposer) asks the others (the acceptors) for a promise. What a majority accepts is chosen.",
     zab: "The protocol of ZooKeeper. A new leader first brings a majority up to date, then it proposes.",
     "two-phase": "Each machine is a bank. A transfer changes two of them, or none. The participants vote, then the coordinator decides.",
-    "three-phase": "One more step: nobody acts before all know that all agree. So the others can finish when the coordinator fails.",
+    "three-phase": "One more step: nobody acts before all know that all agree. So a majority can finish when the coordinator fails.",
     chord: "Nobody knows all nodes. Each keeps the keys on its piece of the ring (consistent hashing), and knows the next nodes (successors) and some shortcuts (its finger table).",
   },
   tables: { consensus: "Logs: what each machine has stored", sites: "Accounts and transfers", ring: "What each node knows" },

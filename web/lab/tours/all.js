@@ -16,8 +16,8 @@ export const STEPS = [
   {
     plot: RUN, plays: [1480, 2760],
     happens: [{ kind: "crash", node: 3 }, leads("raft", 1), leads("paxos", 2), leads("zab", 1), { kind: "commit", node: 2, last: 5 }],
-    en: ["One crash, three recoveries", "The leader, node 3, crashes when y = 2 has reached node 1 but not node 2. All three protocols keep the write, but each *failover* is different. Raft and Zab elect node 1. Multi-Paxos elects node 2, which lacks the write. Zab sends the most messages, and is longest without a leader. The counters cover the step that you see."],
-    zh: ["同一次崩溃，三种恢复", "y = 2 到了节点 1、没到节点 2，领导者节点 3 就崩溃了。三种协议都保住了这次写入，*故障转移*的过程却各不相同：Raft 和 Zab 选出节点 1，Multi-Paxos 选出的却是缺少这次写入的节点 2。Zab 的消息最多，没有领导者的时间也最长。计数器只统计当前这一步。"],
+    en: ["One crash, three recoveries", "The leader, node 3, crashes when y = 2 has reached node 1 but not node 2. All three protocols keep the write, but each *failover* is different. Raft and Zab elect node 1. Multi-Paxos elects node 2, which lacks the write. In this run Zab sends the most messages, and is longest without a leader. The counters cover one step."],
+    zh: ["同一次崩溃，三种恢复", "y = 2 到了节点 1、没到节点 2，领导者节点 3 就崩溃了。三种协议都保住了这次写入，*故障转移*的过程却各不相同：Raft 和 Zab 选出节点 1，Multi-Paxos 选出的却是缺少这次写入的节点 2。本次 Zab 消息最多，无领导者时间最长。计数器只统计当前这一步。"],
   },
   {
     plot: RUN, plays: [2220, 2490],

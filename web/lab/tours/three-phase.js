@@ -40,8 +40,8 @@ export const STEPS = [
     plot: CALM, plays: [485, 850],
     happens: [sends(2, "PreAck"), sends(1, "Decision"), hears("Committed"), sends(2, "Ack")],
     ends: "$70 | $130 | $100",
-    en: ["Phase 3: commit", "Now the coordinator commits (*DoCommit*), and the money moves. That took six messages instead of four, and the client waited for two round trips instead of one. In return, the textbook gives a participant a rule for a *timeout*: if you have pre-committed, commit; if not, abort."],
-    zh: ["阶段 3：提交", "现在协调者正式提交（*DoCommit*），转账完成。消息从四条增加到六条，客户端的等待从一个往返变成两个。换来的是教科书给参与者的一条*超时*规则：已经预提交就提交，否则就中止。"],
+    en: ["Phase 3: commit", "Now the coordinator commits (*DoCommit*), and the money moves. That took six messages instead of four, and the client waited for two round trips instead of one. In return, the survivors get a rule for a *timeout*: if any of them has pre-committed, they commit; if not, abort."],
+    zh: ["阶段 3：提交", "现在协调者正式提交（*DoCommit*），转账完成。消息从四条增加到六条，客户端的等待从一个往返变成两个。换来的是一条*超时*规则：存活者中有人已预提交就都提交，否则就中止。"],
   },
   {
     plot: EARLY, plays: [460, 1750],
@@ -85,14 +85,14 @@ export const STEPS = [
     happens: [{ kind: "cut" }, sends(1, "Query"), sends(2, "Query")],
     never: [{ kind: "resolved" }],
     ends: "doubt $100 | doubt $100 | $100",
-    en: ["Safe again, and blocked again", "The same partition, with the rule that Quorate's 3PC uses: after a timeout, only a majority of the participants may decide (*quorum-based termination*). Of two participants, that is both. Each asks, gets no answer, and stays in doubt. No money is lost, but a side without a majority *blocks* again."],
-    zh: ["恢复了安全，也恢复了阻塞", "同样的分区，改用 Quorate 的三阶段提交所用的规则：超时之后，只有参与者中的多数派才能作决定（*基于法定人数的终止协议*）。参与者只有两个，多数派就是双方。它们各自询问，无人应答，只好继续等待。钱不会丢了，但凑不齐多数派的一侧又会*阻塞*。"],
+    en: ["Safe again, and blocked again", "The same partition, with the rule that Quorate's 3PC uses: after a timeout, only a majority of the participants may decide (*quorum-based termination*). Bank 3 is not one, so it takes both. Each asks in vain, and stays in doubt. No money is lost, but a side without a majority *blocks* again."],
+    zh: ["恢复了安全，也恢复了阻塞", "同样的分区，改用 Quorate 的三阶段提交所用的规则：超时之后，只有参与者中的多数派才能作决定（*基于法定人数的终止协议*）。银行 3 未参与，多数派就是双方。各自询问，无人应答，只好继续等待。钱不会丢了，但凑不齐多数派的一侧又会*阻塞*。"],
   },
   {
     plot: QUORUM, plays: [1960, 2780],
     happens: [{ kind: "mend" }, sends(1, "State"), hears("Committed")],
     ends: "$70 | $130 | $100",
-    en: ["No protocol has both", "The network heals. The banks compare their states, and both commit. No commit protocol can be *atomic* and also let every side of a partition finish: somebody has to wait. So most systems save the third phase, and run 2PC between groups that are replicated by *consensus*."],
+    en: ["No protocol has both", "The network heals. The banks compare their states, and both commit. No commit protocol can be *atomic* and also let every side of a partition finish: somebody has to wait. So most systems skip the third phase, and run 2PC between groups that are replicated by *consensus*."],
     zh: ["两者不可兼得", "网络恢复，两家银行核对各自的状态，一起提交。没有哪种提交协议能既保证*原子性*，又让分区的每一侧都不必等待。所以多数系统干脆省掉第三个阶段，先用*共识*把每一方做成多副本，再在它们之间运行两阶段提交。"],
   },
 ];

@@ -69,7 +69,7 @@ const cap = {
   ],
   steps: [
     ["One value, two systems", `Five machines run two systems that keep *replicas* of x. Raft acknowledges a write once a majority
-      has it. The mirror's store, a cache for builds, copies it to up to three nodes that it can reach. Every request here goes
+      has it. The mirror, Quorate's cache of files, copies it to up to three nodes that it can reach. Every request here goes
       to both.`],
     ["No partition, no dilemma", `Read at the far end, in three ways. All answer, and all are right. They differ in *latency*: the
       *linearizable* read checks with the leader and a majority, while the *serializable* read, as etcd calls it, asks nobody.`],
@@ -88,7 +88,7 @@ const cap = {
       *eventual consistency*. It settles the conflict by the clock (*last write wins*), and silently drops the other side's
       write, which the winner never saw.`],
     ["Not “two out of three”", `You cannot opt out of partitions. You only choose what happens during one, and can choose for each
-      request. A lock or a balance must rather fail (*CP*); a cache should rather answer (*AP*). Now cut the network elsewhere,
+      request. A lock or a balance had better fail (*CP*); a cache had better answer (*AP*). Now cut the network elsewhere,
       and try it.`],
   ],
 };
