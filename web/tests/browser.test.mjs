@@ -328,8 +328,10 @@ test("the reader renders Markdown, keeps links within the archive, and takes HTM
     "<table><tr><th>h</th></tr><tr><td><code>a|b</code></td></tr></table>",
     '<p><img src="/files/docs/images/lab.png" alt="lab"></p>',
   ].join(""));
-  await page.goto(`${server.address}lab/read.html#../lab/app.js`);
-  await page.waitForSelector("article .alarm");
+  for (const path of ["../lab/app.js", "..%2flab/app.js"]) {
+    await page.goto(`${server.address}lab/read.html#${path}`);
+    await page.waitForSelector(`main:has(#path:text-is("${path}")) article .alarm`);
+  }
 }));
 
 test("the keyboard is enough", () => visit(`${RUN}&at=1400`, async (page) => {

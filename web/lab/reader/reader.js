@@ -37,7 +37,8 @@ function source(text) {
 /** @param {string} path */
 async function read(path) {
   const file = new URL(path.replace(/\/$/, "/README.md"), FILES);
-  const response = file.href.startsWith(FILES) ? await fetch(file) : undefined;
+  // A server may decode an escaped slash, with which `..` would lead out of the folder.
+  const response = file.href.startsWith(FILES) && !/%(2f|5c)/i.test(file.pathname) ? await fetch(file) : undefined;
   if (!response?.ok) return [make("p", words.noFile, "alarm")];
   const text = await response.text();
   return file.pathname.endsWith(".md") ? new Markdown((target) => resolve(target, file)).blocks(text) : [source(text)];
