@@ -1,18 +1,19 @@
 """Where Quorate's answers may differ from those of MinIO 2025-01-20 in files_differential.py.
 
-Each reason names pages of Amazon S3's API Reference or User Guide, by the end of their addresses.
+The tables differ in the evidence of what Amazon S3 does. None of it comes from a run of ours against Amazon.
 """
 
 import dataclasses
 import functools
 import re
 
-from files_differential_choices import KEYS
+from files_differential_choices import KEYS, OTHER_ETAG
 
 ABSENT = "-"
 PRESENT = "(?s:(?!-$).*)"
 VERSION = "[0-9a-f]{16,}|null"
 READ = "^(Get|Head)Object "
+GONE = ".*#versioning-(enabled|suspended).*#(missing|marker)"
 SUM = "(?i:crc32|sha1|sha256)"
 CIPHER = "x-amz-server-side-encryption(-customer-(algorithm|key-md5))?"
 STORED = "cache-control|expires|content-(type|disposition|encoding|language)|x-amz-meta-.*"
@@ -77,21 +78,21 @@ def answers(request: str, ours: str, theirs: str, diverges: bool = False) -> Cas
     return Case(request, "outcome", ours, theirs, diverges=diverges)
 
 
-# Amazon's documentation says what Quorate does.
+# Amazon's API Reference or User Guide says what Quorate does. Pages are named by the end of their addresses.
 DOCUMENTED = {
     "API/RESTCommonResponseHeaders: these are not among the headers of every answer": [
         only_theirs("", "strict-transport-security|x-xss-protection|x-ratelimit-.*|x-minio-error-.*", outcome=""),
         only_theirs(f"^(?!{READ})", "accept-ranges|x-content-type-options", outcome=""),
         only_theirs(READ, "accept-ranges|x-content-type-options", outcome="[34]"),
-        Case("", "vary", "-|Origin.*", "Origin(, Accept-Encoding)?"),
     ],
     "API/RESTCommonResponseHeaders: an answer names the version, which is null while versioning is suspended": [
-        only_ours("#versioning-(enabled|suspended)", "x-amz-version-id", "null", ""),
+        # Contrary to the page, LocalStack's test_put_object_on_suspended_bucket records no version for a PUT.
+        only_ours("#versioning-suspended", "x-amz-version-id", "null", ""),
+        only_ours("#versioning-enabled.*#(null|marker)", "x-amz-version-id", "null", ""),
         Case("^Complete.*#versioning-changed", "x-amz-version-id", VERSION, ".*", "200", diverges=True),
     ],
     "API/RESTCommonResponseHeaders: Content-Type is that of the body": [
         Case("^Get(Bucket|Object)Acl ", "content-type", "application/xml", "text/plain.*"),
-        only_theirs("^HeadBucket ", "content-type"),
     ],
     "API/API_Error: the list of codes has one for this cause": [
         answers("^(Get|Delete)BucketTagging .*#no-bucket", "404 NoSuchBucket", "204|404 NoSuchTagSet"),
@@ -116,8 +117,8 @@ DOCUMENTED = {
     ],
     "userguide/UsingRESTError: an error has details of its cause; bucket and key are not among the common elements": [
         *(only_ours("", f"/({names})", outcome=outcome) for outcome, names in DETAILS.items()),
-        only_theirs("", "/BucketName", outcome="4(?!04 NoSuchBucket)"),
-        only_theirs("", "/Key", outcome="4(?!04 NoSuchKey)"),
+        only_theirs("", "/BucketName", outcome="4(?!.*(NoSuchBucket|NotEmpty|BucketName|TagSet|Configuration))"),
+        only_theirs("", "/Key", outcome="4(?!04 NoSuch(Key|Version))"),
         Case("CopySource=.*#no-bucket", "/BucketName", "missing-.*", "episode-.*"),
         Case(READ, "/RangeRequested", "bytes=.*", r"[\d-]+"),
     ],
@@ -159,7 +160,7 @@ DOCUMENTED = {
         Case("^PostObject ", "/ETag|location", r'.*"\w{32}".*', r'.*"\w{96}".*'),
     ],
     "userguide/conditional-writes: a condition depends only on the ETag, and If-Match fails if there is no object": [
-        answers("^PutObject (?=.*Match=).*(SSECustomer|#over-sse-c)", "200", "400 InvalidRequest", diverges=True),
+        answers(f"^PutObject (?=.*Match=(?!{OTHER_ETAG})).*(SSECustomer|#over-sse-c)", "200", "400 InvalidRequest", True),
         answers("^PutObject (?=.*Match=).*(SSECustomer|#over-sse-c)", "412 PreconditionFailed", "400 InvalidRequest"),
         answers("^PutObject .*IfMatch.*#over-(missing|marker)", "404 NoSuchKey", "200", diverges=True),
     ],
@@ -199,13 +200,13 @@ DOCUMENTED = {
     "API/API_GetObjectAttributes: sizes are there even if 0, and are those uploaded; only an upload in parts has parts": [
         only_ours("^GetObjectAttributes .*ObjectSize", "/ObjectSize", "0"),
         only_theirs("^GetObjectAttributes (?!.*#from-Complete)", "/ObjectParts/.*"),
-        Case("^GetObjectAttributes .*#sse-", "/ObjectParts/Part/Size", r"\d+", r"\d+"),
+        Case("^GetObjectAttributes .*#sse-", "/ObjectParts/Part/Size", r"0|6|8|100|819[23]|70000|\d{7,}", r"\d+"),
     ],
     "userguide/DeleteMarker, userguide/ManagingDelMarkers: with versioning, each delete without a version adds a marker": [
-        Case("^DeleteObject .*#(missing|marker)", "x-amz-(delete-marker|version-id)", f"true|{VERSION}", ".*", diverges=True),
+        Case(f"^DeleteObject {GONE}", "x-amz-(delete-marker|version-id)", f"true|{VERSION}", ".*", diverges=True),
         only_ours("^DeleteObject .*#versioning-suspended", "x-amz-delete-marker", "true"),
         only_ours("^DeleteObjects .*#versioning-suspended", "/Deleted/DeleteMarker.*", "true|null"),
-        Case("^DeleteObjects .*#(missing|marker)", "/Deleted/DeleteMarker.*", f"true|{VERSION}", ".*", diverges=True),
+        Case(f"^DeleteObjects {GONE}", "/Deleted/DeleteMarker.*", f"true|{VERSION}", ".*", diverges=True),
     ],
     "userguide/DeleteMarker, API/API_HeadObject: an answer describes a marker that it meets, which can only be deleted": [
         only_ours("#marker", "allow|last-modified", "DELETE|HTTP now.*", "405"),
@@ -245,73 +246,86 @@ DOCUMENTED = {
     "API/API_PutBucketCors, API/API_PutBucketOwnershipControls, API/API_GetPublicAccessBlock: MinIO lacks these settings": [
         answers("^(Put|Get|Delete)BucketCors ", "20[04]", "501 NotImplemented|404 NoSuchCORSConfiguration"),
         answers(r"^\w+OwnershipControls ", "20[04]", "501 NotImplemented|400 MalformedXML|409 BucketNotEmpty"),
-        answers("^GetPublicAccessBlock ", "40[34] .*", "501 NotImplemented"),
+        answers("^GetPublicAccessBlock ", "404 NoSuch(Bucket|PublicAccessBlockConfiguration)|403 .*", "501 NotImplemented"),
     ],
     "API/API_RenameObject: the answer has no ETag; MinIO takes the request for an empty PUT": [
         only_theirs("^RenameObject ", "etag|x-amz-server-side-encryption"),
     ],
+    "API/API_PutObjectAcl: the sample answers name the version": [
+        only_ours("^PutObjectAcl .*#versioning-(enabled|suspended)", "x-amz-version-id", VERSION),
+    ],
+    "API/API_DeleteObjects: the sample error has no element for a version that was not named": [
+        only_theirs("^DeleteObjects ", "/Error/VersionId", ""),
+    ],
 }
 
-# No page of Amazon's documentation is known to decide these.
-UNDOCUMENTED = {
-    "HTTP (RFC 9110) asks for the size in a 416, and has no range of zero bytes": [
-        only_ours(READ, "content-range", r"bytes \*/\d+", "416"),
-        answers(f"{READ}.*(PartNumber=1|Range=bytes=-).*#empty", "200", "206"),
-    ],
-    "either status means success": [
+# Others have seen Amazon answer as Quorate does. LocalStack's tests, with the answers that they have recorded, are in
+# tests/aws/services/s3 of localstack/localstack. All addresses are on GitHub.
+RECORDED = {
+    "LocalStack, test_bucket_tagging_crud, test_cors_match_origins: the status of a success": [
         answers("^PutBucketTagging ", "204", "200"),
         answers("^Preflight ", "200", "204"),
     ],
-    "either code fits the refusal": [
+    "LocalStack, test_bucket_versioning_crud: an unknown status is malformed; MinIO's code is for a missing one": [
         answers("^PutBucketVersioning .*#odd-status", "400 MalformedXML", "400 IllegalVersioningConfigurationException"),
-        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
-        answers("CopySourceIf.*CopySourceRange=", "412 PreconditionFailed", "416 InvalidRange"),
-        answers("CopySourceRange=", "400 Invalid(Argument|Request)", "416 InvalidRange"),
     ],
-    "a listing that is complete also names its last entry": [
+    "LocalStack, test_list_multiparts_with_prefix_and_delimiter, test_list_parts_pagination: the last page has markers": [
         Case("^ListMultipartUploads ", "/NextKeyMarker", "|".join(map(re.escape, KEYS)), ""),
         Case("^ListMultipartUploads ", "/NextUploadIdMarker", "[0-9a-f]{16,}", ""),
         Case("^ListParts ", "/NextPartNumberMarker", "[12]", "0"),
     ],
-    "Quorate sends true headers that Amazon does not list for these answers": [
-        only_ours("^ListObjects", "x-amz-bucket-region", "us-east-1", ""),
-        only_ours("^PutObjectAcl ", "x-amz-version-id", VERSION),
-        only_ours("^Complete.*SSECustomer", CIPHER),
-        only_ours(READ, "x-amz-meta-.*", outcome="304"),
-    ],
-    "an error of DeleteObjects has no empty element for a version that was not named": [
-        only_theirs("^DeleteObjects ", "/Error/VersionId", ""),
-    ],
-    "expiry only adds a delete marker, so a read that names its version is told no date": [
+    "LocalStack, test_bucket_lifecycle_configuration_object_expiry_versioned: a read of a version is told no expiry": [
         only_theirs(f"{READ}.*VersionId", "x-amz-expiration"),
     ],
-    "part 1 of an object that was sent in one piece has the object's checksum": [
+    "apache/arrow-rs-object-store/issues/846: the end of an empty object is the whole object": [
+        answers(f"{READ}.*Range=bytes=-.*#empty", "200", "206"),
+    ],
+    "versity/versitygw/issues/1734: a retention that ends in the past is an invalid argument": [
+        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
+    ],
+    "versity/versitygw/issues/1814: a listing names the region; the report shows only a success": [
+        only_ours("^ListObjects", "x-amz-bucket-region", "us-east-1", "200|40[03]"),
+    ],
+    "a comment in S3Decorator of smithy-rs, which generates Amazon's SDK for Rust: the name of the root": [
+        Case("^GetObjectAttributes ", "root", "GetObjectAttributesResponse", "getObjectAttributesResponse"),
+    ],
+}
+
+# Amazon's answer is not known. Each reason says why Quorate does not follow MinIO.
+UNDOCUMENTED = {
+    "RFC 9110, to which API/API_GetObject refers for ranges, asks for the size in a 416, and has no range of zero bytes": [
+        only_ours(READ, "content-range", r"bytes \*/\d+", "416"),
+        answers(f"{READ}.*PartNumber=1.*#empty", "200", "206"),
+    ],
+    "programs written for release 0.3 may read the metadata in a 304": [
+        only_ours(READ, "x-amz-meta-.*", outcome="304"),
+    ],
+    "without the object's checksum, a client that reads by parts could not verify an object that was sent in one piece": [
         only_ours(f"{READ}.*PartNumber=1 ChecksumMode.*#from-PutObject", f"x-amz-checksum-{SUM}"),
     ],
-    "an upload in parts gets the default retention at its completion, and in MinIO at its beginning": [
+    "an upload gets the default retention at its completion, so that one begun earlier cannot escape a new default": [
         Case(f"{READ}.*#default-changed", "x-amz-object-lock-(mode|retain.*)", ".*", PRESENT, diverges=True),
-    ],
-    "clients do not read the name of the root": [
-        Case("^GetObjectAttributes ", "root", "GetObjectAttributesResponse", "getObjectAttributesResponse"),
     ],
 }
 
 # Here it is Quorate that differs from Amazon.
 DEVIATIONS = {
+    "for the sake of caches, Vary is sent even without an Origin; Amazon omits it (LocalStack, test_cors_match_origins)": [
+        Case("", "vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method", "Origin(, Accept-Encoding)?"),
+    ],
+    "a range after the source keeps the code of 0.3; Amazon's is 400 InvalidRequest (LocalStack, test_upload_part_copy_range)": [
+        answers("CopySourceRange=.*#empty", "400 InvalidArgument", "416 InvalidRange"),
+    ],
     "renames of folders and transactions are extensions": [
         only_ours("^RenameObject ", "x-quorate-renamed", "1"),
         answers("^Transaction ", "200", "400 BadRequest"),
-    ],
-    "a read does not look up whether the bucket has versioning, so it names the null version only if the request does": [
-        only_theirs("^GetObject(Attributes|Tagging) (?!.*VersionId).*#null", "x-amz-version-id", "null"),
-        only_theirs(f"{READ}(?!.*VersionId).*#null", "x-amz-version-id", "null", "304"),
     ],
     "a copy within a bucket reads no data, so it keeps the ETag of an upload in parts": [
         Case("^CopyObject .*#from-Complete", "/ETag", r'"\w{32}-\d"', r'"\w{32}"', diverges=True),
     ],
 }
 
-CASES = [case for cases in (DOCUMENTED | UNDOCUMENTED | DEVIATIONS).values() for case in cases]
+CASES = [case for cases in (DOCUMENTED | RECORDED | UNDOCUMENTED | DEVIATIONS).values() for case in cases]
 
 
 @functools.cache

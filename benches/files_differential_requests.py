@@ -244,7 +244,10 @@ class Bucket:
                 body = self.random.randbytes(MIN_PART_BYTES) if number == 1 and self.chance(0.15) else self.body()
                 return named | {"PartNumber": number, "Body": body} | checksum(algorithm, body)
             case "UploadPartCopy":
-                return named | {"PartNumber": number} | self.source() | self.some(0.3, CopySourceRange=["bytes=1-6"])
+                source = self.source()
+                # A range of an empty source is a flaw, and a condition could be a second one.
+                allows_range = "empty" not in self.facts or not any(name.startswith("CopySourceIf") for name in source)
+                return named | {"PartNumber": number} | source | self.some(0.3 * allows_range, CopySourceRange=["bytes=1-6"])
             case "ListParts":
                 # MinIO may drop the connection if no part follows the marker.
                 marker = self.some(0.5 * (len(upload.parts) == 2), PartNumberMarker=[1])
