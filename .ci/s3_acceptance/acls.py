@@ -102,7 +102,27 @@ def the_acl_of_a_bucket_allows_listing(it: Setting) -> None:
     same(public(it, "", "-new"), [403, 200])
 
 
+def a_public_object_reveals_no_private_names(it: Setting) -> None:
+    for key in ["a b", "a+b", "c+d"]:
+        it.put(key)
+    set_rules(it, rule("Allow", "GetObject", StringEquals={"s3:ExistingObjectTag/class": "open"}))
+    for ownership in ["BucketOwnerEnforced", "ObjectWriter"]:
+        it.s3.put_bucket_ownership_controls(**controls(it, ownership))
+        for source in ["a+b", "c+d", "e+f"]:
+            answer = it.unsigned("PUT", f"/{it.bucket}/z?renameObject", b"", {"x-amz-rename-source": source})
+            same((answer.status, source.encode() in answer.body), (403, False))
+
+
+def a_denied_grant_may_have_quotes(it: Setting) -> None:
+    it.s3.put_bucket_ownership_controls(**controls(it, "ObjectWriter"))
+    grant = f'uri="{ALL_USERS}"'
+    set_rules(it, rule("Deny", "PutObject", StringEquals={"s3:x-amz-grant-read": grant}))
+    denied(it.client(it.create_key("--write", it.bucket)).put_object, **it.at("a"), GrantRead=grant)
+
+
 CHECKS: list[Check] = [
+    a_public_object_reveals_no_private_names,
+    a_denied_grant_may_have_quotes,
     public_read_needs_the_owners_consent,
     acls_of_objects_are_in_force,
     a_denial_overrides_acls,

@@ -353,6 +353,7 @@ def the_longest_delete_fits(it: Setting) -> None:
 
 
 def buckets_and_listings_have_their_fields(it: Setting) -> None:
+    same(it.signed("HEAD", f"/{it.bucket}").headers["content-type"], "application/xml")
     same(
         fields(it.s3.head_bucket(Bucket=it.bucket)),
         {"BucketRegion": "us-east-1", "AccessPointAlias": False},
@@ -392,7 +393,18 @@ def buckets_and_listings_have_their_fields(it: Setting) -> None:
     same(it.signed("PUT", f"/{it.bucket}?policy", policy.body).code, "204")
 
 
+def unsupported_elements_are_refused_by_name(it: Setting) -> None:
+    for target, path in [
+        ("?encryption", ["ServerSideEncryptionConfiguration", "Rule", "BlockedEncryptionTypes"]),
+        ("/a?retention", ["Retention", "EventHold"]),
+    ]:
+        xml = "".join(f"<{name}>" for name in path) + "".join(f"</{name}>" for name in reversed(path))
+        error = elements(it.signed("PUT", f"/{it.bucket}{target}", xml.encode()))
+        same((error["Code"], error["Message"].split()[-1]), ("NotImplemented", path[-1]))
+
+
 CHECKS: list[Check] = [
+    unsupported_elements_are_refused_by_name,
     errors_have_their_elements,
     every_answer_has_an_id,
     every_answer_varies_by_origin,

@@ -201,7 +201,35 @@ def a_form_is_streamed(it: Setting) -> None:
     same(it.keys(), ["a"])
 
 
+def a_form_is_not_signed_in_the_future(it: Setting) -> None:
+    codes = [post(it, signed(it, {"key": "a"}, age=age)).code for age in [-60, -86_400]]
+    same(codes, ["204", "RequestTimeTooSkewed"])
+
+
+def a_form_ignores_no_protection_in_a_header(it: Setting) -> None:
+    def ask(fields: Headers, headers: Headers) -> str:
+        body = opening(signed(it, {"key": "a"} | fields)) + b"data\r\n--b0undary--\r\n"
+        return it.unsigned("POST", f"/{it.bucket}", body, TYPE | headers).code
+
+    encrypted = {"x-amz-server-side-encryption": "AES256"}
+    same(ask(encrypted, encrypted), "204")
+    for headers in [encrypted, {"x-amz-object-lock-legal-hold": "ON"}, {"x-amz-acl": "public-read"}]:
+        same(ask({}, headers), "NotImplemented")
+
+
+def the_errors_of_a_form_have_their_elements(it: Setting) -> None:
+    it.put("a")
+    for fields, name, value in [
+        ({"key": "a", "If-None-Match": "*"}, "Condition", "If-None-Match"),
+        ({"key": "b", "If-Match": "x"}, "Key", "b"),
+    ]:
+        same(elements(post(it, signed(it, fields))).get(name), value)
+
+
 CHECKS: list[Check] = [
+    a_form_is_not_signed_in_the_future,
+    a_form_ignores_no_protection_in_a_header,
+    the_errors_of_a_form_have_their_elements,
     a_form_answers_with_the_stored_key,
     a_form_takes_what_a_put_takes,
     a_form_is_held_to_its_policy,

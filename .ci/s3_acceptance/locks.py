@@ -60,7 +60,19 @@ def lock_configurations(it: Setting) -> None:
         with refused("InvalidArgument"):
             it.put("k", **mistake)
     same(it.signed("PUT", f"/{it.bucket}/k", b"", {"x-amz-object-lock-event-hold": "ON"}).code, "NotImplemented")
-    same(it.signed("PUT", f"/{it.bucket}/k?retention", b"<Retention><EventHold>ON</EventHold></Retention>").code, "MalformedXML")
+    same(it.signed("PUT", f"/{it.bucket}/k?retention", b"<Retention><EventHold>ON</EventHold></Retention>").code, "NotImplemented")
+
+
+def a_repeated_creation_adds_the_lock(it: Setting) -> None:
+    """An interrupted creation leaves an empty bucket, with or without versioning."""
+    it.enable_versioning()
+    marker = it.s3.delete_object(**it.at("k"))["VersionId"]
+    with refused("BucketAlreadyOwnedByYou"):
+        it.s3.create_bucket(Bucket=it.bucket, ObjectLockEnabledForBucket=True)
+    it.s3.delete_object(**it.at("k"), VersionId=marker)
+    for name in [it.bucket, it.create_bucket(f"{it.bucket}-2")]:
+        it.s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=True)
+        same(it.s3.get_object_lock_configuration(Bucket=name)["ObjectLockConfiguration"], {"ObjectLockEnabled": "Enabled"})
 
 
 def governance_and_legal_holds(it: Setting) -> None:
@@ -176,6 +188,7 @@ def a_recreated_bucket_has_new_ids(it: Setting) -> None:
 CHECKS: list[Check] = [
     compliance_ends_at_its_date,
     lock_configurations,
+    a_repeated_creation_adds_the_lock,
     governance_and_legal_holds,
     every_write_gets_its_retention,
     answers_of_deletes,

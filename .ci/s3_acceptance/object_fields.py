@@ -212,7 +212,17 @@ def elements_of_object_errors(it: Setting) -> None:
     )
 
 
+def a_read_names_the_null_version(it: Setting) -> None:
+    it.put("a")
+    reads = [it.s3.get_object, it.s3.head_object, it.s3.get_object_tagging]
+    same({read(**it.at("a")).get("VersionId") for read in reads}, {None})
+    for status in ["Enabled", "Suspended"]:
+        it.s3.put_bucket_versioning(Bucket=it.bucket, VersioningConfiguration={"Status": status})
+        same({read(**it.at("a")).get("VersionId") for read in reads}, {"null"})
+
+
 CHECKS: list[Check] = [
+    a_read_names_the_null_version,
     location_of_a_completion,
     etag_among_attributes,
     checksums_by_part_number,

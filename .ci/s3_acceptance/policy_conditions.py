@@ -205,7 +205,19 @@ def actions_are_named_or_excepted(it: Setting) -> None:
     s3.delete_object(**it.at("a"))
 
 
+def an_account_may_be_a_variable(it: Setting) -> None:
+    set_rules(it, rule("Deny", "PutObject", ArnLike={"aws:PrincipalArn": "arn:aws:iam::${aws:PrincipalAccount}:user/*"}))
+    denied(it.client(it.create_key("--write", it.bucket)).put_object, **it.at("a"))
+
+
+def an_account_number_is_no_key(it: Setting) -> None:
+    with refused("MalformedPolicy"):
+        set_rules(it, rule("Deny", "*") | {"Principal": {"AWS": "111122223333"}})
+
+
 CHECKS: list[Check] = [
+    an_account_may_be_a_variable,
+    an_account_number_is_no_key,
     each_key_has_its_own_folder,
     conditions_see_the_circumstances,
     what_an_operation_ignores_allows_nothing,

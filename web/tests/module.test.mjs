@@ -1,7 +1,11 @@
 // The simulator as WebAssembly, and what the page keeps of its worlds. Needs Node.js only.
 
 import assert from "node:assert/strict";
+import { readFileSync, readdirSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { brotliCompressSync } from "node:zlib";
 
 import { formatActs, keyOf, parseActs } from "../lab/acts.js";
 import { History } from "../lab/history.js";
@@ -104,6 +108,15 @@ test("who acts in the past changes the future", () => {
 test("a node that is cut off is not cut off from itself", () => {
   const run = play({ protocol: "raft", nodes: 3, seed: 1 }, ["1500 cut leader 1", "1500 cut leader 2", "1500 cut leader 3"], 1_600_000);
   assert.equal(run.history.cutsAt(1_600_000).size, 4);
+});
+
+test("the page and its module are a small download", () => {
+  const folder = fileURLToPath(new URL("..", import.meta.url));
+  const files = ["lab", "style"].flatMap((part) => readdirSync(join(folder, part), { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile());
+  // The scenes are another page, with a module of their own.
+  const paths = files.map((file) => join(file.path, file.name)).filter((path) => !path.startsWith(join(folder, "lab", "scenes")));
+  const bytes = paths.map((path) => brotliCompressSync(readFileSync(path)).length).reduce((sum, size) => sum + size, 0);
+  assert.ok(bytes > 300_000 && bytes <= 700_000, `${bytes} bytes with Brotli`);
 });
 
 test("a request that makes no sense is an error, and the world goes on", () => {

@@ -8,7 +8,7 @@
 //!    so the object cannot end up in a later bucket of the same name, which has another key.
 
 use bytes::Bytes;
-use quorate_files::{self as files, Bucket, Command, ObjectStore};
+use quorate_files::{self as files, Bucket, Command, ObjectStore, Saved};
 
 use crate::{Error, Key, MasterKeys};
 
@@ -44,6 +44,14 @@ impl Envelope {
     pub async fn read(bucket: &mut Bucket) -> Result<Option<Envelope>, Error> {
         let text = bucket.document(ENVELOPE).await?;
         text.map(|text| Envelope::decode(&text).ok_or(Error::Damaged)).transpose()
+    }
+
+    /// Returns `None` if this item of a backup is not an envelope.
+    pub fn of_saved(item: &Saved) -> Option<Envelope> {
+        match item {
+            Saved::Document { name, text } if name == ENVELOPE => Envelope::decode(text),
+            _ => None,
+        }
     }
 
     pub(crate) fn decode(text: &[u8]) -> Option<Envelope> {

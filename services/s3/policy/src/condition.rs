@@ -10,7 +10,7 @@ use crate::json::one_or_more;
 use crate::key::Key;
 use crate::network::Network;
 use crate::pattern::Pattern;
-use crate::principal::{ACCOUNT, after_account};
+use crate::principal::{ACCOUNT, after_account, is_account_number};
 use crate::question::{Effect, Fact, Question};
 
 #[derive(Debug)]
@@ -89,13 +89,13 @@ fn normalize(key: &Key, value: &Value) -> Result<String, String> {
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         _ => return Err("a value is a string, a number or a Boolean".into()),
     };
-    let is_account = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
     Ok(match (key, after_account(&text)) {
         (Key::PrincipalArn, Some(user)) => format!("arn:aws:iam::{ACCOUNT}:{user}"),
-        (Key::PrincipalAccount | Key::ResourceAccount, _) if is_account => {
+        (Key::PrincipalAccount | Key::ResourceAccount, _) if is_account_number(&text) => {
             return Err(format!("there is no account {text}: the only one is {ACCOUNT:?}"));
         }
         (Key::CopySource, _) => text.trim_start_matches('/').into(),
+        (Key::GrantRead, _) => text.replace('"', ""),
         _ => text,
     })
 }

@@ -3,7 +3,7 @@
 use crate::action::{Access, Action, Resource};
 use crate::condition::Condition;
 use crate::json::{check_unique_names, fields, one_or_more};
-use crate::principal::Principal;
+use crate::principal::{Principal, is_account_number};
 use crate::question::{Effect, Question};
 use crate::statement::Statement;
 
@@ -72,12 +72,13 @@ impl Policy {
         self.statements.iter().any(|statement| !statement.conditions.is_empty())
     }
 
-    /// Returns the ids of the access keys that are named as principals by their ARNs.
+    /// Returns the ids of the access keys that must exist: those that are named as principals by their ARNs,
+    /// and those that IAM would take for a whole account.
     pub fn users(&self) -> std::collections::BTreeSet<&str> {
         let principals = self.statements.iter().flat_map(|statement| &statement.principals.entries);
         principals
             .filter_map(|principal| match principal {
-                Principal::Key { id, is_arn: true } => Some(id.as_str()),
+                Principal::Key { id, is_arn } if *is_arn || is_account_number(id) => Some(id.as_str()),
                 _ => None,
             })
             .collect()

@@ -16,9 +16,17 @@ pub fn is_valid_id(id: &str) -> bool {
         && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
+/// Returns true if the text looks like the number of an account at Amazon.
+pub fn is_account_number(text: &str) -> bool {
+    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// Returns what follows the account in one of IAM's ARNs. Whichever account it names stands for ours.
 pub fn after_account(arn: &str) -> Option<&str> {
-    Some(arn.strip_prefix("arn:aws:iam::")?.split_once(':')?.1)
+    let rest = arn.strip_prefix("arn:aws:iam::")?;
+    // The name of a variable has a colon of its own.
+    let end = if rest.starts_with("${") { "}:" } else { ":" };
+    Some(rest.split_once(end)?.1)
 }
 
 #[derive(Debug, PartialEq, Eq)]

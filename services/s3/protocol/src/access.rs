@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
-use quorate_files::{Bucket, Error, ObjectStore, Rule};
+use quorate_files::{Bucket, Error, ObjectStore, Rule, Versioning};
 use quorate_s3_policy::Policy;
 use s3s::dto::CORSConfiguration;
 use s3s::{S3Result, s3_error};
@@ -58,7 +58,15 @@ pub struct Gate {
     pub encryption: Encryption,
     rules: Cache<AccessRules>,
     cors: Cache<Option<Arc<CORSConfiguration>>>,
-    lifecycles: Cache<Arc<Vec<Rule>>>,
+    header_settings: Cache<HeaderSettings>,
+}
+
+/// The settings of a bucket that only shape the headers of answers. A read needs both, so they are fetched
+/// together.
+#[derive(Clone)]
+struct HeaderSettings {
+    lifecycle: Arc<Vec<Rule>>,
+    has_versions: bool,
 }
 
 /// What a bucket itself says about access to it.
@@ -76,7 +84,7 @@ impl Gate {
             files,
             rules: Cache::default(),
             cors: Cache::default(),
-            lifecycles: Cache::default(),
+            header_settings: Cache::default(),
         }
     }
 
@@ -184,14 +192,24 @@ impl Gate {
 
     /// Returns a bucket's lifecycle rules, for the headers that say when an object expires.
     pub async fn lifecycle(&self, bucket: &str) -> S3Result<Arc<Vec<Rule>>> {
-        let read = || async { self.files.bucket(bucket).await?.lifecycle().await.map(Arc::new) };
-        self.lifecycles.get(bucket, read).await.or_s3()
+        Ok(self.header_settings(bucket).await?.lifecycle)
+    }
+
+    async fn header_settings(&self, bucket: &str) -> S3Result<HeaderSettings> {
+        self.header_settings.get(bucket, || self.read_header_settings(bucket)).await.or_s3()
+    }
+
+    async fn read_header_settings(&self, name: &str) -> Result<HeaderSettings, Error> {
+        let mut bucket = self.files.bucket(name).await?;
+        let mut same = bucket.clone();
+        let (rules, info) = try_join(bucket.lifecycle(), same.info()).await?;
+        Ok(HeaderSettings { lifecycle: Arc::new(rules), has_versions: info.versioning != Versioning::Off })
     }
 
     /// Drops a bucket's cached settings, so that this member sees a change at once.
     pub fn forget(&self, bucket: &str) {
         self.rules.forget(bucket);
         self.cors.forget(bucket);
-        self.lifecycles.forget(bucket);
+        self.header_settings.forget(bucket);
     }
 }

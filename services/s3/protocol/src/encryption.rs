@@ -89,11 +89,16 @@ impl Encryption {
     /// Sets a bucket's default, and returns once it holds on every member.
     pub(crate) async fn set_default(&self, bucket: &mut Bucket, default: BucketDefault) -> Result<(), Error> {
         self.keyring.set_default(bucket, default).await?;
+        self.await_default(default).await;
+        Ok(())
+    }
+
+    /// Waits until a default that has just been stored holds on every member.
+    pub async fn await_default(&self, default: BucketDefault) {
         if default != BucketDefault::Off {
             // Outwait the members' caches, as with a lease. The margin is for clocks that differ in speed.
             tokio::time::sleep(LIFETIME + LIFETIME / 10).await;
         }
-        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 use quorate_files::Error;
 use s3s::{S3Error, S3ErrorCode as Code, S3Result};
 
-pub use details::{Detailed, add_details, invalid_argument, of_library, to_document};
+pub use details::{Detailed, add_details, add_details_of_object, invalid_argument, of_library, to_document};
 
 /// Converts an error of the object store. Every transient error becomes a 503, which SDKs retry.
 pub fn from_files(error: Error) -> S3Error {

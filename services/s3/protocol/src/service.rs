@@ -221,6 +221,9 @@ impl Context<'_> {
         if let Ok(Some(headers)) = cors {
             response.headers_mut().extend(headers);
         }
+        if self.exchange.served().operation == "HeadBucket" {
+            response.headers_mut().insert("content-type", HeaderValue::from_static("application/xml"));
+        }
         // SDKs find a bucket's region with a request that has no signature, so a denial names it, too.
         if matches!(self.exchange.served().operation, "HeadBucket" | "ListObjects" | "ListObjectsV2")
             && response.status() != StatusCode::NOT_FOUND

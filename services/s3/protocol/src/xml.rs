@@ -41,6 +41,9 @@ const MAX_REWRITTEN_BYTES: usize = 6 << 20;
 
 const MAX_ATTRIBUTES: usize = 8;
 
+/// Begins the message for an element that is [unsupported](Content::Unsupported), and no other message.
+const UNSUPPORTED: &str = "this server does not support the element ";
+
 const WHITE_SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
 /// A type that is read from the XML body of a request. `ROOT` is the schema of the document's root element.
@@ -52,7 +55,10 @@ pub fn read<T: Document>(body: &[u8]) -> S3Result<T> {
     if body.is_empty() {
         return Err(s3_error!(MissingRequestBodyError, "the request needs a body with <{}>", T::ROOT.name));
     }
-    let text = rewrite(body, &T::ROOT).map_err(|why| s3_error!(MalformedXML, "{why}"))?;
+    let text = rewrite(body, &T::ROOT).map_err(|why| match why.starts_with(UNSUPPORTED) {
+        true => s3_error!(NotImplemented, "{why}"),
+        false => s3_error!(MalformedXML, "{why}"),
+    })?;
     T::deserialize(&mut Deserializer::new(text.as_bytes()))
         .map_err(|why| s3_error!(MalformedXML, "<{}> cannot be read: {why}", T::ROOT.name))
 }
@@ -158,6 +164,7 @@ impl<'a> Rewriter<'a> {
         self.output.extend(["<", name, &attributes(element, start)?, ">"]);
         match element.content {
             Content::Elements(known) => self.children(name, known)?,
+            Content::Unsupported => return Err(format!("{UNSUPPORTED}{name}")),
             Content::Redundant => {
                 self.output.truncate(before);
                 return self.text(name).map(drop);

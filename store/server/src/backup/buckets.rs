@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
 use quorate_files::{Command, Content, Error, Import, Imported, Saved};
 use quorate_protocol::codec::{Decode, Reader, Writer};
+use quorate_s3_encryption::Envelope;
 use quorate_s3_host::S3Service;
 use tonic::Status;
 
@@ -133,7 +134,16 @@ pub async fn restore(
         }
         Step::Finish => Import::Finish { pages },
     };
-    match async { store.files.bucket(&name).await?.import(origin, step).await }.await {
+    let envelope = match &step {
+        Import::Page { items, .. } => items.iter().find_map(Envelope::of_saved),
+        _ => None,
+    };
+    let imported = async { store.files.bucket(&name).await?.import(origin, step).await }.await;
+    if let Some(envelope) = envelope {
+        // Members may remember that the blank bucket did not encrypt. They must forget it before it opens.
+        store.s3.encryption().await_default(envelope.default).await;
+    }
+    match imported {
         Ok(Imported { pages, is_finished }) => Ok(pb::BucketRestoreResponse { pages, finished: is_finished }),
         Err(Error::BucketExists) => Err(Status::already_exists(
             "quorate: the bucket has objects or settings that are not of this backup",

@@ -163,14 +163,17 @@ fn a_marked_text_is_in_no_file_of_a_member_or_a_backup() {
     let folder = backup.to_str().expect("a path");
     cluster.retry(&[0], &["backup", folder], TIMEOUT);
     ok(&["backup", "verify", folder]);
+    // This upload makes the member cache that the blank bucket has no default.
+    third.create_bucket("restored").expect("a bucket");
+    refused(third, Request::new("PUT", "/restored/new").header("if-match", "\"a\""), 404, "NoSuchKey");
     cluster.ok(0, &["restore", folder, "--only", BUCKET, "--as=restored"]);
+    assert_eq!(send(third, Request::new("PUT", "/restored/new")).header(SERVER_SIDE), Some("AES256"));
     let restored = |key| Request::new("GET", &format!("/restored/{key}"));
     for key in ["put", "copy", "parts", "console"] {
         assert!(send(third, restored(key)).body == data, "{key}");
     }
     assert_eq!(send(third, restored("step")).body, data[..4_000]);
     assert!(send(third, with_key(restored("customer"), SERVER_SIDE, KEY)).body == data);
-    assert_eq!(send(third, Request::new("PUT", "/restored/new")).header(SERVER_SIDE), Some("AES256"));
 
     for control in [CONTROL, &CONTROL.to_uppercase()] {
         assert!(!files_with(&backup, control).is_empty(), "{control}");

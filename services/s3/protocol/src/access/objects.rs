@@ -19,7 +19,7 @@ use crate::text::{http_date, parse_version, set_header, timestamp, version_text}
 pub struct Found {
     pub bucket: Bucket,
     pub object: Object,
-    /// The version id for the answer. For the null version, it is set only if the request named that version.
+    /// The version id for the answer. In a bucket without versioning, it is set only if the request has one.
     pub version_id: Option<String>,
     /// The error to return for a read of the object's tags. It is set if the object has tags and the caller
     /// may not read them.
@@ -67,7 +67,9 @@ impl Rights<'_> {
             true => None,
             false => rights.check_version(Action::GetObjectTagging, key, version).await.err(),
         };
-        let is_named = version.is_some() || !object.summary.is_null;
+        let is_named = version.is_some()
+            || !object.summary.is_null
+            || self.gate.header_settings(self.bucket).await.is_ok_and(|it| it.has_versions);
         Ok(Found {
             tags_refusal,
             version_id: is_named.then(|| version_text(object.summary.version())),

@@ -83,16 +83,21 @@ impl<'a> Rights<'a> {
         is_public && self.rules.acls.are_enabled()
     }
 
-    pub fn can(&self, action: Action, on: Resource) -> bool {
-        !self.policy_says(Effect::Deny, action, on, false)
-            && (self.access() >= Some(action.access())
-                || self.acl_allows(action)
-                || self.policy_says(Effect::Allow, action, on, false))
+    fn is_allowed(&self, action: Action, on: Resource) -> bool {
+        self.access() >= Some(action.access())
+            || self.acl_allows(action)
+            || self.policy_says(Effect::Allow, action, on, false)
     }
 
-    /// Returns true if the caller can perform the action, or could if the object had the right tags or ACL.
+    pub fn can(&self, action: Action, on: Resource) -> bool {
+        !self.policy_says(Effect::Deny, action, on, false) && self.is_allowed(action, on)
+    }
+
+    /// Returns true if the caller can perform the action, or could if the object had the right attributes.
+    /// A read needs an allowance that holds whatever those are: the chance that an object is public gives
+    /// nobody the right to learn whether it exists.
     pub fn may(&self, action: Action, on: Resource) -> bool {
-        self.preliminary().can(action, on)
+        self.preliminary().can(action, on) && (action.access() > Access::Read || self.is_allowed(action, on))
     }
 
     pub fn check(&self, action: Action, on: Resource) -> S3Result<()> {
@@ -145,7 +150,7 @@ impl<'a> Rights<'a> {
         self.gate.files.bucket(self.bucket).await.or_s3()
     }
 
-    /// Returns the bucket if the caller [may](Self::may) perform the action. The exact check must follow.
+    /// Returns the bucket if some object would allow the action. The exact check must follow.
     pub async fn open_if_may(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
         self.preliminary().open(action, on).await
     }

@@ -2,7 +2,7 @@
 //! place for them, so they travel as the error's source.
 
 use bytes::Bytes;
-use http::{Method, Response};
+use http::{HeaderMap, Method, Response};
 use quick_xml::escape::{partial_escape, unescape};
 use s3s::{Body, S3Error, S3ErrorCode as Code};
 use time::OffsetDateTime;
@@ -98,8 +98,8 @@ pub fn of_library(response: &Response<Body>) -> Option<S3Error> {
 pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
     let Exchange { target, headers, method, .. } = request;
     let key = Some(&target.key).filter(|key| !key.is_empty());
+    let error = add_details_of_object(error, &target.key, headers);
     match error.code().as_str() {
-        "NoSuchKey" => error.with_some("Key", key),
         "NoSuchVersion" => error.with_some("Key", key).with_some("VersionId", target.parameter("versionId")),
         "NoSuchUpload" | "InvalidPart" | "InvalidPartOrder" => {
             error.with_some("UploadId", target.parameter("uploadId"))
@@ -118,10 +118,6 @@ pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
         | "OwnershipControlsNotFoundError"
         | "ReplicationConfigurationNotFoundError"
         | "ServerSideEncryptionConfigurationNotFoundError" => error.with("BucketName", &target.bucket),
-        "PreconditionFailed" => {
-            let names = ["If-Match", "If-Unmodified-Since", "If-None-Match", "x-amz-rename-source-if-match"];
-            error.with_some("Condition", names.into_iter().find(|name| headers.contains_key(*name)))
-        }
         "MethodNotAllowed" | "AccessForbidden" => {
             let asked =
                 header(headers, "access-control-request-method").filter(|_| method == Method::OPTIONS);
@@ -136,7 +132,6 @@ pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
             error.with("Method", asked.unwrap_or(method.as_str())).with("ResourceType", resource)
         }
         "InvalidRange" => error.with_some("RangeRequested", header(headers, "range")),
-        "InvalidDigest" => error.with_some("Content-MD5", header(headers, "content-md5")),
         "InvalidStorageClass" => {
             error.with_some("StorageClassRequested", header(headers, "x-amz-storage-class"))
         }
@@ -145,6 +140,19 @@ pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
             error.with_some("ClientComputedContentSHA256", header(headers, "x-amz-content-sha256"))
         }
         _ => add_details_of_signature(error, request),
+    }
+}
+
+/// Adds the elements that follow from an object's key and headers, which a form has in its fields.
+pub fn add_details_of_object(error: S3Error, key: &str, headers: &HeaderMap) -> S3Error {
+    match error.code().as_str() {
+        "NoSuchKey" if !key.is_empty() => error.with("Key", key),
+        "PreconditionFailed" => {
+            let names = ["If-Match", "If-Unmodified-Since", "If-None-Match", "x-amz-rename-source-if-match"];
+            error.with_some("Condition", names.into_iter().find(|name| headers.contains_key(*name)))
+        }
+        "InvalidDigest" => error.with_some("Content-MD5", header(headers, "content-md5")),
+        _ => error,
     }
 }
 

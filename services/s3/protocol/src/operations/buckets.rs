@@ -90,14 +90,14 @@ impl Call<'_> {
         let acls = self.acls_of_new_bucket()?;
         let locks = self.wants_lock()?;
         let is_new = rights.create_bucket().await?;
-        // In us-east-1, creating one's own bucket again succeeds. That changes nothing.
-        if !is_new && (locks || tags.is_some()) {
+        // In us-east-1, creating one's own bucket again succeeds.
+        if !is_new && (tags.is_some() || (locks && !self.awaits_lock(name).await?)) {
             return Err(from_files(Error::BucketExists));
         }
+        rights.init_acls(acls, is_new).await?;
         if locks {
             self.lock_new_bucket(name).await?;
         }
-        rights.init_acls(acls, is_new).await?;
         match tags {
             Some(_) => self.set_document(Action::PutBucketTagging, name, TAGS, tags).await,
             None => Ok(()),
@@ -149,7 +149,9 @@ impl Call<'_> {
             Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
             _ => return Err(s3_error!(MalformedXML, "the Status of versioning is Enabled or Suspended")),
         };
-        bucket.execute(Command::SetVersioning(versioning)).await.map(drop).or_s3()
+        let result = bucket.execute(Command::SetVersioning(versioning)).await;
+        self.gate.forget(name);
+        result.map(drop).or_s3()
     }
 
     pub async fn get_bucket_cors(&self, input: GetBucketCorsInput) -> S3Result<GetBucketCorsOutput> {

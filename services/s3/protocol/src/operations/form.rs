@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 
 use super::{Call, Operations};
 use crate::access::Circumstances;
+use crate::error::add_details_of_object;
 use crate::exchange::Exchange;
 use crate::request::{Fields, Form};
 use crate::text::{DECLARATION, header, percent_encode, set_header};
@@ -27,7 +28,7 @@ impl Operations {
         let credentials = form.fields.authenticate(&self.gate).await?;
         exchange.served().access_key = credentials.as_ref().map(|it| it.access_key.clone());
         let sizes = form.fields.check_policy(bucket, OffsetDateTime::now_utc().unix_timestamp())?;
-        let headers = form.fields.headers()?;
+        let headers = form.fields.headers(headers)?;
         if let Some(circumstances) = extensions.get_mut::<Circumstances>() {
             circumstances.set_form(&headers);
         }
@@ -35,7 +36,8 @@ impl Operations {
 
         let (fields, file) = form.into_file(sizes);
         let call = Call { gate: &self.gate, credentials, headers, extensions, trailers: None };
-        let stored = call.store(bucket, &key, &call.headers, None, file).await?;
+        let stored = call.store(bucket, &key, &call.headers, None, file).await;
+        let stored = stored.map_err(|error| add_details_of_object(error, &key, &call.headers))?;
         let mut response = answer(&fields, [&call.object_url(bucket, &key), bucket, &key, &stored.etag]);
         response.headers_mut().extend(stored.headers);
         Ok(response)

@@ -5,8 +5,8 @@
 
 use http::{HeaderMap, StatusCode};
 use quorate_files::{
-    Attributes, Bucket, Clearance, Command, DefaultRetention, Error, Lock, Operation, Period, Retention,
-    RetentionMode, VersionId, Versioning,
+    Attributes, Bucket, Clearance, Command, DefaultRetention, Error, List, Lock, Operation, Period,
+    Retention, RetentionMode, VersionId, Versioning,
 };
 use s3s::dto::{
     self, ObjectLockConfiguration, ObjectLockLegalHold, ObjectLockRetention, Timestamp, TimestampFormat,
@@ -167,6 +167,14 @@ impl Call<'_> {
         Ok(is_wanted)
     }
 
+    /// Returns true if the bucket has neither a lock nor versions, as after an interrupted `CreateBucket`.
+    /// A repetition must then add the lock, because clients take `BucketAlreadyOwnedByYou` for success.
+    pub async fn awaits_lock(&self, name: &str) -> S3Result<bool> {
+        let mut bucket = self.bucket(Action::CreateBucket, name).await?;
+        let page = bucket.versions(List { limit: 1, ..List::default() }).await.or_s3()?;
+        Ok(page.entries.is_empty() && bucket.lock().await.or_s3()?.is_none())
+    }
+
     pub async fn lock_new_bucket(&self, name: &str) -> S3Result {
         let rights = self.gate.rights(self.caller(), name).await?;
         rights.check(Action::PutBucketVersioning, Resource::Bucket)?;
@@ -236,6 +244,7 @@ impl Call<'_> {
             return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
         }
         let default = configuration.rule.map(parse_rule).transpose()?;
+        self.gate.require_level_6("object lock")?;
         bucket.execute(Command::SetLock(Lock { default })).await.map(drop).or_s3()
     }
 

@@ -50,7 +50,7 @@ impl Call<'_> {
         for id in policy.users() {
             self.gate.keys.find(id).await.map_err(|error| match error {
                 KeyError::Files(error) => from_files(error),
-                _ => s3_error!(MalformedPolicy, "the Principal user/{id} is not the id of an access key"),
+                _ => s3_error!(MalformedPolicy, "the Principal {id} is not the id of an access key"),
             })?;
         }
         rights.set_document(Action::PutBucketPolicy, POLICY, Some(input.policy.into())).await?;

@@ -18,11 +18,12 @@ use ring::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
 use s3s::auth::Credentials;
 use s3s::dto::Tagging;
 use s3s::{Body, S3Error, S3Result, s3_error};
+use time::OffsetDateTime;
 
-use super::Kind;
 use super::headers::check_headers;
 use super::signature::{ALGORITHM, mismatch, parse_amz_date};
 use super::target::check_key_length;
+use super::{Kind, MAX_SKEW_SECONDS};
 use crate::MAX_PUT_BYTES;
 use crate::access::Gate;
 use crate::attributes::{METADATA_PREFIX, STANDARD_HEADERS};
@@ -166,8 +167,13 @@ impl Fields {
             return Err(invalid_field("x-amz-algorithm", "can only be AWS4-HMAC-SHA256"));
         }
         let date = self.required("x-amz-date")?;
-        parse_amz_date(date)
+        let signed_at = parse_amz_date(date)
             .ok_or_else(|| invalid_field("x-amz-date", "is a time such as 20300131T235959Z"))?;
+        // A form may be old, but one from the future would evade a policy's limit on `s3:signatureAge`.
+        if signed_at > OffsetDateTime::now_utc().unix_timestamp() + i64::from(MAX_SKEW_SECONDS) {
+            let error = s3_error!(RequestTimeTooSkewed, "the form's x-amz-date is in the future");
+            return Err(error.with("RequestTime", date));
+        }
         let (id, scope) = self.required("x-amz-credential")?.split_once('/').unwrap_or_default();
         match scope.split('/').collect::<Vec<_>>()[..] {
             [day, _, "s3", "aws4_request"] if date.get(..8) == Some(day) => Ok((id, scope)),
@@ -179,7 +185,10 @@ impl Fields {
     }
 
     /// Returns the headers of the PUT that does the same, and the fields of the signature.
-    pub fn headers(&self) -> S3Result<HeaderMap> {
+    ///
+    /// The request's own headers are not signed, and so have no effect. One that asks for encryption, a lock,
+    /// an ACL or a storage class is refused, unless a field says the same.
+    pub fn headers(&self, mut of_request: HeaderMap) -> S3Result<HeaderMap> {
         let mut headers = HeaderMap::new();
         for (field, value) in &self.values {
             let (name, value) = match field.as_str() {
@@ -201,6 +210,12 @@ impl Fields {
             }
         }
         check_headers(&headers, Kind::Form, true)?;
+        for (name, value) in &headers {
+            if of_request.get(name) == Some(value) {
+                of_request.remove(name);
+            }
+        }
+        check_headers(&of_request, Kind::Other, true)?;
         Ok(headers)
     }
 }

@@ -38,6 +38,8 @@ pub enum Content {
     Integer,
     /// Text that asks for nothing, which clients copy from a listing. It is dropped.
     Redundant,
+    /// A feature of S3 that this server lacks. It is refused with `NotImplemented`.
+    Unsupported,
     Elements(&'static [Element]),
 }
 
@@ -55,6 +57,10 @@ const fn integer(name: &'static str) -> Element {
 
 const fn redundant(name: &'static str) -> Element {
     Element { name, most: 1, content: Content::Redundant }
+}
+
+const fn unsupported(name: &'static str) -> Element {
+    Element { name, most: 1, content: Content::Unsupported }
 }
 
 const fn parent(name: &'static str, children: &'static [Element]) -> Element {
@@ -94,6 +100,11 @@ const PART: Element = parent(
         token("ChecksumCRC64NVME"),
         token("ChecksumSHA1"),
         token("ChecksumSHA256"),
+        unsupported("ChecksumMD5"),
+        unsupported("ChecksumSHA512"),
+        unsupported("ChecksumXXHASH3"),
+        unsupported("ChecksumXXHASH64"),
+        unsupported("ChecksumXXHASH128"),
         redundant("Size"),
         redundant("LastModified"),
     ],
@@ -172,8 +183,10 @@ impl Document for dto::OwnershipControls {
     const ROOT: Element = parent("OwnershipControls", &[parent("Rule", &[token("ObjectOwnership")])]);
 }
 
-const DEFAULT_RETENTION: Element =
-    parent("DefaultRetention", &[token("Mode"), integer("Days"), integer("Years")]);
+const DEFAULT_RETENTION: Element = parent(
+    "DefaultRetention",
+    &[token("Mode"), integer("Days"), integer("Years"), unsupported("DefaultEventHold")],
+);
 
 impl Document for dto::ObjectLockConfiguration {
     const ROOT: Element = parent(
@@ -183,7 +196,15 @@ impl Document for dto::ObjectLockConfiguration {
 }
 
 impl Document for dto::ObjectLockRetention {
-    const ROOT: Element = parent("Retention", &[token("Mode"), token("RetainUntilDate")]);
+    const ROOT: Element = parent(
+        "Retention",
+        &[
+            token("Mode"),
+            token("RetainUntilDate"),
+            unsupported("EventHold"),
+            unsupported("EventHoldDuration"),
+        ],
+    );
 }
 
 impl Document for dto::ObjectLockLegalHold {
@@ -195,6 +216,7 @@ const ENCRYPTION_RULE: Element = parent(
     &[
         parent("ApplyServerSideEncryptionByDefault", &[token("SSEAlgorithm"), token("KMSMasterKeyID")]),
         token("BucketKeyEnabled"),
+        unsupported("BlockedEncryptionTypes"),
     ],
 );
 

@@ -115,7 +115,7 @@ fn a_document_is_bounded_before_it_is_built() {
 fn sample(element: &Element) -> String {
     let content = match (element.content, element.name) {
         (Content::Elements(children), _) => children.iter().map(sample).collect(),
-        (Content::Redundant, _) => return String::new(),
+        (Content::Redundant | Content::Unsupported, _) => return String::new(),
         (_, "Date" | "RetainUntilDate") => "2030-01-01T00:00:00.000Z".into(),
         (_, "LastModifiedTime") => "Tue, 01 Jan 2030 00:00:00 GMT".into(),
         (_, "Quiet" | "BucketKeyEnabled" | "ExpiredObjectDeleteMarker") => "true".into(),

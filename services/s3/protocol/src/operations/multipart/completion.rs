@@ -90,6 +90,10 @@ impl Call<'_> {
         };
         let mut response = self.describe_completion(target, etag, attributes.checksum.as_ref())?;
         response.headers.extend(self.headers_of_new(&target.bucket, key, size, &attributes).await);
+        // Unlike S3's other writes, a completion does not confirm a customer's key.
+        for name in crate::encryption::OF_OBJECT {
+            response.headers.remove(name);
+        }
         Ok(with_header(response, "x-amz-version-id", version.map(version_text)))
     }
 
