@@ -44,10 +44,10 @@ try {
   await start("leads", "scheduler", "--folder", folder);
   for (let at = 0; at < 3; at += 1) await start("serves", "executor", "--cores", "1", "--scratch", folder, "--allow-commands");
   for (let at = 0; at < PARTITIONS; at += 1) writeFileSync(`${folder}/${at}.txt`, TEXT);
-  // The commands are slow, so that all executors get tasks, and the last ones still run when one is killed.
+  // The commands are slow, so that all executors get tasks, and the last ones outlast the lease of the one that is killed.
   const job = await start("", "mapreduce", "--cluster", "--partitions", String(PARTITIONS), "--input", `${folder}/*.txt`,
     "--map", `echo $PPID >${folder}/map-$mapreduce_task_partition; sleep 1; tr -s ' ' '\\n'`,
-    "--reduce", `touch ${folder}/reduce-$mapreduce_task_partition; sleep 2; uniq -c`, "--output", `${folder}/counts`);
+    "--reduce", `touch ${folder}/reduce-$mapreduce_task_partition; sleep 8; uniq -c`, "--output", `${folder}/counts`);
   await until(() => existsSync(`${folder}/reduce-${PARTITIONS - 1}`));
   // The tour shows the lineage of map task 2.
   const victim = Number(readFileSync(`${folder}/map-2`, "utf8"));

@@ -115,7 +115,7 @@ async function mapreduce(page, { mapreduce: words }, reach) {
   await reach(6);
   assert.deepEqual(await read(page, ".task.traced small"), [words.fates.stored, words.fates.lost]);
   await reach(8);
-  assert.deepEqual(await read(page, ".task.again b"), ["map 2", "map 5", "reduce 0", "reduce 4", "reduce 5"]);
+  assert.deepEqual(await read(page, ".task.again b"), ["map 2", "map 4", "reduce 0", "reduce 3", "reduce 5"]);
   assert.deepEqual(await read(page, ".costs b"), ["5", "12"]);
   await press(page, "trace reduce 3");
   assert.equal(await page.locator(".task.traced").count(), 13);
