@@ -236,6 +236,7 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
+            "proof/sim-base/src/cores.rs",
             "proof/sim-base/src/plant/raft.rs",
             "proof/sim-nodes/src/label/raft.rs",
             "proof/figures/src/core.rs",
@@ -248,6 +249,7 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
+            "proof/sim-base/src/cores.rs",
             "proof/sim-base/src/plant/paxos.rs",
             "proof/sim-nodes/src/label/paxos.rs",
             "proof/figures/src/core.rs",
@@ -259,6 +261,7 @@ const PROTOCOLS: [(&str, &[&str]); 3] = [
         &[
             "store/server/src/start/protocols.rs",
             "store/server/src/fuzzing/cores.rs",
+            "proof/sim-base/src/cores.rs",
             "proof/sim-base/src/plant/zab.rs",
             "proof/sim-nodes/src/label/zab.rs",
             "proof/figures/src/core.rs",
