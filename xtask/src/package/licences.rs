@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn every_library_of_the_binary_has_a_licence() {
-        let text = collect().expect("texts");
+        let text = collect(&["--package", "quorate"]).expect("texts");
         assert!(text.contains("\n  tokio v") && text.contains("Permission is hereby granted"));
     }
 }
