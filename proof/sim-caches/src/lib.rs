@@ -5,7 +5,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `driver` | joins the world to a cluster; the only part that is generic over the consensus core |
+//! | `driver` | joins the world to a cluster |
 //! | `world` | settings, timers, and the checks of the replicas |
 //! | `journal` | a replica's state machine |
 //! | `member` | a member's cache thread |
