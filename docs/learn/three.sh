@@ -3,6 +3,15 @@
 # input. These find the process ids in $a, $b and $c, and the client addresses in $A, $B and $C. Arguments
 # are passed to `quorate serve`. At the end, the members are killed and their data is removed.
 set -eu
+
+# Another cluster at these ports would pass the health check below, and get the commands.
+for port in 12379 12380 12389 12390 12399 12400; do
+    if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+        echo "port $port is in use: stop the program that listens there" >&2
+        exit 1
+    fi
+done
+
 data=$(mktemp -d)
 a='' b='' c=''
 
