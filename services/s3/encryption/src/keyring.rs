@@ -16,7 +16,7 @@ use crate::{Error, Key, MasterKeys};
 const ENVELOPE: &str = "encryption";
 
 /// The document of an internal bucket that has the id of the current master key.
-const CURRENT: &str = "master-key";
+const CURRENT: &str = files::MASTER_KEY_DOCUMENT;
 
 pub const PURPOSE: &str = "bucket key";
 

@@ -11,6 +11,10 @@ use quorate_volumes::{Blob, BlobId};
 use crate::lifecycle::Rule;
 use crate::object::{Object, Summary, Versioning};
 
+/// The document that names the cluster's current master key. A new cluster may write it before its access
+/// keys are restored. So it does not stand in the way of a restore, and a restore does not replace it.
+pub const MASTER_KEY_DOCUMENT: &str = "master-key";
+
 /// An item in the backup of a bucket. Multipart uploads in progress are not saved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Saved {

@@ -33,7 +33,7 @@ mod object;
 mod query;
 pub mod system;
 
-pub use backup::{Import, Imported, Saved};
+pub use backup::{Import, Imported, MASTER_KEY_DOCUMENT, Saved};
 pub use command::{
     Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
     Token,
@@ -46,7 +46,7 @@ pub use lock::{Clearance, DefaultRetention, Lock, Period, Retention, RetentionMo
 pub use member::{Bucket, Download, Losses, ObjectStore, Options, Writer};
 pub use message::{Request, Response};
 pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
-pub use query::{Answer, Entry, List, Page, Query};
+pub use query::{Answer, Entry, List, Listed, Page, Query};
 pub use quorate_volumes::{
     Blob, BlobId, BlockId, DiskState, FreeSpace, Health, MemberState, Removal, Report, ScrubPosition,
     Severity, Task, folder,

@@ -118,7 +118,7 @@ pub enum Versioning {
 /// The state of a bucket as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Info {
-    /// The creation time; 0 if the member that created the bucket stopped before it could record the time.
+    /// The creation time; 0 until the bucket has been [opened](crate::Command::Open).
     pub created_ms: u64,
     pub versioning: Versioning,
     pub epoch: u32,

@@ -10,7 +10,7 @@ use quorate_volumes::BlobId;
 
 use crate::backup::Saved;
 use crate::lifecycle::Rule;
-use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
+use crate::object::{Checksum, Info, Object, Part, Summary, Upload, VersionId};
 
 /// Asks for a page of a listing, in the order of the keys' bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,11 +43,33 @@ pub struct Page<T> {
     pub revision: i64,
 }
 
+impl<T> Page<T> {
+    pub(crate) fn map<U>(self, convert: fn(T) -> U) -> Page<U> {
+        let Page { entries, folders, next, revision } = self;
+        let entries = entries.into_iter().map(|(key, entry)| (key, convert(entry))).collect();
+        Page { entries, folders, next, revision }
+    }
+}
+
 /// A version in a listing of versions. The versions of a key come newest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub summary: Summary,
     pub is_latest: bool,
+}
+
+/// A version with the attributes that S3's listings show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    pub entry: Entry,
+    pub storage_class: Option<String>,
+    pub checksum: Option<Checksum>,
+}
+
+impl From<Entry> for Listed {
+    fn from(entry: Entry) -> Listed {
+        Listed { entry, storage_class: None, checksum: None }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +121,10 @@ pub enum Query {
         from: Bytes,
         may_be_stale: bool,
     },
+    /// Like `Objects`, with each object's storage class and checksum. Needs level 6.
+    ListedObjects(List),
+    /// Like `Versions`, with each version's storage class and checksum. Needs level 6.
+    ListedVersions(List),
 }
 
 impl Query {
@@ -142,10 +168,13 @@ pub enum Answer {
         next: Option<Bytes>,
     },
     Unrestored(Vec<BlobId>),
+    /// Answers `ListedObjects` and `ListedVersions`.
+    Listed(Page<Listed>),
 }
 
 layout!(struct List { prefix, delimiter, after, after_version, limit, revision });
 layout!(struct Entry { summary, is_latest });
+layout!(struct Listed { entry, storage_class, checksum });
 layout!(enum Query "query: unknown kind" {
     1 => Info,
     2 => Object { key, version },
@@ -162,6 +191,8 @@ layout!(enum Query "query: unknown kind" {
     30 => Export { revision, from },
     31 => Unrestored(blobs),
     32 => WithBlobs { from, may_be_stale },
+    40 => ListedObjects(list),
+    41 => ListedVersions(list),
 });
 layout!(enum Answer "answer of a bucket: unknown kind" {
     1 => Info(info),
@@ -178,6 +209,7 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     21 => Bytes(bytes),
     30 => Export { items, next },
     31 => Unrestored(blobs),
+    40 => Listed(page),
 });
 
 impl<T: Encode> Encode for Page<T> {

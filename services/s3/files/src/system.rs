@@ -15,6 +15,8 @@ pub const RETENTION: &str = ":retention";
 /// See [`Attributes::legal_hold`].
 pub const LEGAL_HOLD: &str = ":legal-hold";
 pub const ACL: &str = ":acl";
+/// A storage class other than the default. All classes are stored alike.
+pub const STORAGE_CLASS: &str = ":storage-class";
 /// Present if the content is encrypted. The value is opaque to this crate.
 pub const ENCRYPTION: &str = ":encryption";
 /// The numbers and checksums of an object's [parts](Object::parts). They are recorded only if the multipart

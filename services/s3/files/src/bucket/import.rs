@@ -20,7 +20,7 @@ use quorate_volumes::{Blob, BlobId};
 use super::change::{Change, View};
 use super::keys;
 use super::versions::check_key;
-use crate::backup::{Import, Imported, Saved};
+use crate::backup::{Import, Imported, MASTER_KEY_DOCUMENT, Saved};
 use crate::command::Command;
 use crate::error::Error;
 use crate::object::{Attributes, Content, Object, Summary, Versioning};
@@ -110,8 +110,10 @@ impl Change<'_> {
     }
 
     fn is_blank(&self) -> bool {
-        let tables = [keys::DOCUMENT, keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT, keys::UPLOAD];
-        self.settings.versioning == Versioning::Off && !tables.iter().any(|table| self.has_any(&[*table]))
+        let tables = [keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT, keys::UPLOAD];
+        self.settings.versioning == Versioning::Off
+            && !tables.iter().any(|table| self.has_any(&[*table]))
+            && self.keys(&[keys::DOCUMENT], 2).iter().all(|key| *key == keys::document(MASTER_KEY_DOCUMENT))
     }
 
     fn add_item(&mut self, item: Saved, restore: &mut Restore) -> Result<(), Error> {
@@ -122,6 +124,8 @@ impl Change<'_> {
                 restore.base_revision = base_revision;
             }
             Saved::Lifecycle(rules) => self.put(keys::LIFECYCLE.into(), &rules),
+            Saved::Document { name, .. }
+                if name == MASTER_KEY_DOCUMENT && self.value(&keys::document(&name)).is_some() => {}
             Saved::Document { name, text } => self.put(keys::document(&name), &text),
             Saved::Version { key, mut object, is_current } => {
                 check_key(key.as_bytes())?;

@@ -4,30 +4,54 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_protocol::codec::Decode;
+
 use super::change::View;
 use super::keys;
 use crate::error::Error;
 use crate::limits::MAX_PAGE;
-use crate::object::{Summary, Upload, VersionId};
-use crate::query::{Entry, List, Page};
+use crate::object::{Attributes, Summary, Upload, VersionId};
+use crate::query::{Entry, List, Listed, Page};
+use crate::system::STORAGE_CLASS;
 
 /// The entries (versions or uploads) of one name. Each comes with the marker by which a later page can
 /// continue after it.
 type Entries<T> = Result<Vec<(Option<VersionId>, T)>, Error>;
 
+/// The fields of a version's record that precede its content.
+type Head = (Summary, Attributes);
+
+fn listed((summary, attributes): Head, is_latest: bool) -> Listed {
+    let storage_class = attributes.system(STORAGE_CLASS).map(String::from);
+    Listed { entry: Entry { summary, is_latest }, storage_class, checksum: attributes.checksum }
+}
+
 impl View<'_> {
     pub fn objects(&self, list: &List) -> Result<Page<Summary>, Error> {
+        self.latest_records(list, |summary| summary)
+    }
+
+    pub fn listed_objects(&self, list: &List) -> Result<Page<Listed>, Error> {
+        self.latest_records(list, |head| listed(head, true))
+    }
+
+    /// Lists the latest versions. `R` is the beginning of a record; the rest is not decoded.
+    fn latest_records<R: Decode, T>(&self, list: &List, convert: fn(R) -> T) -> Result<Page<T>, Error> {
         let list = &List { after_version: None, ..list.clone() };
         self.page(
             list,
             |from| self.next_latest(from, &list.prefix),
             |name, _, _| {
-                Ok(self.get(&keys::latest(name))?.map(|summary| (None, summary)).into_iter().collect())
+                Ok(self.get(&keys::latest(name))?.map(|record| (None, convert(record))).into_iter().collect())
             },
         )
     }
 
     pub fn versions(&self, list: &List) -> Result<Page<Entry>, Error> {
+        Ok(self.listed_versions(list)?.map(|listed| listed.entry))
+    }
+
+    pub fn listed_versions(&self, list: &List) -> Result<Page<Listed>, Error> {
         // Merge the names from two tables: the latest versions and the noncurrent ones. Cache each table's
         // next name until the page reaches it. Otherwise one table would be searched again for each name of
         // the other. That is slow at an earlier revision, where a seek passes over every deleted version.
@@ -92,7 +116,7 @@ impl View<'_> {
         Ok(has_it(&key)?.then_some(key))
     }
 
-    fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Entry> {
+    fn versions_of(&self, name: &[u8], after: Option<VersionId>, limit: usize) -> Entries<Listed> {
         let below = match after {
             Some(VersionId::Number(sequence)) => Some(sequence),
             // If the null version has been removed since the previous page, list the key's versions from the
@@ -111,9 +135,9 @@ impl View<'_> {
         };
         let mut entries = Vec::new();
         for key in [keys::latest(name)].into_iter().chain(self.keys(&from, &prefix, limit)) {
-            let is_next = |summary: &Summary| below.is_none_or(|below| summary.sequence < below);
-            if let Some(summary) = self.get(&key)?.filter(is_next) {
-                entries.push((Some(summary.version()), Entry { summary, is_latest: Some(key) == latest }));
+            let is_next = |(summary, _): &Head| below.is_none_or(|below| summary.sequence < below);
+            if let Some(head) = self.get(&key)?.filter(is_next) {
+                entries.push((Some(head.0.version()), listed(head, Some(key) == latest)));
             }
         }
         Ok(entries)
@@ -182,7 +206,7 @@ mod tests {
     use crate::bucket::apply;
     use crate::bucket::change::Store;
     use crate::command::{Command, Condition, NewObject, Operation};
-    use crate::object::{Attributes, Content};
+    use crate::object::Content;
 
     /// A store that counts its index seeks, except for seeks within the noncurrent versions of a single
     /// object.

@@ -23,7 +23,13 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
     let view = View::new(state, 0);
     let settings = view.settings()?;
     Ok(match query {
-        Query::Object { .. } | Query::Objects(_) | Query::Versions(_) if view.is_restoring() => {
+        Query::Object { .. }
+        | Query::Objects(_)
+        | Query::Versions(_)
+        | Query::ListedObjects(_)
+        | Query::ListedVersions(_)
+            if view.is_restoring() =>
+        {
             return Err(Error::Restoring);
         }
         Query::Info => Answer::Info(Info {
@@ -35,6 +41,8 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::Object { key, version } => Answer::Object(view.object(key.as_bytes(), *version)?),
         Query::Objects(list) => Answer::Objects(View::new(state, list.revision).objects(list)?),
         Query::Versions(list) => Answer::Versions(View::new(state, list.revision).versions(list)?),
+        Query::ListedObjects(list) => Answer::Listed(View::new(state, list.revision).listed_objects(list)?),
+        Query::ListedVersions(list) => Answer::Listed(View::new(state, list.revision).listed_versions(list)?),
         Query::Uploads(list) => Answer::Uploads(View::new(state, list.revision).uploads(list)?),
         Query::Parts { key, upload, after, limit } => view.parts(key.as_bytes(), *upload, *after, *limit)?,
         Query::Lifecycle => Answer::Lifecycle(view.rules()?),

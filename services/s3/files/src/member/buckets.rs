@@ -21,7 +21,7 @@ use crate::lifecycle::Rule;
 use crate::lock::Lock;
 use crate::message::{Request, Response};
 use crate::object::{Info, Object, Part, Summary, Upload, VersionId};
-use crate::query::{Answer, Entry, List, Page, Query};
+use crate::query::{Answer, Entry, List, Listed, Page, Query};
 use crate::system::ACL;
 
 /// How long a request keeps trying replicas.
@@ -92,17 +92,22 @@ impl ObjectStore {
     /// Returns [`Error::BucketExists`] if the name is taken. Other errors are possible, too.
     pub async fn create_bucket_with(&self, name: &str, replicas: u32) -> Result<(), Error> {
         match async { self.bucket(name).await?.info().await }.await {
-            Ok(_) => return Err(Error::BucketExists),
+            Ok(info) => {
+                if info.created_ms == 0 {
+                    // An earlier creation was interrupted.
+                    self.bucket(name).await?.open().await?;
+                }
+                return Err(Error::BucketExists);
+            }
             Err(Error::NoSuchBucket) => {}
             Err(error) => return Err(error),
         }
         self.volumes.create_volumes().await?;
         self.volumes.create_group(GroupKind::Bucket, name.into(), replicas).await?;
         // The bucket exists at this point. `Open` waits for its first leader, so that the client's next
-        // request does not have to wait.
+        // request does not have to wait. If it fails, that leader opens the bucket in the background.
         if let Ok(mut bucket) = self.bucket(name).await {
-            let open = if bucket.level() < 6 { Command::Open } else { Command::OpenAs { group: bucket.id } };
-            _ = bucket.execute(open).await;
+            _ = bucket.open().await;
         }
         Ok(())
     }
@@ -137,6 +142,12 @@ impl Bucket {
     /// Returns the cluster's level.
     pub fn level(&self) -> u32 {
         self.store.host().level()
+    }
+
+    /// Gives a new bucket its creation time and its range of ids. A repetition changes nothing.
+    pub(super) async fn open(&mut self) -> Result<(), Error> {
+        let command = if self.level() < 6 { Command::Open } else { Command::OpenAs { group: self.id } };
+        self.execute(command).await.map(drop)
     }
 
     /// Returns the time for a [`Clearance`](crate::Clearance).
@@ -189,6 +200,22 @@ impl Bucket {
 
     pub async fn versions(&mut self, list: List) -> Result<Page<Entry>, Error> {
         ask!(self, Query::Versions(list), Answer::Versions(page) => page)
+    }
+
+    /// Below cluster level 6, the entries have neither a storage class nor a checksum.
+    pub async fn listed_objects(&mut self, list: List) -> Result<Page<Listed>, Error> {
+        match self.level() {
+            ..6 => Ok(self.objects(list).await?.map(|summary| Entry { summary, is_latest: true }.into())),
+            _ => ask!(self, Query::ListedObjects(list), Answer::Listed(page) => page),
+        }
+    }
+
+    /// Below cluster level 6, the entries have neither a storage class nor a checksum.
+    pub async fn listed_versions(&mut self, list: List) -> Result<Page<Listed>, Error> {
+        match self.level() {
+            ..6 => Ok(self.versions(list).await?.map(Listed::from)),
+            _ => ask!(self, Query::ListedVersions(list), Answer::Listed(page) => page),
+        }
     }
 
     pub async fn uploads(&mut self, list: List) -> Result<Page<Upload>, Error> {

@@ -1,5 +1,6 @@
 //! Asks each bucket that this member leads to index its null versions (S3's versions with the id `null`) and
 //! to count its bytes. The member starts asking as soon as the cluster's level supports these commands.
+//! It also opens a bucket whose creation was interrupted.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -46,6 +47,9 @@ impl ObjectStore {
     async fn index(&self, name: &str) -> Result<(), Error> {
         let mut bucket = self.bucket(name).await?;
         while bucket.execute(Command::BuildIndexes).await? == Outcome::Unfinished {}
+        if self.replicas.local_info(bucket.id).is_some_and(|info| info.created_ms == 0) {
+            bucket.open().await?;
+        }
         Ok(())
     }
 }

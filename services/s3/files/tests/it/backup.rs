@@ -5,8 +5,8 @@ use core::fmt::Debug;
 use bytes::Bytes;
 use quorate_files::bucket::HOLD_EPOCHS;
 use quorate_files::{
-    Answer, Blob, Command, Condition, Content, Error, Import, Imported, List, Outcome, Query, Saved,
-    Versioning,
+    Answer, Blob, Command, Condition, Content, Error, Import, Imported, List, MASTER_KEY_DOCUMENT, Outcome,
+    Query, Saved, Versioning,
 };
 use quorate_golden::encodings::{self, Form};
 use quorate_protocol::codec::{Decode, Encode};
@@ -165,6 +165,24 @@ fn new_versions_follow_restored_ones_and_a_lost_one_becomes_a_marker() {
             latest(&bucket).summary.sequence > newest && latest(&bucket).content == Content::Blob(blob(1, 0))
         );
     }
+}
+
+#[test]
+fn a_restore_keeps_the_master_key_that_the_new_cluster_has_chosen() {
+    let restore_over = |documents: &[&str]| {
+        let mut bucket = Bucket::new();
+        for &name in documents {
+            bucket.apply(Command::SetDocument { name: name.into(), text: Some("new".into()) })?;
+        }
+        let items = vec![Saved::Document { name: MASTER_KEY_DOCUMENT.into(), text: "saved".into() }];
+        for step in [Import::Begin, Import::Page { number: 0, items }, Import::Finish { pages: 1 }] {
+            import(&mut bucket, "o", step)?;
+        }
+        bucket.query(Query::Document(MASTER_KEY_DOCUMENT.into()))
+    };
+    assert_eq!(restore_over(&[]), Ok(Answer::Document(Some("saved".into()))));
+    assert_eq!(restore_over(&[MASTER_KEY_DOCUMENT]), Ok(Answer::Document(Some("new".into()))));
+    assert_eq!(restore_over(&[MASTER_KEY_DOCUMENT, "policy"]), Err(Error::BucketExists));
 }
 
 #[test]

@@ -91,6 +91,41 @@ fn ids_depend_on_the_group_and_never_fall() {
 }
 
 #[test]
+fn a_repetition_or_the_leader_finishes_an_interrupted_creation() {
+    for is_repeated in [true, false] {
+        let cluster = Cluster::new(&[0]);
+        match is_repeated {
+            true => assert_eq!(cluster.run(cluster.member(1).create_bucket("b")), Err(Error::BucketExists)),
+            false => cluster.run_tasks(1, 1_500),
+        }
+        cluster.execute(1, Command::Change(vec![write("k")])).unwrap();
+        assert!(cluster.world().buckets[&2].object("k").summary.sequence > 1 << 40, "{is_repeated}");
+    }
+}
+
+#[test]
+fn listings_have_class_and_checksum_from_level_6_on() {
+    let cluster = Cluster::new(&[0]);
+    let checksum = Some(Checksum { algorithm: "CRC32".into(), value: "c".into() });
+    let mut attributes = Attributes { checksum: checksum.clone(), ..Attributes::default() };
+    attributes.set_system(system::STORAGE_CLASS, Some("s".into()));
+    let object = NewObject { etag: "e".into(), attributes, content: Content::Inline("d".into()) };
+    let put = Operation::Put { key: "k".into(), object, condition: Condition::Always };
+    cluster.execute(1, Command::Change(vec![put])).unwrap();
+    let list = || List { limit: 1, ..List::default() };
+    for (level, expected) in [(5, (None, None)), (6, (Some("s".into()), checksum))] {
+        cluster.world().level = level;
+        let mut bucket = cluster.run(cluster.member(1).bucket("b")).unwrap();
+        let mut page = cluster.run(bucket.listed_objects(list())).unwrap();
+        assert_eq!(cluster.run(bucket.listed_versions(list())).unwrap(), page);
+        let (_, listed) = page.entries.remove(0);
+        assert_eq!((listed.storage_class, listed.checksum), expected);
+    }
+    check("queries", [Query::ListedObjects(list()), Query::ListedVersions(list())]);
+    check("answers", cluster.query(Query::ListedObjects(list())));
+}
+
+#[test]
 fn parts_are_recorded_on_request_and_sized_without_their_encryption() {
     for (name, number, size, checksum) in [
         ("header", 2, 1500, None),
@@ -147,12 +182,13 @@ fn nothing_new_is_proposed_below_level_6() {
     }
 }
 
+fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+    let form = Form::of(|sample| format!("{sample:?}"));
+    encodings::check(&format!("tests/encodings/settings-{name}-level-6.txt"), &form, samples);
+}
+
 #[test]
 fn the_encodings_do_not_change() {
-    fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
-        let form = Form::of(|sample| format!("{sample:?}"));
-        encodings::check(&format!("tests/encodings/settings-{name}-level-6.txt"), &form, samples);
-    }
     check("commands", commands());
     check(
         "errors",
