@@ -1,6 +1,8 @@
 """Where Quorate's answers may differ from those of MinIO 2025-01-20 in files_differential.py.
 
 The tables differ in the evidence of what Amazon S3 does. None of it comes from a run of ours against Amazon.
+LocalStack's tests, with the answers that they have recorded, are in tests/aws/services/s3 of localstack/localstack.
+That repository and the issues are on GitHub.
 """
 
 import dataclasses
@@ -178,7 +180,7 @@ DOCUMENTED = {
         only_theirs("^(CopyObject|Complete)", f"etag|x-amz-checksum-{SUM}"),
     ],
     "API/API_PutObject: an object that is sent without a checksum gets a CRC64NVME": [
-        only_ours("^(PutObject (?!.*Checksum)|CopyObject|GetObjectAttr)|ChecksumMode", "(?i).*checksum-?crc64nvme"),
+        only_ours("^(PutObject (?!.*Checksum)|CopyObject|Complete|GetObjectAttr)|ChecksumMode", "(?i).*checksum-?crc64nvme"),
         only_ours("^PutObject ", "x-amz-checksum-type", "FULL_OBJECT"),
     ],
     "API/API_CopyObject: a copy is encrypted without being asked; MinIO stores that of an encrypted object as plain text": [
@@ -257,75 +259,88 @@ DOCUMENTED = {
     "API/API_DeleteObjects: the sample error has no element for a version that was not named": [
         only_theirs("^DeleteObjects ", "/Error/VersionId", ""),
     ],
-}
-
-# Others have seen Amazon answer as Quorate does. LocalStack's tests, with the answers that they have recorded, are in
-# tests/aws/services/s3 of localstack/localstack. All addresses are on GitHub.
-RECORDED = {
-    "LocalStack, test_bucket_tagging_crud, test_cors_match_origins: the status of a success": [
+    "API/API_PutBucketTagging, API/RESTOPTIONSobject: the status of the sample answer": [
+        # The page's syntax has 200. LocalStack's test_bucket_tagging_crud records the sample's 204.
         answers("^PutBucketTagging ", "204", "200"),
         answers("^Preflight ", "200", "204"),
     ],
-    "LocalStack, test_bucket_versioning_crud: an unknown status is malformed; MinIO's code is for a missing one": [
-        answers("^PutBucketVersioning .*#odd-status", "400 MalformedXML", "400 IllegalVersioningConfigurationException"),
-    ],
-    "LocalStack, test_list_multiparts_with_prefix_and_delimiter, test_list_parts_pagination: the last page has markers": [
+    "API/API_ListMultipartUploads: the sample answer with a delimiter is not truncated, and has both markers": [
         Case("^ListMultipartUploads ", "/NextKeyMarker", "|".join(map(re.escape, KEYS)), ""),
         Case("^ListMultipartUploads ", "/NextUploadIdMarker", "[0-9a-f]{16,}", ""),
+    ],
+    "API/API_GetObjectAttributes: the root in the syntax of the answer": [
+        Case("^GetObjectAttributes ", "root", "GetObjectAttributesResponse", "getObjectAttributesResponse"),
+    ],
+    "API/API_Object, API/API_ObjectVersion: a listing names the algorithm and the type of a checksum": [
+        only_ours("^ListObject", "/(Contents|Version)/Checksum(Algorithm|Type)", f"{SUM}|CRC64NVME|FULL_OBJECT|COMPOSITE"),
+    ],
+    "API/API_Object: the ETag of a copy is the MD5 of its bytes": [
+        Case("^CopyObject .*#from-Complete.*#in-place", "/ETag", r'"\w{32}"', r'"\w{32}-\d"', diverges=True),
+    ],
+    "userguide/lifecycle-expire-general-considerations: the expiry in an answer is that of the current version": [
+        only_theirs(f"{READ}.*VersionId.*#noncurrent", "x-amz-expiration"),
+    ],
+}
+
+# Quorate's answer follows from a rule in Amazon's documentation, which does not mention the very case.
+INFERRED = {
+    "API/API_Error: MalformedXML is for a body against the schema, in which a status is Enabled or Suspended": [
+        # The description of MinIO's code would fit, too. LocalStack's test_bucket_versioning_crud records Quorate's.
+        answers("^PutBucketVersioning .*#odd-status", "400 MalformedXML", "400 IllegalVersioningConfigurationException"),
+    ],
+    "API/ErrorResponses: InvalidArgument is for an argument that is not valid; recorded in versity/versitygw/issues/1734": [
+        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
+    ],
+    "API/API_UploadPartCopy: a source that is unfit for a range is an InvalidRequest; LocalStack, test_upload_part_copy_range": [
+        answers("CopySourceRange=.*#empty", "400 InvalidRequest", "416 InvalidRange"),
+    ],
+    "API/API_GetObject: a part is a range, and ranges follow RFC 9110, in which none is empty and a 416 names the size": [
+        # Only the first is recorded, in apache/arrow-rs-object-store/issues/846.
+        answers(f"{READ}.*Range=bytes=-.*#empty", "200", "206"),
+        answers(f"{READ}.*PartNumber=1.*#empty", "200", "206"),
+        only_ours(READ, "content-range", r"bytes \*/\d+", "416"),
+    ],
+    "userguide/checking-object-integrity-upload: a read by a part's number has its checksum; here the part is the object": [
+        only_ours(f"{READ}.*PartNumber=1 ChecksumMode.*#from-PutObject", f"x-amz-checksum-{SUM}"),
+    ],
+    "userguide/object-lock-overview, userguide/mpuoverview: an object gets the default when the completion creates it": [
+        Case(f"{READ}.*#default-changed", "x-amz-object-lock-(mode|retain.*)", ".*", PRESENT, diverges=True),
+    ],
+    "API/RESTCommonResponseHeaders: Vary is not among them, so MinIO's Accept-Encoding has no basis": [
+        # For the sake of browsers' caches, both servers name Origin even if the request has none. Amazon does not.
+        Case("", "vary", "Origin", "Origin, Accept-Encoding"),
+    ],
+}
+
+# The documentation does not support Quorate's answer, but others have seen Amazon give it.
+RECORDED = {
+    "LocalStack, test_list_parts_pagination: the last page has a marker": [
         Case("^ListParts ", "/NextPartNumberMarker", "[12]", "0"),
     ],
     "LocalStack, test_bucket_lifecycle_configuration_object_expiry_versioned: a read of a version is told no expiry": [
-        only_theirs(f"{READ}.*VersionId", "x-amz-expiration"),
-    ],
-    "apache/arrow-rs-object-store/issues/846: the end of an empty object is the whole object": [
-        answers(f"{READ}.*Range=bytes=-.*#empty", "200", "206"),
-    ],
-    "versity/versitygw/issues/1734: a retention that ends in the past is an invalid argument": [
-        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
+        only_theirs(f"{READ}.*VersionId(?!.*#noncurrent)", "x-amz-expiration"),
     ],
     "versity/versitygw/issues/1814: a listing names the region; the report shows only a success": [
         only_ours("^ListObjects", "x-amz-bucket-region", "us-east-1", "200|40[03]"),
-    ],
-    "a comment in S3Decorator of smithy-rs, which generates Amazon's SDK for Rust: the name of the root": [
-        Case("^GetObjectAttributes ", "root", "GetObjectAttributesResponse", "getObjectAttributesResponse"),
     ],
 }
 
 # Amazon's answer is not known. Each reason says why Quorate does not follow MinIO.
 UNDOCUMENTED = {
-    "RFC 9110, to which API/API_GetObject refers for ranges, asks for the size in a 416, and has no range of zero bytes": [
-        only_ours(READ, "content-range", r"bytes \*/\d+", "416"),
-        answers(f"{READ}.*PartNumber=1.*#empty", "200", "206"),
-    ],
     "programs written for release 0.3 may read the metadata in a 304": [
         only_ours(READ, "x-amz-meta-.*", outcome="304"),
-    ],
-    "without the object's checksum, a client that reads by parts could not verify an object that was sent in one piece": [
-        only_ours(f"{READ}.*PartNumber=1 ChecksumMode.*#from-PutObject", f"x-amz-checksum-{SUM}"),
-    ],
-    "an upload gets the default retention at its completion, so that one begun earlier cannot escape a new default": [
-        Case(f"{READ}.*#default-changed", "x-amz-object-lock-(mode|retain.*)", ".*", PRESENT, diverges=True),
     ],
 }
 
 # Here it is Quorate that differs from Amazon.
 DEVIATIONS = {
-    "for the sake of caches, Vary is sent even without an Origin; Amazon omits it (LocalStack, test_cors_match_origins)": [
-        Case("", "vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method", "Origin(, Accept-Encoding)?"),
-    ],
-    "a range after the source keeps the code of 0.3; Amazon's is 400 InvalidRequest (LocalStack, test_upload_part_copy_range)": [
-        answers("CopySourceRange=.*#empty", "400 InvalidArgument", "416 InvalidRange"),
-    ],
     "renames of folders and transactions are extensions": [
         only_ours("^RenameObject ", "x-quorate-renamed", "1"),
         answers("^Transaction ", "200", "400 BadRequest"),
     ],
-    "a copy within a bucket reads no data, so it keeps the ETag of an upload in parts": [
-        Case("^CopyObject .*#from-Complete", "/ETag", r'"\w{32}-\d"', r'"\w{32}"', diverges=True),
-    ],
 }
 
-CASES = [case for cases in (DOCUMENTED | RECORDED | UNDOCUMENTED | DEVIATIONS).values() for case in cases]
+CASES = [case for cases in (DOCUMENTED | INFERRED | RECORDED | UNDOCUMENTED | DEVIATIONS).values() for case in cases]
 
 
 @functools.cache

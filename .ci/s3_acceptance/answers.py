@@ -106,6 +106,7 @@ def every_answer_has_an_id(it: Setting) -> None:
 def every_answer_varies_by_origin(it: Setting) -> None:
     for answer in answers_of_all_kinds(it):
         assert "Origin" in answer.headers.get("vary", ""), answer
+    same(it.signed("GET", f"/{it.bucket}").headers["vary"], "Origin")
 
 
 def a_wrong_signature_is_explained(it: Setting) -> None:

@@ -11,7 +11,7 @@ def life_of_a_bucket(it: Setting) -> None:
     other.create_bucket(Bucket=name)
     pages = other.get_paginator("list_buckets").paginate(Prefix=it.bucket, PaginationConfig={"PageSize": 1})
     same([[entry["Name"] for entry in page["Buckets"]] for page in pages], [[it.bucket], [name]])
-    same(other.get_bucket_location(Bucket=name)["LocationConstraint"], None)
+    same(other.get_bucket_location(Bucket=name)["LocationConstraint"], "eu-north-7")
     same([grant["Permission"] for grant in other.get_bucket_acl(Bucket=name)["Grants"]], ["FULL_CONTROL"])
     other.put_object(Bucket=name, Key="a")
     with refused("BucketNotEmpty"):
@@ -137,4 +137,30 @@ def cross_origin(it: Setting) -> None:
     same(it.unsigned("OPTIONS", target, b"", preflight).status, 403)
 
 
-CHECKS: list[Check] = [life_of_a_bucket, listings, uploads_in_progress, versions, settings, cross_origin]
+def locations_come_back(it: Setting) -> None:
+    other = it.client(member=1)
+    cases = [("us-east-1", None, "us-east-1"), ("US", None, "us-east-1"), ("EU", "EU", "eu-west-1"), ("home", "home", "home")]
+    for number, (written, location, region) in enumerate(cases):
+        name = f"{it.bucket}-{number}"
+        it.s3.create_bucket(Bucket=name, CreateBucketConfiguration={"LocationConstraint": written})
+        it.undo.callback(it.remove_bucket, name)
+        same(other.get_bucket_location(Bucket=name)["LocationConstraint"], location)
+        same(other.head_bucket(Bucket=name)["BucketRegion"], region)
+
+
+def mfa_delete_comes_back(it: Setting) -> None:
+    for more, expected in [({}, None), ({"MFADelete": "Disabled"}, "Disabled"), ({}, "Disabled")]:
+        it.s3.put_bucket_versioning(Bucket=it.bucket, VersioningConfiguration={"Status": "Enabled", **more})
+        same(it.s3.get_bucket_versioning(Bucket=it.bucket).get("MFADelete"), expected)
+
+
+CHECKS: list[Check] = [
+    life_of_a_bucket,
+    listings,
+    uploads_in_progress,
+    versions,
+    settings,
+    cross_origin,
+    locations_come_back,
+    mfa_delete_comes_back,
+]

@@ -211,10 +211,18 @@ def refused_encryption(it: Setting) -> None:
     same(it.keys(), [])
 
 
+def renames_refuse_to_encrypt(it: Setting) -> None:
+    it.put("a")
+    steps = b'[{"op": "rename", "source": "a", "key": "b"}]'
+    answer = it.signed("POST", f"/{it.bucket}?transaction", steps, {"x-amz-server-side-encryption": "AES256"})
+    same((answer.code, it.keys()), ("InvalidRequest", ["a"]))
+
+
 CHECKS: list[Check] = [
     encrypted_sizes_and_ranges,
     encrypted_parts_and_copies,
     default_encryption,
     members_agree_on_a_new_key,
     refused_encryption,
+    renames_refuse_to_encrypt,
 ]

@@ -221,6 +221,54 @@ def a_read_names_the_null_version(it: Setting) -> None:
         same({read(**it.at("a")).get("VersionId") for read in reads}, {"null"})
 
 
+def listings_name_class_and_checksum(it: Setting) -> None:
+    def fields(entries: list[Any]) -> list[Any]:
+        return [(entry["StorageClass"], entry.get("ChecksumAlgorithm"), entry.get("ChecksumType")) for entry in entries]
+
+    it.enable_versioning()
+    upload(it, "k", [b"data"])
+    it.put("k", StorageClass="REDUCED_REDUNDANCY", ChecksumAlgorithm="CRC32")
+    expected = [("REDUCED_REDUNDANCY", ["CRC32"], "FULL_OBJECT"), ("STANDARD", ["SHA256"], "COMPOSITE")]
+    same(fields(it.s3.list_object_versions(Bucket=it.bucket)["Versions"]), expected)
+    for listing in [it.s3.list_objects, it.s3.list_objects_v2]:
+        same(fields(listing(Bucket=it.bucket)["Contents"]), expected[:1])
+
+
+def default_checksum_of_parts(it: Setting) -> None:
+    data = bytes(5 * MIB) + b"end"
+    expected = it.put("whole", data, ChecksumAlgorithm="CRC64NVME")["ChecksumCRC64NVME"]
+    for more in [{}, {"ServerSideEncryption": "AES256"}]:
+        at = it.at("k") | {"UploadId": it.s3.create_multipart_upload(**it.at("k"), **more)["UploadId"]}
+        first = it.s3.upload_part(**at, PartNumber=1, Body=data[:-3], ChecksumAlgorithm="CRC32")
+        second = it.signed("PUT", f"/{it.bucket}/k?partNumber=2&uploadId={at['UploadId']}", b"end").headers
+        same([name for name in second if "checksum" in name], [])
+        parts = [
+            {"PartNumber": 1, "ETag": first["ETag"], "ChecksumCRC32": first["ChecksumCRC32"]},
+            {"PartNumber": 2, "ETag": second["etag"]},
+        ]
+        done = it.s3.complete_multipart_upload(**at, MultipartUpload={"Parts": parts})
+        for answer in [done, it.s3.head_object(**it.at("k"), ChecksumMode="ENABLED")]:
+            same((answer.get("ChecksumCRC64NVME"), answer.get("ChecksumType")), (expected, "FULL_OBJECT"))
+        # boto3 verifies the checksum of each part.
+        assert b"".join(it.get("k", PartNumber=number, ChecksumMode="ENABLED") for number in [1, 2]) == data
+
+
+def a_copy_of_parts_has_an_md5(it: Setting) -> None:
+    upload(it, "k", [b"data"])
+    for key in ["copy", "k"]:
+        copy = it.s3.copy_object(**it.at(key), CopySource=it.at("k"), MetadataDirective="REPLACE")["CopyObjectResult"]
+        same((copy["ETag"].strip('"'), copy["ChecksumType"]), (hashlib.md5(b"data").hexdigest(), "FULL_OBJECT"))
+        same(it.get(key), b"data")
+
+
+def ranges_beyond_a_source(it: Setting) -> None:
+    it.put("source")
+    at = it.at("k") | {"UploadId": it.s3.create_multipart_upload(**it.at("k"))["UploadId"]}
+    for asked, code in [("0-9", "InvalidArgument"), ("8-9", "InvalidRequest")]:
+        with refused(code):
+            it.s3.upload_part_copy(**at, PartNumber=1, CopySource=it.at("source"), CopySourceRange=f"bytes={asked}")
+
+
 CHECKS: list[Check] = [
     a_read_names_the_null_version,
     location_of_a_completion,
@@ -233,4 +281,8 @@ CHECKS: list[Check] = [
     headers_of_not_modified,
     all_writes_take_the_same_headers,
     elements_of_object_errors,
+    listings_name_class_and_checksum,
+    default_checksum_of_parts,
+    a_copy_of_parts_has_an_md5,
+    ranges_beyond_a_source,
 ]

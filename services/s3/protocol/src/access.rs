@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
+use http::HeaderValue;
 use quorate_files::{Bucket, Error, ObjectStore, Rule, Versioning};
 use quorate_s3_policy::Policy;
 use s3s::dto::CORSConfiguration;
@@ -51,6 +52,8 @@ pub use rights::Rights;
 pub const POLICY: &str = "policy";
 pub const CORS: &str = "cors";
 pub const TAGS: &str = "tags";
+pub const LOCATION: &str = "location";
+pub const MFA_DELETE: &str = "mfa-delete";
 
 pub struct Gate {
     files: ObjectStore,
@@ -59,6 +62,7 @@ pub struct Gate {
     rules: Cache<AccessRules>,
     cors: Cache<Option<Arc<CORSConfiguration>>>,
     header_settings: Cache<HeaderSettings>,
+    locations: Cache<Option<Bytes>>,
 }
 
 /// The settings of a bucket that only shape the headers of answers. A read needs both, so they are fetched
@@ -85,6 +89,7 @@ impl Gate {
             rules: Cache::default(),
             cors: Cache::default(),
             header_settings: Cache::default(),
+            locations: Cache::default(),
         }
     }
 
@@ -190,6 +195,15 @@ impl Gate {
         self.cors.get(bucket, read).await.or_s3()
     }
 
+    /// Returns a bucket's region, unless it is the default or cannot be read. It is only a label: a signature
+    /// for any region is accepted.
+    pub async fn region(&self, bucket: &str) -> Option<HeaderValue> {
+        match &*self.locations.get(bucket, || self.read_document(bucket, LOCATION)).await.ok()?? {
+            b"EU" => Some(HeaderValue::from_static("eu-west-1")),
+            name => HeaderValue::from_bytes(name).ok(),
+        }
+    }
+
     /// Returns a bucket's lifecycle rules, for the headers that say when an object expires.
     pub async fn lifecycle(&self, bucket: &str) -> S3Result<Arc<Vec<Rule>>> {
         Ok(self.header_settings(bucket).await?.lifecycle)
@@ -210,6 +224,7 @@ impl Gate {
     pub fn forget(&self, bucket: &str) {
         self.rules.forget(bucket);
         self.cors.forget(bucket);
+        self.locations.forget(bucket);
         self.header_settings.forget(bucket);
     }
 }

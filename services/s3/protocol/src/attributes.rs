@@ -2,6 +2,7 @@
 
 use http::HeaderMap;
 use quorate_files::Attributes;
+use quorate_files::system::STORAGE_CLASS;
 use s3s::dto::Tag;
 use s3s::{S3Result, s3_error};
 
@@ -32,9 +33,6 @@ const MAX_TAG_VALUE_CHARS: usize = 256;
 pub type Pairs = Vec<(String, String)>;
 
 pub const STANDARD: &str = "STANDARD";
-
-/// The system attribute for a storage class other than [`STANDARD`]. All classes are stored alike.
-const STORAGE_CLASS: &str = ":storage-class";
 
 pub fn storage_class(attributes: &Attributes) -> &str {
     attributes.system(STORAGE_CLASS).unwrap_or(STANDARD)

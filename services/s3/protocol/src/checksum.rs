@@ -2,6 +2,9 @@
 //!
 //! A checksum is stored in S3's own notation, which is base64. If it is composed of the checksums of N parts,
 //! it has the suffix `-N`.
+//!
+//! An upload that names no algorithm gets a CRC64NVME, whichever checksums its parts are sent with. So the
+//! stored value of such a part has two words: the client's checksum, which may be empty, and the CRC64NVME.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -99,8 +102,10 @@ impl Algorithm {
 
     /// Computes the checksum of an object from the checksums of its parts.
     pub fn combine(self, kind: &str, parts: &[&Part]) -> S3Result<Checksum> {
-        let of_part = |part: &&Part| match &part.checksum {
-            Some(checksum) if checksum.algorithm == self.name() => self.decode(&checksum.value),
+        let of_part = |part: &&Part| match part.checksum.as_ref().map(|it| (&it.algorithm, words(&it.value)))
+        {
+            Some((algorithm, (sent, _))) if algorithm == self.name() => self.decode(sent),
+            Some((_, (_, Some(default)))) if self == Algorithm::Crc64Nvme => self.decode(default),
             _ => Err(s3_error!(InvalidPart, "part {} has no {}", part.number, self.name())),
         };
         let sums = parts.iter().map(of_part).collect::<S3Result<Vec<_>>>()?;
@@ -170,6 +175,8 @@ pub struct Verifier {
     md5: Md5,
     expected_md5: Option<Vec<u8>>,
     hasher: Option<(Algorithm, Hasher)>,
+    /// Computes the second word of a part's checksum.
+    appended: Option<Hasher>,
     expected: Option<Vec<u8>>,
     has_trailer: bool,
 }
@@ -228,15 +235,31 @@ impl Verifier {
         self.hasher.get_or_insert_with(|| (Algorithm::Crc64Nvme, Hasher::new(Algorithm::Crc64Nvme)));
     }
 
+    /// Makes the verifier append S3's default checksum to the client's.
+    pub fn append_default(&mut self) {
+        self.appended = Some(Hasher::new(Algorithm::Crc64Nvme));
+    }
+
     pub fn update(&mut self, data: &[u8]) {
         self.md5.update(data);
+        if let Some(hasher) = &mut self.appended {
+            hasher.update(data);
+        }
         if let Some((_, hasher)) = &mut self.hasher {
             hasher.update(data);
         }
     }
 
     /// Verifies the body, and returns its ETag and checksum.
-    pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
+    pub fn finish(mut self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
+        let Some(appended) = self.appended.take() else { return self.verify(trailers) };
+        let (etag, sent) = self.verify(trailers)?;
+        let (algorithm, sent) = sent.map(|it| (it.algorithm, it.value)).unwrap_or_default();
+        let value = format!("{sent} {}", STANDARD.encode(appended.finish()));
+        Ok((etag, Some(Checksum { algorithm, value })))
+    }
+
+    fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<(String, Option<Checksum>)> {
         let md5 = self.md5.finalize();
         if let Some(expected) = self.expected_md5.filter(|expected| *expected != md5) {
             let error = s3_error!(BadDigest, "Content-MD5 is not that of the bytes that have arrived");
@@ -271,9 +294,22 @@ pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))
 }
 
+/// Splits the stored value of a part's checksum into the client's and the appended default.
+fn words(value: &str) -> (&str, Option<&str>) {
+    value.split_once(' ').map_or((value, None), |(sent, default)| (sent, Some(default)))
+}
+
+/// Returns the checksum that the client has sent or asked for with a part.
+pub fn without_default(part: &Part) -> Option<Checksum> {
+    let Checksum { algorithm, value } = part.checksum.as_ref().filter(|it| !it.algorithm.is_empty())?;
+    Some(Checksum { algorithm: algorithm.clone(), value: words(value).0.into() })
+}
+
 pub fn checksum_of_part(object: &Object, part: &ObjectPart) -> Option<Checksum> {
     let algorithm = object.attributes.checksum.as_ref()?.algorithm.clone();
-    Some(Checksum { algorithm, value: part.checksum.clone()? })
+    let (sent, default) = words(part.checksum.as_ref()?);
+    let value = default.filter(|_| algorithm == Algorithm::Crc64Nvme.name()).unwrap_or(sent).into();
+    Some(Checksum { algorithm, value })
 }
 
 pub fn kind_of(checksum: &Checksum) -> &'static str {

@@ -1,7 +1,7 @@
 //! Cross-origin resource sharing (CORS). A bucket's CORS rules only decide what a browser is told; they
 //! grant no access to the bucket.
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use s3s::dto::{CORSConfiguration, CORSRule};
 use s3s::{S3Result, s3_error};
 
@@ -10,9 +10,14 @@ use crate::text::{header, is_match, set_header};
 /// The maximum number of CORS rules, as in S3.
 const MAX_RULES: usize = 100;
 
-/// The `Vary` of every answer. Without it, a browser that has cached an object for an `<img>` would take that
-/// answer for a `fetch()`, and miss the CORS headers.
-pub const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
+/// Returns the `Vary` of the answer to a request. Every answer has one. Otherwise a browser that has cached
+/// an object for an `<img>` would take that answer for a `fetch()`, and miss the CORS headers.
+pub fn vary(request: &HeaderMap) -> HeaderValue {
+    HeaderValue::from_static(match request.contains_key(http::header::ORIGIN) {
+        true => "Origin, Access-Control-Request-Headers, Access-Control-Request-Method",
+        false => "Origin",
+    })
+}
 
 pub fn validate(rules: &CORSConfiguration) -> S3Result<()> {
     if !(1..=MAX_RULES).contains(&rules.cors_rules.len()) {

@@ -15,7 +15,7 @@ use s3s::{Body, S3Result, s3_error};
 
 use crate::access::{Circumstances, Gate};
 use crate::admission::Ticket;
-use crate::cors::{Question, VARY};
+use crate::cors::{Question, vary};
 use crate::encryption::Encryption;
 use crate::error::{custom, of_library};
 use crate::exchange::{Exchange, Report};
@@ -114,6 +114,7 @@ impl Service {
         let Inner { domains, memory, settings, requests, ids, .. } = &*self.0;
         let id = ids.hash_one(requests.fetch_add(1, Ordering::Relaxed));
         let (request, incoming) = request.into_parts();
+        let vary = vary(&request.headers);
         let (target, name) = match Target::parse(&request, domains) {
             Ok(target) => {
                 let name = operation(&request, &target);
@@ -135,7 +136,7 @@ impl Service {
             (None, Err(error)) => Err(error),
         };
         let mut response = result.unwrap_or_else(|error| exchange.refuse(error));
-        response.headers_mut().insert(http::header::VARY, HeaderValue::from_static(VARY));
+        response.headers_mut().insert(http::header::VARY, vary);
         intake.finish(&mut response);
         report.attach(response)
     }
@@ -228,7 +229,13 @@ impl Context<'_> {
         if matches!(self.exchange.served().operation, "HeadBucket" | "ListObjects" | "ListObjectsV2")
             && response.status() != StatusCode::NOT_FOUND
         {
-            response.headers_mut().insert("x-amz-bucket-region", HeaderValue::from_static(REGION));
+            let region = match response.status() {
+                StatusCode::OK | StatusCode::FORBIDDEN => self.service.gate.region(bucket).await,
+                _ => None,
+            };
+            response
+                .headers_mut()
+                .insert("x-amz-bucket-region", region.unwrap_or(HeaderValue::from_static(REGION)));
         }
         Ok(response)
     }

@@ -105,6 +105,21 @@ fn check_customer_keys(client: &mut Client, data: &[u8]) {
     }
 }
 
+fn check_completion_needs_key(client: &mut Client) {
+    let keyed = |method| with_key(request(method, "summed"), SERVER_SIDE, KEY);
+    let begin = keyed("POST").query("uploads", "").header("x-amz-checksum-algorithm", "CRC32");
+    let id = send(client, begin).element("UploadId").expect("an id");
+    let part = send(client, keyed("PUT").query("partNumber", "1").query("uploadId", &id).body(b"data"));
+    let list = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", part.etag());
+    let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+    // The second round repeats a completion that has succeeded.
+    for _ in 0..2 {
+        refused(client, request("POST", "summed").query("uploadId", &id).body(list.as_bytes()), 400, "SSE-C");
+        let done = send(client, keyed("POST").query("uploadId", &id).body(list.as_bytes()));
+        assert!(done.element("ChecksumCRC32").is_some());
+    }
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn check_console(cluster: &Cluster, data: &[u8]) {
     let raw = cluster.raw(0);
@@ -156,6 +171,7 @@ fn a_marked_text_is_in_no_file_of_a_member_or_a_backup() {
         check_customer_keys(second, data);
         check_console(cluster, data);
     }
+    check_completion_needs_key(second);
     let steps = format!(r#"[{{"op": "put", "key": "step", "data": "{}"}}]"#, STANDARD.encode(&data[..4_000]));
     send(third, request("POST", "").query("transaction", "").body(steps.as_bytes()));
 

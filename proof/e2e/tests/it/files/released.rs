@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use quorate_harness::s3::{Client, Request, Response, elements};
+use quorate_harness::s3::{Client, Failure, Request, Response, elements};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
@@ -181,6 +181,21 @@ fn await_status_of_mixed_releases(cluster: &Cluster) {
     wait_until!(is_right(), TIMEOUT, "{:?}", cluster.run(&[0], &["status"]));
 }
 
+/// Checks that level 5 refuses object lock, which a replica of release 0.3 would not enforce.
+fn assert_locks_are_refused(client: &mut Client) {
+    let lock = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+        </ObjectLockConfiguration>";
+    get(client, "/", &[]);
+    for request in [
+        Request::new("PUT", "/locked").header("x-amz-bucket-object-lock-enabled", "true"),
+        Request::new("PUT", &format!("/{VERSIONED}")).query("object-lock", "").body(lock),
+    ] {
+        let Err(Failure::Refused(answer)) = client.send(&request) else { panic!("it is not refused") };
+        assert!(answer.status == 501 && answer.text().contains("quorate upgrade"), "{answer:?}");
+    }
+    assert!(!get(client, "/", &[]).text().contains("locked"), "the bucket exists without its lock");
+}
+
 #[test]
 fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
     const WRITERS: usize = 2;
@@ -215,6 +230,7 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
         }
         let table = |store: &Store| store.cluster.retry(&[0, 1, 2], &["upgrade"], TIMEOUT);
         assert_eq!(levels(&table(&store)), ["5"; 3]);
+        assert_locks_are_refused(&mut store.cluster.s3(1));
         store.cluster.retry(&[0], &["upgrade", "resume"], TIMEOUT);
         wait_until!(levels(&table(&store)) == ["6"; 3], TIMEOUT, "{}", table(&store));
         let_work();

@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 use super::Call;
 use super::acl::owner;
 use super::tags::bucket_tags;
-use crate::access::{CORS, TAGS};
+use crate::access::{CORS, LOCATION, MFA_DELETE, TAGS};
 use crate::action::{Action, Resource};
 use crate::cors;
 use crate::error::{OrS3, from_files, invalid_argument};
@@ -27,6 +27,14 @@ fn is_name_for_new_bucket(name: &str) -> bool {
     let is_reserved = name.starts_with("sthree-")
         || ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"].iter().any(|end| name.ends_with(end));
     !(is_address || is_reserved || name.contains(".-") || name.contains("-."))
+}
+
+/// Returns true if a new bucket records this `LocationConstraint`. Clients sign for the location that they
+/// read back, so a name that cannot be in a signature stands for [`REGION`]. `EU` is S3's old name of a
+/// region.
+fn is_other_region(name: &str) -> bool {
+    let is_plain = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    name == "EU" || is_plain && (1..64).contains(&name.len()) && name != REGION
 }
 
 impl Call<'_> {
@@ -95,6 +103,9 @@ impl Call<'_> {
             return Err(from_files(Error::BucketExists));
         }
         rights.init_acls(acls, is_new).await?;
+        if is_new && is_other_region(&new.location) {
+            rights.set_document(Action::CreateBucket, LOCATION, Some(new.location.into())).await?;
+        }
         if locks {
             self.lock_new_bucket(name).await?;
         }
@@ -114,34 +125,37 @@ impl Call<'_> {
         Ok(Default::default())
     }
 
-    /// Returns an empty location, which stands for [`REGION`].
+    /// An empty location stands for [`REGION`].
     pub async fn get_bucket_location(
         &self,
         input: GetBucketLocationInput,
     ) -> S3Result<GetBucketLocationOutput> {
-        self.info(Action::GetBucketLocation, &input.bucket).await?;
-        Ok(Default::default())
+        let name = self.document(Action::GetBucketLocation, &input.bucket, LOCATION).await?;
+        let location_constraint = name.map(|name| String::from_utf8_lossy(&name).into_owned().into());
+        Ok(GetBucketLocationOutput { location_constraint })
     }
 
     pub async fn get_bucket_versioning(
         &self,
         input: GetBucketVersioningInput,
     ) -> S3Result<GetBucketVersioningOutput> {
-        let status = match self.info(Action::GetBucketVersioning, &input.bucket).await?.versioning {
+        let mut bucket = self.bucket(Action::GetBucketVersioning, &input.bucket).await?;
+        let mfa_delete = bucket.document(MFA_DELETE).await.or_s3()?;
+        let status = match bucket.info().await.or_s3()?.versioning {
             Versioning::Off => None,
             Versioning::Enabled => Some(BucketVersioningStatus::ENABLED),
             Versioning::Suspended => Some(BucketVersioningStatus::SUSPENDED),
         };
         Ok(GetBucketVersioningOutput {
             status: status.map(BucketVersioningStatus::from_static),
-            mfa_delete: None,
+            mfa_delete: mfa_delete.map(|_| MFADeleteStatus::from_static(MFADeleteStatus::DISABLED)),
         })
     }
 
     pub async fn put_bucket_versioning(&self, name: &str, given: VersioningConfiguration) -> S3Result {
         let mut bucket = self.bucket(Action::PutBucketVersioning, name).await?;
         let VersioningConfiguration { status, mfa_delete } = given;
-        if mfa_delete.is_some_and(|it| it.as_str() != MFADelete::DISABLED) {
+        if mfa_delete.as_ref().is_some_and(|it| it.as_str() != MFADelete::DISABLED) {
             return Err(s3_error!(NotImplemented, "MfaDelete is not supported"));
         }
         let versioning = match status.as_ref().map(BucketVersioningStatus::as_str) {
@@ -151,7 +165,12 @@ impl Call<'_> {
         };
         let result = bucket.execute(Command::SetVersioning(versioning)).await;
         self.gate.forget(name);
-        result.map(drop).or_s3()
+        result.or_s3()?;
+        if mfa_delete.is_some() {
+            let text = Some(MFADelete::DISABLED.into());
+            bucket.execute(Command::SetDocument { name: MFA_DELETE.into(), text }).await.or_s3()?;
+        }
+        Ok(())
     }
 
     pub async fn get_bucket_cors(&self, input: GetBucketCorsInput) -> S3Result<GetBucketCorsOutput> {

@@ -6,8 +6,8 @@
 
 use std::io::Write;
 
-use quorate_files::{Entry, List, MAX_PAGE, Summary, VersionId};
-use s3s::dto::{self, CommonPrefix, ETag, EncodingType};
+use quorate_files::{Entry, List, Listed, MAX_PAGE, VersionId};
+use s3s::dto::{self, ChecksumType, CommonPrefix, ETag, EncodingType};
 use s3s::dto::{ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectsInput, ListObjectsOutput};
 use s3s::dto::{ListObjectVersionsOutput, ListObjectsV2Input, ListObjectsV2Output};
 use s3s::xml::{SerResult, Serialize, SerializeContent, Serializer};
@@ -20,6 +20,7 @@ use super::multipart::{checksum_of_upload, initiator};
 use crate::action::{Action, Resource};
 use crate::attributes::STANDARD;
 use crate::attributes::storage_class;
+use crate::checksum::kind_of;
 use crate::error::{OrS3, invalid_argument};
 use crate::request::Target;
 use crate::text::{
@@ -70,13 +71,15 @@ impl Encoding {
         Some(folders.into_iter().map(|folder| CommonPrefix { prefix: self.key(folder) }).collect())
     }
 
-    fn objects(self, entries: Vec<(String, Summary)>, has_owner: bool) -> Option<Vec<dto::Object>> {
-        let object = |(key, summary): (String, Summary)| dto::Object {
+    fn objects(self, entries: Vec<(String, Listed)>, has_owner: bool) -> Option<Vec<dto::Object>> {
+        let object = |(key, Listed { entry: Entry { summary, .. }, storage_class, checksum })| dto::Object {
             key: self.key(key),
             size: Some(summary.size.cast_signed()),
             last_modified: Some(timestamp(summary.modified_ms)),
             e_tag: Some(ETag::Strong(summary.etag)),
-            storage_class: Some(dto::ObjectStorageClass::from_static(STANDARD)),
+            storage_class: Some(storage_class.unwrap_or_else(|| STANDARD.into()).into()),
+            checksum_type: checksum.as_ref().map(kind_of).map(ChecksumType::from_static),
+            checksum_algorithm: checksum.map(|it| vec![it.algorithm.into()]),
             owner: has_owner.then(owner),
             ..Default::default()
         };
@@ -90,14 +93,14 @@ impl Encoding {
 /// (`head`).
 struct VersionsPage {
     head: ListObjectVersionsOutput,
-    entries: Vec<(String, Entry)>,
+    entries: Vec<(String, Listed)>,
     folders: Option<Vec<CommonPrefix>>,
     encoding: Encoding,
 }
 
 impl VersionsPage {
-    fn write_entry<W: Write>(&self, xml: &mut Serializer<W>, key: &str, entry: &Entry) -> SerResult {
-        let Entry { summary, is_latest } = entry;
+    fn write_entry<W: Write>(&self, xml: &mut Serializer<W>, key: &str, listed: &Listed) -> SerResult {
+        let Listed { entry: Entry { summary, is_latest }, storage_class, checksum } = listed;
         let (key, version_id) = (self.encoding.key(key.into()), Some(version_text(summary.version())));
         let (is_latest, last_modified) = (Some(*is_latest), Some(timestamp(summary.modified_ms)));
         let owner = Some(owner());
@@ -113,7 +116,9 @@ impl VersionsPage {
             owner,
             size: Some(summary.size.cast_signed()),
             e_tag: Some(ETag::Strong(summary.etag.clone())),
-            storage_class: Some(dto::ObjectVersionStorageClass::from_static(STANDARD)),
+            storage_class: Some(storage_class.as_deref().unwrap_or(STANDARD).to_owned().into()),
+            checksum_type: checksum.as_ref().map(kind_of).map(ChecksumType::from_static),
+            checksum_algorithm: checksum.as_ref().map(|it| vec![it.algorithm.clone().into()]),
             ..Default::default()
         };
         xml.content("Version", &version)
@@ -138,7 +143,7 @@ impl Call<'_> {
             list(&input.prefix, &input.delimiter, &input.marker, page_size("max-keys", input.max_keys)?);
         let max_keys = input.max_keys.or(Some(MAX_PAGE.cast_signed()));
         let prefix = list.prefix.clone();
-        let page = bucket.objects(list).await.or_s3()?;
+        let page = bucket.listed_objects(list).await.or_s3()?;
         // Without a delimiter, clients continue after the page's last key.
         let has_marker = input.delimiter.as_ref().is_some_and(|it| !it.is_empty()) || page.entries.is_empty();
         Ok(ListObjectsOutput {
@@ -167,7 +172,7 @@ impl Call<'_> {
             (list.revision, list.after) = parse_token(token)?;
         }
         let max_keys = input.max_keys.or(Some(MAX_PAGE.cast_signed()));
-        let page = bucket.objects(list).await.or_s3()?;
+        let page = bucket.listed_objects(list).await.or_s3()?;
         Ok(ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: encoding.always(input.prefix),
@@ -204,7 +209,7 @@ impl Call<'_> {
             return Err(invalid_argument("version-id-marker", id, "version-id-marker needs key-marker"));
         }
         let max_keys = most.or(Some(MAX_PAGE.cast_signed()));
-        let page = bucket.versions(list).await.or_s3()?;
+        let page = bucket.listed_versions(list).await.or_s3()?;
         let head = ListObjectVersionsOutput {
             name: Some(target.bucket.clone()),
             prefix: encoding.always(prefix),

@@ -21,8 +21,8 @@ use super::read::set_version_headers;
 use super::write::{Destination, Sink, Verified};
 use crate::action::{Action, Resource};
 use crate::attributes::storage_class;
-use crate::checksum::{Algorithm, Verifier, checksum_fields, fill, set_checksum_headers};
-use crate::encryption::{self, Wanted};
+use crate::checksum::{Algorithm, Verifier, checksum_fields, fill, set_checksum_headers, without_default};
+use crate::encryption::{self, Wanted, is_by_customer};
 use crate::error::{OrS3, from_files, invalid_argument};
 use crate::request::Target;
 use crate::text::{http_date, id_text, parse_id, timestamp};
@@ -49,6 +49,12 @@ pub fn checksum_of_upload(attributes: &Attributes) -> (Option<ChecksumAlgorithm>
     attributes.checksum.clone().map(|it| (it.algorithm.into(), it.value.into())).unzip()
 }
 
+/// Returns true if an upload gets S3's default checksum. One that began below cluster level 6 does not, since
+/// a member of release 0.3 may complete it.
+fn gets_default_checksum(upload: &Attributes) -> bool {
+    upload.checksum.is_none() && upload.system(PARTS).is_some() && !is_by_customer(upload)
+}
+
 /// Identifies a part by its upload and its part number.
 pub struct PartOf {
     key: String,
@@ -69,6 +75,8 @@ impl PartOf {
     pub fn sink(&self, upload: &Destination, size: u64, mut verifier: Verifier) -> S3Result<Sink> {
         if let Some(checksum) = &upload.attributes.checksum {
             verifier.compute(Algorithm::parse(&checksum.algorithm)?)?;
+        } else if gets_default_checksum(&upload.attributes) {
+            verifier.append_default();
         }
         upload.sink(self.number, Some(size), verifier)
     }
@@ -78,7 +86,8 @@ impl PartOf {
         let part = Part { number: self.number, modified_ms: 0, etag, checksum, blob };
         let command =
             Command::PutPart { key: self.key, upload: upload_id(&self.upload_id)?, part: part.clone() };
-        bucket.execute(command).await.map(|_| part).or_s3()
+        bucket.execute(command).await.or_s3()?;
+        Ok(Part { checksum: without_default(&part), ..part })
     }
 }
 

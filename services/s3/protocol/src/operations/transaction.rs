@@ -335,6 +335,11 @@ impl Call<'_> {
         let body = body.store_all_limited(MAX_DOCUMENT_BYTES).await.map_err(from_body)?;
         let steps = parse(&body, self.gate.inline_bytes())?;
         check_unique_names(&body).map_err(|error| s3_error!(InvalidArgument, "{error}"))?;
+        if let Some(name) = self.headers.keys().find(|name| name.as_str().starts_with(ENCRYPTION_PREFIX))
+            && !steps.iter().any(|step| matches!(step.kind, Kind::Put(..) | Kind::Copy(..)))
+        {
+            return Err(s3_error!(InvalidRequest, "{name} needs a put or a copy: a rename does not encrypt"));
+        }
         let results = execute(&Scope { call: self, rights, name: &target.bucket }, &steps).await?;
         let mut response = S3Response::new(Body::from(Value::from(results).to_string()));
         set_header(&mut response.headers, "content-type", "application/json");

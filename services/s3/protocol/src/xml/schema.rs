@@ -228,6 +228,7 @@ impl Document for dto::ServerSideEncryptionConfiguration {
 #[derive(Debug, Default)]
 pub struct NewBucket {
     pub is_directory_bucket: bool,
+    pub location: String,
     pub tags: Vec<dto::Tag>,
 }
 
@@ -253,8 +254,7 @@ impl<'a> Deserialize<'a> for NewBucket {
                     b"Tags" => reader.list_content("Tag").map(|tags| new.tags = tags),
                     b"Location" => reader.content::<dto::LocationInfo>().map(drop),
                     b"Bucket" => reader.content::<dto::BucketInfo>().map(drop),
-                    // The requested region is ignored: any region means this cluster.
-                    _ => reader.content::<String>().map(drop),
+                    _ => reader.content().map(|location| new.location = location),
                 }
             })
         })?;

@@ -7,9 +7,11 @@ use quorate_s3_encryption::part_size;
 use s3s::dto::{self, ChecksumType, CompleteMultipartUploadInput, CompletedPart, ETag};
 use s3s::{Body, S3Response, S3Result, s3_error};
 
-use super::{part_number, upload_id};
-use crate::checksum::{Algorithm, checksum_fields, etag_of_parts, fill, is_contradicted, kind_of};
+use super::{gets_default_checksum, part_number, upload_id};
+use crate::checksum::{Algorithm, FULL_OBJECT, checksum_fields, etag_of_parts, fill};
+use crate::checksum::{is_contradicted, kind_of, without_default};
 use crate::conditions::of_write_headers;
+use crate::encryption::{OF_OBJECT, is_by_customer};
 use crate::error::{Detailed, OrS3, from_files};
 use crate::operations::Call;
 use crate::operations::answer::{answer, with_header};
@@ -46,38 +48,42 @@ impl Call<'_> {
         target: &Target,
         named: Option<dto::CompletedMultipartUpload>,
     ) -> S3Result<S3Response<Body>> {
-        let mut input = self.completion_input(target)?;
+        let input = self.completion_input(target)?;
         let key = &target.key;
         let condition = of_write_headers(&self.headers)?;
         let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let mut bucket = rights.open_upload(key).await?;
         let check = |attributes: &Attributes| {
             rights.check_upload(key, attributes, Some(&condition), None)?;
-            self.check_upload_key(attributes)
+            // Only those who have the customer's key may learn a checksum.
+            let has_key = self.check_upload_key(attributes)?.is_some();
+            if is_by_customer(attributes) && attributes.checksum.is_some() && !has_key {
+                return Err(s3_error!(InvalidRequest, "an upload with a checksum needs its key (SSE-C)"));
+            }
+            Ok(())
         };
         let id = upload_id(&input.upload_id)?;
-        let mut named = named.and_then(|it| it.parts).unwrap_or_default();
+        let named = named.and_then(|it| it.parts).unwrap_or_default();
         let parts = numbers_and_etags(&named)?;
         // A malformed ETag matches no part, and `choose` reports it.
         let etag = etag_of_parts(&parts).unwrap_or_default();
         let (attributes, size, version) = match all_parts(&mut bucket, key, id).await {
-            Ok((mut upload, uploaded)) => {
+            Ok((upload, uploaded)) => {
                 check(&upload.attributes)?;
-                let chosen = choose(&uploaded, &mut named)?;
-                let checksum = check_whole(&upload, &chosen, &mut input)?;
-                upload.attributes.checksum.clone_from(&checksum);
+                let (attributes, size) = assemble(upload, uploaded, named, input).await?;
+                // The request itself may have added a checksum.
+                check(&attributes)?;
                 let completion = Completion {
                     key: key.clone(),
                     upload: id,
                     parts,
                     etag: etag.clone(),
-                    checksum,
+                    checksum: attributes.checksum.clone(),
                     condition,
                 };
                 let outcome = bucket.execute(Command::Complete(completion)).await.or_s3()?;
                 let Outcome::Changed(changes) = outcome else { return Err(from_files(Error::Damaged)) };
-                let size = chosen.iter().map(|part| part.blob.size).sum();
-                (upload.attributes, size, changes.first().and_then(|changed| changed.version))
+                (attributes, size, changes.first().and_then(|changed| changed.version))
             }
             // The client may be retrying a completion whose answer was lost.
             Err(Error::NoSuchUpload) => {
@@ -91,7 +97,7 @@ impl Call<'_> {
         let mut response = self.describe_completion(target, etag, attributes.checksum.as_ref())?;
         response.headers.extend(self.headers_of_new(&target.bucket, key, size, &attributes).await);
         // Unlike S3's other writes, a completion does not confirm a customer's key.
-        for name in crate::encryption::OF_OBJECT {
+        for name in OF_OBJECT {
             response.headers.remove(name);
         }
         Ok(with_header(response, "x-amz-version-id", version.map(version_text)))
@@ -158,13 +164,29 @@ fn numbers_and_etags(named: &[CompletedPart]) -> S3Result<Vec<(u32, String)>> {
     Ok(parts)
 }
 
+/// Returns the attributes and the size of the completed object. It takes long to combine the CRCs of
+/// thousands of parts, so another thread does the work.
+async fn assemble(
+    upload: Upload,
+    uploaded: Vec<Part>,
+    mut named: Vec<CompletedPart>,
+    mut input: CompleteMultipartUploadInput,
+) -> S3Result<(Attributes, u64)> {
+    let work = tokio::task::spawn_blocking(move || {
+        let chosen = choose(&uploaded, &mut named)?;
+        let checksum = check_whole(&upload, &chosen, &mut input)?;
+        Ok((Attributes { checksum, ..upload.attributes }, chosen.iter().map(|part| part.blob.size).sum()))
+    });
+    work.await.map_err(|_| s3_error!(InternalError, "the parts could not be checked"))?
+}
+
 /// Returns the uploaded parts that a completion request names.
 fn choose<'a>(uploaded: &'a [Part], named: &mut [CompletedPart]) -> S3Result<Vec<&'a Part>> {
     let find = |named: &mut CompletedPart| {
         let (number, etag) = number_and_etag(named)?;
         let part = uploaded.binary_search_by_key(&number, |part| part.number).ok().map(|at| &uploaded[at]);
         part.filter(|part| {
-            part.etag == etag && !is_contradicted(part.checksum.as_ref(), checksum_fields!(named))
+            part.etag == etag && !is_contradicted(without_default(part).as_ref(), checksum_fields!(named))
         })
         .ok_or_else(|| {
             s3_error!(InvalidPart, "part {number} was not uploaded, or has another ETag or checksum")
@@ -209,6 +231,9 @@ fn check_whole(
         }
         (Some(begun), _) => Some(Algorithm::parse(&begun.algorithm)?.combine(&begun.value, parts)?),
         (None, Some((algorithm, _))) => Some(algorithm.combine(algorithm.kind(said_kind)?, parts)?),
+        (None, None) if gets_default_checksum(&upload.attributes) => {
+            Algorithm::Crc64Nvme.combine(FULL_OBJECT, parts).ok()
+        }
         (None, None) => None,
     };
     if is_contradicted(checksum.as_ref(), checksum_fields!(input)) {
