@@ -20,9 +20,10 @@
 //! | one for each connection to or from a peer | a socket | [`peers`] |
 //! | clients (tokio) | listeners, the tasks of requests, most background tasks | [`ports`] |
 //! | files (tokio) | the repair of blocks, and the threads that do blocking I/O on the blocks' disk | [`volumes`] |
-//! | consensus, one for each group | the core's ticks; under load, this thread also runs the core | [`replica::consensus`] |
-//! | apply, one for each group | large batches for the state machine | [`replica::apply`] |
-//! | checkpoint, one for each group | the writing of the state file | [`replica::checkpoint`] |
+//! | clock | the ticks of the first group | [`replica::clock`] |
+//! | consensus, one of the [`pools`] | the ticks of other groups; under load, it also runs cores | [`replica::consensus`] |
+//! | apply, a pool | large batches for the state machines | [`replica::apply`] |
+//! | checkpoint, a pool | the writing of state files | [`replica::checkpoint`] |
 //!
 //! A thread that cannot continue calls [`StopSignal::fail`](stop_signal::StopSignal::fail): the member stops
 //! and acknowledges nothing more.

@@ -5,7 +5,6 @@
 //! [`Groups`](groups::Groups). Nothing here depends on a particular consensus protocol: messages pass as
 //! bytes.
 
-pub mod combiner;
 pub mod descriptors;
 pub mod disk_limits;
 pub mod groups;
@@ -14,10 +13,9 @@ pub mod identity;
 pub mod level;
 pub mod log;
 pub mod log_input;
-pub mod mailbox;
 pub mod metrics;
-pub mod parked;
 pub mod peers;
+pub mod pools;
 pub mod process;
 pub mod readiness;
 pub mod removal;
@@ -37,6 +35,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
+pub use quorate_pool::{combiner, mailbox};
 
 use descriptors::Descriptors;
 use disk_limits::DiskLimits;
@@ -49,11 +48,11 @@ use log_input::LogInput;
 use mailbox::Sender;
 use metrics::Metrics;
 use peers::registry::Peers;
+use pools::Pools;
 use readiness::Readiness;
 use removal::Removal;
 use shutdown::Shutdown;
 use stop_signal::StopSignal;
-use threads::ThreadBudget;
 use workers::{Worker, Workers};
 
 pub type Task<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -66,6 +65,7 @@ const CREATION_MARGIN: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Descriptors,
+    /// Reported only by members of earlier builds, whose replicas have threads of their own.
     Threads,
 }
 
@@ -115,11 +115,13 @@ pub struct NodeContext {
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,
     pub disk_limits: Arc<DiskLimits>,
-    pub threads: ThreadBudget,
+    pub pools: Pools,
     /// The memory budgets for the requests of all ports.
     pub memory: Memory,
     /// The number of replicas that cannot start because of a [`Shortage`].
     pub waiting_replicas: AtomicUsize,
+    /// The number of replicas, other than caches, whose large states are still being read after a start.
+    pub unread_replicas: AtomicUsize,
     /// When the member started. [`NodeContext::now_ms`] counts from this instant.
     pub started: Instant,
 }
@@ -148,10 +150,8 @@ impl NodeContext {
     /// Returns the resource that is lacking for a new group, if any. Replicas that are already waiting to
     /// start get free descriptors first.
     pub fn shortage_for_new_group(&self) -> Option<Shortage> {
-        if !self.descriptors.has_room(CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed)) {
-            return Some(Shortage::Descriptors);
-        }
-        self.threads.is_near_limit().then_some(Shortage::Threads)
+        let replicas = CREATION_MARGIN + self.waiting_replicas.load(Ordering::Relaxed);
+        (!self.descriptors.has_room(replicas)).then_some(Shortage::Descriptors)
     }
 
     /// Returns how long a request may take: the configured time (by default five seconds, as in etcd) plus

@@ -1,4 +1,4 @@
-//! The threads and files of a replica, whatever the kind of its group. The logic that they run is in
+//! The tasks and files of a replica, whatever the kind of its group. The logic that they run is in
 //! `quorate-group`.
 //!
 //! ```text
@@ -7,7 +7,7 @@
 //!  clock, durable ───┘      ▲          ├─▶ to a peer               │
 //!                           └──────────┼───────────────────────────┘
 //!                                      └─▶ machine ──▶ the kind's host ──▶ clients
-//!                                             └─▶ checkpoint thread ──▶ state file
+//!                                             └─▶ checkpoint task ──▶ state file
 //! ```
 //!
 //! The orderer and the machine belong to no thread: each is run by the thread that has an input for it (see
@@ -17,6 +17,7 @@
 pub mod apply;
 pub mod census;
 pub mod checkpoint;
+pub mod clock;
 pub mod cluster_view;
 pub mod conditions;
 pub mod consensus;
@@ -49,8 +50,8 @@ use tokio::sync::Notify;
 
 use crate::node::NodeContext;
 use crate::node::groups::GroupId;
-use crate::node::parked::Parked;
 use crate::node::peers::registry::PeerAddresses;
+use crate::node::pools::Task;
 use crate::node::shutdown::Shutdown;
 use cluster_view::ClusterView;
 pub use error::RequestError;
@@ -117,7 +118,9 @@ pub struct Replica {
     pub files_lock: Mutex<()>,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
-    pub checkpointer: Parked,
+    pub checkpointer: Task,
+    /// Generates ticks, unless this is the first group: see [`clock`].
+    ticker: Task,
 }
 
 impl Replica {
@@ -151,7 +154,8 @@ impl Replica {
             files_lock: Mutex::new(()),
             unsaved: Unsaved::default(),
             unsaved_log: UnsavedLog::default(),
-            checkpointer: Parked::default(),
+            checkpointer: node.pools.checkpoint.task(),
+            ticker: node.pools.consensus.task(),
         }
     }
 
@@ -221,6 +225,6 @@ impl Replica {
     fn set_applied(&self, index: u64) {
         self.applied.store(index, Ordering::SeqCst);
         self.changed.notify_waiters();
-        self.checkpointer.wake();
+        self.checkpointer.wake_soon();
     }
 }

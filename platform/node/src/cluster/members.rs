@@ -130,10 +130,13 @@ impl Cluster {
 
 /// Promotes members that rejoined after losing their disk, whenever this member leads. Never returns.
 pub async fn run_promotions(cluster: Arc<Cluster>) {
-    let mut interval = tokio::time::interval(PROMOTION_INTERVAL);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut changes = cluster.first.view.changed.subscribe();
     loop {
-        interval.tick().await;
+        while !cluster.first.view.table().iter().any(|member| member.is_learner) {
+            // This cannot fail, because `cluster` holds the sender.
+            _ = changes.changed().await;
+        }
+        tokio::time::sleep(PROMOTION_INTERVAL).await;
         if cluster.first.leadership.is_leader() {
             cluster.promote_returning().await;
         }

@@ -1,7 +1,7 @@
 //! Checks whether the members chosen for a new group have the resources to start a replica of it.
 //!
 //! The check runs before the group's creation is proposed, so that the client learns the reason for a
-//! refusal. The check reserves nothing. If file descriptors or threads have run out by the time the replica
+//! refusal. The check reserves nothing. If file descriptors have run out by the time the replica
 //! starts, the replica waits until they are available. A member does not block the creation if it fails to
 //! answer, or if its release is too old to understand the request.
 
@@ -38,7 +38,7 @@ impl Cluster {
     /// Checks that each of `members` can start another replica.
     ///
     /// # Errors
-    /// Fails if one of these members lacks the file descriptors or threads for another replica. The error
+    /// Fails if one of these members lacks the file descriptors for another replica. The error
     /// names the first such member, and is logged.
     pub async fn check_room(&self, members: &[u64]) -> Result<(), NoRoom> {
         let answers = join_all(members.iter().map(|&member| async move {
@@ -70,7 +70,7 @@ impl Cluster {
         let shortage = self.node.shortage_for_new_group();
         PeerResponse::Room {
             lacks_descriptors: shortage == Some(Shortage::Descriptors),
-            lacks_threads: shortage == Some(Shortage::Threads),
+            lacks_threads: false,
         }
     }
 }

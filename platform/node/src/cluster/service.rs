@@ -69,7 +69,7 @@ pub trait Service: Any + Send + Sync {
     fn before_replica_stops(&self, _group: GroupId) {}
 
     /// Called after the replicas have changed. `is_waiting` returns true for a group whose replica cannot
-    /// start yet for lack of file descriptors or threads.
+    /// start yet, because it lacks a file descriptor or its state is being read.
     fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
 
     /// Returns the number of sockets that the service has open for individual groups.
@@ -127,13 +127,13 @@ pub struct Hosted {
     /// The kind's own object for this replica, which [`Cluster::host`] returns.
     pub host: Arc<dyn Any + Send + Sync>,
     pub machine: Arc<dyn AnyMachine>,
-    /// The kind's threads, each with its name.
-    pub threads: Vec<(&'static str, Job)>,
+    /// The kind's tasks in the member's [pools](crate::pools). They are stopped with the replica.
+    pub tasks: Vec<quorate_pool::Task>,
     /// The kind's background tasks, which are aborted when the replica stops.
     pub workers: Vec<Worker>,
     /// Called once the replica runs, to make it visible to clients.
     pub on_start: Job,
-    /// Tells the kind's threads to stop.
+    /// Called when the replica stops.
     pub on_stop: Box<dyn Fn() + Send>,
 }
 
@@ -142,7 +142,7 @@ impl Hosted {
         Hosted {
             host: Arc::clone(host) as _,
             machine: apply::start(host),
-            threads: Vec::new(),
+            tasks: Vec::new(),
             workers: Vec::new(),
             on_start: Box::new(|| {}),
             on_stop: Box::new(|| {}),

@@ -19,7 +19,7 @@ use quorate_wire::{PeerRequest, PeerResponse, Roster};
 /// The interface through which the log thread and the connections to peers call a group.
 pub trait GroupHandle: Send + Sync {
     /// Reports that all writes up to `seq` are durable. If `more_to_write` is true, the log thread is busy,
-    /// so the group should process the report on its own thread, not on the calling log thread.
+    /// so the group should process the report in its own task, not on the calling log thread.
     fn durable(&self, seq: Seq, more_to_write: bool);
 
     /// Asks the group to send its remaining log entries to the log thread, in a

@@ -1,31 +1,18 @@
-//! Budgets threads, so that replicas cannot use up the threads that peer connections and disk I/O need.
-//!
-//! The system has several limits on threads, and some are shared with other processes. So the budget is based
-//! on the lowest limit that can be read, and a few threads are actually started to check that there is room.
-//! The limits are read at every measurement, so raising one needs no restart.
+//! The system's limits on threads, their priorities, and ways to start them that survive a shortage.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, io};
 
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 use super::process;
 
-/// The maximum number of threads of one replica.
-const PER_REPLICA: usize = 4;
-
-/// The number of threads reserved for the log, peers, snapshots and the runtimes. On top of this, the budget
-/// reserves one thread per processor, and the threads that wait for the disk.
-const RESERVED: usize = 64;
-
 /// The maximum number of threads that wait for the block storage's disk.
 const MAX_FOR_DISK: usize = 64;
 
-/// The maximum number of threads that one measurement of the system's thread limits grants to replicas. A
-/// measurement also keeps this many threads free as a margin.
-const BATCH: usize = 4 * PER_REPLICA;
+/// The number of calls that [`map_concurrently`] makes at a time.
+const CONCURRENT_CALLS: usize = 8;
 
 /// Memory mappings per thread: a stack and a signal stack, each with a guard page.
 const MAPPINGS_PER_THREAD: usize = 4;
@@ -35,78 +22,10 @@ const OTHER_MAPPINGS: usize = 4096;
 /// of a processor that it shares with one normal thread.
 const NICENESS: i32 = 10;
 
-#[derive(Debug)]
-pub struct ThreadBudget {
-    /// The number of members that run in this process.
-    nodes: usize,
-    of_replicas: AtomicUsize,
-    /// The number of threads that further replicas may take, as last measured.
-    spare: AtomicUsize,
-    is_near_limit: AtomicBool,
-}
-
-impl ThreadBudget {
-    /// Creates the budget of one member, in a process that runs `nodes` members. It grants no threads before
-    /// it is [measured](Self::measure).
-    pub fn new(nodes: usize) -> Self {
-        ThreadBudget {
-            nodes: nodes.max(1),
-            of_replicas: 0.into(),
-            spare: 0.into(),
-            is_near_limit: false.into(),
-        }
-    }
-
-    /// Returns the number of threads that all replicas together may have.
-    pub fn limit(&self) -> usize {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let limit = system_limit() / self.nodes;
-        limit.saturating_sub(RESERVED + cores + disk_share(limit))
-    }
-
-    pub fn used(&self) -> usize {
-        self.of_replicas.load(Ordering::Relaxed)
-    }
-
-    /// Measures how many more threads are available for replicas. This takes a millisecond or two.
-    pub fn measure(&self) {
-        let allowed = self.limit().saturating_sub(self.used()).min(BATCH);
-        let spare = if allowed == 0 { 0 } else { probe(allowed + BATCH).saturating_sub(BATCH) };
-        self.spare.store(spare, Ordering::Relaxed);
-        self.is_near_limit.store(spare < BATCH, Ordering::Relaxed);
-    }
-
-    /// Returns true if, at the last measurement of the system's thread limits, the spare threads were enough
-    /// for only a few more replicas. New groups are then refused, so that these threads remain for the groups
-    /// that are already being created.
-    pub fn is_near_limit(&self) -> bool {
-        self.is_near_limit.load(Ordering::Relaxed)
-    }
-
-    pub fn has_room_for_replica(&self) -> bool {
-        self.spare.load(Ordering::Relaxed) >= PER_REPLICA
-    }
-
-    /// Records that a replica has taken this many threads. This method, [`give_back`](Self::give_back) and
-    /// [`measure`](Self::measure) are all called by one thread: the one that starts and stops replicas.
-    pub fn take(&self, threads: usize) {
-        self.of_replicas.fetch_add(threads, Ordering::Relaxed);
-        self.spare.store(self.spare.load(Ordering::Relaxed).saturating_sub(threads), Ordering::Relaxed);
-    }
-
-    pub fn give_back(&self, threads: usize) {
-        self.of_replicas.fetch_sub(threads, Ordering::Relaxed);
-    }
-}
-
 /// Returns how many threads of a member may wait for the block storage's disk, if the process runs
 /// `nodes` members.
 pub fn for_disk(nodes: usize) -> usize {
-    disk_share(system_limit() / nodes.max(1))
-}
-
-fn disk_share(limit: usize) -> usize {
-    (limit / 8).clamp(4, MAX_FOR_DISK)
+    (system_limit() / nodes.max(1) / 8).clamp(4, MAX_FOR_DISK)
 }
 
 /// Starts a detached thread. Unlike the standard library's function, this does not panic if the system is out
@@ -136,14 +55,21 @@ pub fn lower_priority_by(niceness: i32) {
     }
 }
 
-/// Starts up to `wanted` threads at the same time, and returns how many could be started.
-fn probe(wanted: usize) -> usize {
-    let gate = RwLock::new(());
+/// Calls `work`, which waits for the disk, for several items at a time. Returns the results in any order.
+pub fn map_concurrently<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let remaining = Mutex::new(items.iter());
+    let results = Mutex::new(Vec::with_capacity(items.len()));
+    let run = || {
+        std::iter::from_fn(|| remaining.lock().next()).map(&work).for_each(|it| results.lock().push(it));
+    };
     std::thread::scope(|scope| {
-        let _closed = gate.write();
-        let start = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read())).ok();
-        (0..wanted).map_while(start).count()
-    })
+        for _ in 1..items.len().min(CONCURRENT_CALLS) {
+            // If a thread cannot start, the others do its share.
+            _ = std::thread::Builder::new().spawn_scoped(scope, run);
+        }
+        run();
+    });
+    results.into_inner()
 }
 
 fn number(path: impl AsRef<Path>) -> Option<usize> {

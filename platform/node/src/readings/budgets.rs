@@ -9,13 +9,13 @@ use crate::node::NodeContext;
 use crate::node::metrics::family::{Family, Value, one};
 
 pub fn families(node: &NodeContext) -> Vec<Family> {
-    let (descriptors, threads) = (&node.descriptors, &node.threads);
+    let descriptors = &node.descriptors;
     let mut budgets = vec![
         ("body_bytes", node.memory.bodies.usage()),
         ("block_bytes", node.memory.blocks.usage()),
         ("monitor_connections", descriptors.monitors.usage()),
         ("replica_descriptors", descriptors.of_groups()),
-        ("replica_threads", Usage { used: threads.used(), limit: threads.limit(), ..Usage::default() }),
+        ("replica_threads", node.pools.usage()),
     ];
     budgets.extend(descriptors.of_services());
     let family = |kind, name, help, read: fn(&Usage) -> u64| {
@@ -36,7 +36,7 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         one(
             Gauge,
             "quorate_replicas_waiting",
-            "Replicas that lack a descriptor or threads to start",
+            "Replicas that wait for a descriptor, or for their state to be read",
             waiting,
         ),
     ]

@@ -1,7 +1,7 @@
 //! Runs a replica's [`Machine`], and carries out its outputs.
 //!
 //! A small batch of committed entries is applied by the thread that submits it, and a large one by the apply
-//! thread (see [`combiner`](crate::node::combiner)). Either way, the entries are decoded without a lock. They
+//! pool (see [`combiner`](crate::node::combiner)). Either way, the entries are decoded without a lock. They
 //! are then applied under the state's write lock, a few at a time, so that readers are not stalled. The
 //! machine handles all its other inputs under the read lock. The outputs are carried out without a lock.
 
@@ -30,7 +30,7 @@ use crate::node::log_input::LogInput;
 const SLICE: usize = 128;
 
 /// The thread that runs the orderer applies a batch of up to this many committed entries itself. It leaves a
-/// larger batch to the apply thread.
+/// larger batch to the apply pool.
 const MAX_APPLIED_INLINE: usize = 64;
 
 type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
@@ -118,7 +118,8 @@ impl<H: KindHost> SharedMachine<H> {
 pub fn start<H: KindHost>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
     let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
     applier.step(Input::Restored);
-    let running = Arc::new(Running { host: Arc::clone(host), applier: Combiner::new(applier) });
+    let applier = Combiner::new(applier, &host.replica().node.pools.apply);
+    let running = Arc::new(Running { host: Arc::clone(host), applier });
     assert!(host.machine().applier.set(Arc::downgrade(&running)).is_ok(), "a machine is started once");
     running
 }
@@ -133,19 +134,26 @@ fn fail_lost_proposals<H: KindHost>(host: &Arc<H>, leader: NodeId) {
 
 struct Running<H: KindHost> {
     host: Arc<H>,
-    applier: Combiner<Applier<H>>,
+    applier: Arc<Combiner<Applier<H>>>,
 }
 
 impl<H: KindHost> AnyMachine for Running<H> {
     fn submit(&self, input: ApplyInput) {
-        match matches!(&input, ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE) {
-            true => self.applier.defer(Queued::Any(input)),
-            false => self.applier.submit(Queued::Any(input)),
+        match &input {
+            ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE => {
+                self.applier.defer(Queued::Any(input))
+            }
+            // The caller waits for these, so they must not depend on a free worker.
+            ApplyInput::Install(..) | ApplyInput::Checkpoint(_) => {
+                self.applier.enqueue([Queued::Any(input)]);
+                self.applier.flush();
+            }
+            _ => self.applier.submit(Queued::Any(input)),
         }
     }
 
-    fn run(&self) {
-        while self.applier.run_until(None) {}
+    fn join(&self) {
+        self.applier.join();
     }
 
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>)) {
@@ -252,7 +260,7 @@ impl<H: KindHost> Applier<H> {
         let state = self.host.state().read();
         let mut machine = self.host.machine().lock();
         machine.step(&state, input, self.now(), &mut self.outputs);
-        self.host.replica().machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+        self.host.replica().set_machine_needs_ticks(machine.is_active(&state));
         drop((machine, state));
         self.carry_out();
     }
@@ -270,7 +278,7 @@ impl<H: KindHost> Applier<H> {
             let mut state = self.host.state().write();
             let mut machine = self.host.machine().lock();
             machine.apply(&mut state, slice.drain(..), self.now(), &mut self.outputs);
-            replica.machine_needs_ticks.store(machine.is_active(&state), Ordering::Relaxed);
+            replica.set_machine_needs_ticks(machine.is_active(&state));
             drop(machine);
             let of_kind = self.outputs.iter().find_map(|output| {
                 if let Output::Kind(outputs) = output { Some(&outputs[..]) } else { None }

@@ -1,4 +1,4 @@
-//! The checkpoint thread: writes applied changes to the checkpoint file, and removes compacted revisions step
+//! The checkpoint task: writes applied changes to the checkpoint file, and removes compacted revisions step
 //! by step.
 //!
 //! A checkpoint is written when enough changes have accumulated, enough time has passed, or a compaction is
@@ -7,7 +7,6 @@
 //! be discarded.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_kv::{Size, State, Storage};
@@ -34,7 +33,11 @@ impl Schedule {
         Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(5), follows_compactions: true };
 }
 
+/// The interval between checks while the state changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The interval between checks of a state that no longer changes, but is not saved yet.
+const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A compaction visits at most this many keys, and removes at most this many records, each time it holds the
 /// state's lock.
@@ -61,37 +64,66 @@ impl Progress {
     }
 }
 
-/// Runs until the replica stops.
-pub fn run(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
-    let (mut saved, mut last) = (machine.read(Progress::of), Instant::now());
-    let schedule = machine.checkpoints();
-    let has_ended = || replica.is_stopping() || replica.node.stop_signal.has_failed();
-    // A compaction may have been left unfinished before the restart.
-    let mut has_more = true;
-    while !has_ended() {
-        let is_saved = || replica.applied.load(Ordering::SeqCst) == saved.applied;
-        replica.checkpointer.wait_while(|| is_saved() && !has_more && !has_ended());
-        std::thread::sleep(CHECK_INTERVAL);
+/// Starts the replica's checkpoint task.
+pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
+    let saved = machine.read(Progress::of);
+    let mut checkpointer = Checkpointer {
+        replica: Arc::clone(replica),
+        machine: Arc::clone(machine),
+        saved,
+        saved_at: Instant::now(),
+        seen: saved,
+        is_polling: false,
+    };
+    replica.checkpointer.start(move || checkpointer.turn().map(|delay| Instant::now() + delay));
+}
+
+struct Checkpointer {
+    replica: Arc<Replica>,
+    machine: Arc<dyn AnyMachine>,
+    saved: Progress,
+    saved_at: Instant,
+    /// The progress at the last check.
+    seen: Progress,
+    /// False while the next applied entry would wake the task.
+    is_polling: bool,
+}
+
+impl Checkpointer {
+    /// Returns the delay until the next turn, or `None` if everything is saved.
+    fn turn(&mut self) -> Option<Duration> {
+        let Checkpointer { replica, machine, .. } = self;
+        if replica.is_stopping() || replica.node.stop_signal.has_failed() {
+            return None;
+        }
+        // More entries usually follow the one that has woken the task.
+        if !std::mem::replace(&mut self.is_polling, true) {
+            return Some(CHECK_INTERVAL);
+        }
+        let schedule = machine.checkpoints();
         let is_compacting = machine.read(|store| store.meta().finished_compaction < store.compact_revision());
-        has_more = is_compacting && continue_compaction(replica, machine);
+        let has_more = is_compacting && continue_compaction(replica, machine);
         let (progress, bytes) = machine.read(|store| (Progress::of(store), store.storage().pending_bytes()));
-        let has_compacted = progress.compacted != saved.compacted;
+        let has_changed = std::mem::replace(&mut self.seen, progress) != progress;
+        let has_compacted = progress.compacted != self.saved.compacted;
+        let remaining = schedule.max_age.saturating_sub(self.saved_at.elapsed());
         let is_due = bytes >= schedule.max_pending_bytes
-            || last.elapsed() >= schedule.max_age
+            || remaining.is_zero()
             || replica.unsaved_log.is_due()
             || has_compacted && schedule.follows_compactions;
-        if progress != saved && is_due {
-            match checkpoint(replica) {
-                Ok(applied) => (saved, last) = (Progress { applied, ..progress }, Instant::now()),
-                Err(error) => return replica.node.stop_signal.fail(error.to_string()),
-            }
+        if progress != self.saved && is_due {
+            let outcome = checkpoint(replica);
+            let applied = outcome.map_err(|error| replica.node.stop_signal.fail(error.to_string())).ok()?;
+            self.saved = Progress { applied, ..progress };
+            self.saved_at = Instant::now();
             if has_compacted && machine.shrinks_file() {
                 shrink_if_nearly_empty(replica, machine);
             }
-            // The last entry in the checkpoint may have requested a compaction that has not begun yet. So
-            // check for one again, even if no further entry is applied.
-            has_more = true;
+        } else if !has_changed && !has_more {
+            self.is_polling = false;
+            return (progress != self.saved).then_some(remaining.min(QUIET_INTERVAL));
         }
+        Some(CHECK_INTERVAL)
     }
 }
 

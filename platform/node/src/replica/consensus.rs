@@ -13,7 +13,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use quorate_group::Orderer;
 use quorate_group::orderer::{Input, Output};
@@ -22,10 +21,10 @@ use quorate_storage::Image;
 use quorate_wire::PeerRequest;
 
 use super::handles::{AnyMachine, ApplyInput};
-use super::ticks::{TICK, TICKS_OF_KEYSPACE, Ticks};
+use super::ticks::Ticks;
 use super::{Replica, snapshots};
 use crate::entropy;
-use crate::node::combiner::{Combiner, Work};
+use crate::node::combiner::Work;
 use crate::node::log_input::LogInput;
 use crate::node::peers::registry::GroupMessage;
 
@@ -83,36 +82,6 @@ pub struct Driver<C: Core> {
     rebuild: Option<Index>,
 }
 
-/// Runs the core's own thread, which does the work that other threads leave unfinished. It also generates the
-/// core's ticks, unless `has_clock` says that another thread does.
-pub fn run<C: Core>(core: &Combiner<Driver<C>>, has_clock: bool) {
-    let mut next = Instant::now() + TICK;
-    while core.run_until((!has_clock).then_some(next)) {
-        let now = Instant::now();
-        if next <= now && !has_clock {
-            core.submit(ConsensusInput::Clock);
-            next = (next + TICK).max(now);
-        }
-    }
-}
-
-/// Generates ticks until the member stops. The first group and quiescent groups get no ticks from here. One
-/// thread serves all other groups, because a timer in each group's thread would cause too many wake-ups.
-pub fn run_clock(first: &Replica) {
-    let mut turn = 0;
-    while !first.is_stopping() {
-        std::thread::sleep(TICK);
-        turn = (turn + 1) % TICKS_OF_KEYSPACE;
-        let is_due = |replica: &&Arc<Replica>| {
-            (replica.orderer_needs_ticks.load(Ordering::Relaxed)
-                || replica.machine_needs_ticks.load(Ordering::Relaxed))
-                && (replica.id % TICKS_OF_KEYSPACE == turn || replica.leadership.leader().is_none())
-        };
-        let due: Vec<Arc<Replica>> = first.others.read().values().filter(is_due).cloned().collect();
-        due.iter().for_each(|replica| replica.orderer().tick());
-    }
-}
-
 impl<C: Core> Work for Driver<C> {
     type Input = ConsensusInput<C::Message>;
 
@@ -131,7 +100,10 @@ impl<C: Core> Work for Driver<C> {
                 }
                 ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) => own = (round, commands),
                 // A transfer must not overtake the proposals, because the leader takes none during it.
-                ConsensusInput::Orderer(input @ Input::Core(Event::Transfer(_))) if !proposals.is_empty() => {
+                // Nor should an acknowledgement, because the leader answers it with its next batch.
+                ConsensusInput::Orderer(input @ Input::Core(Event::Transfer(_) | Event::Receive { .. }))
+                    if !proposals.is_empty() =>
+                {
                     self.step(Event::Propose(std::mem::take(&mut proposals)).into());
                     self.take(input);
                 }
@@ -168,7 +140,7 @@ impl<C: Core> Work for Driver<C> {
             self.step(Input::Reads(reads));
         }
         self.reconcile();
-        self.replica.orderer_needs_ticks.store(self.orderer.needs_ticks(), Ordering::Relaxed);
+        self.replica.set_orderer_needs_ticks(self.orderer.needs_ticks());
         self.in_progress.write.store(self.orderer.is_writing(), Ordering::SeqCst);
         self.in_progress.read.store(self.orderer.is_reading(), Ordering::SeqCst);
         !self.replica.node.stop_signal.has_failed()
@@ -182,7 +154,8 @@ impl<C: Core> Driver<C> {
         machine: Arc<dyn AnyMachine>,
         in_progress: Arc<InProgress>,
     ) -> Self {
-        let ticks = Ticks::begin(replica.node.config.read_lease_drift_percent.is_some(), !replica.is_first());
+        let ticks =
+            Ticks::begin(replica.node.config.read_lease_drift_percent.is_some(), replica.ticks_per_batch());
         Driver {
             replica,
             orderer,

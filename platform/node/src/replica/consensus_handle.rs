@@ -26,7 +26,7 @@ pub fn connect<C: Core>(
 ) -> Arc<Combiner<Driver<C>>> {
     let in_progress = Arc::new(InProgress::default());
     let driver = Driver::new(Arc::clone(replica), orderer, Arc::clone(machine), Arc::clone(&in_progress));
-    let core = Arc::new(Combiner::new(driver));
+    let core = Combiner::new(driver, &replica.node.pools.consensus);
     let handle = ConsensusHandle { core: Arc::downgrade(&core), in_progress };
     assert!(
         replica.handles.set((Box::new(handle.clone()), Arc::downgrade(machine))).is_ok(),
@@ -128,6 +128,7 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
     fn rewrite_log(&self, sheds_entries: bool) {
         if sheds_entries {
             self.replica.unsaved_log.urge();
+            self.replica.checkpointer.wake_soon();
             self.core.defer(ConsensusInput::Orderer(Input::Shed));
         }
         self.core.defer(ConsensusInput::RewriteLog);

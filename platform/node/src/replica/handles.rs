@@ -57,8 +57,8 @@ pub enum ApplyInput {
 pub trait AnyMachine: Send + Sync {
     fn submit(&self, input: ApplyInput);
 
-    /// The main loop of the machine's own thread. Returns when the machine has stopped.
-    fn run(&self);
+    /// Waits until the machine has processed [`ApplyInput::Stop`], which must have been submitted.
+    fn join(&self);
 
     /// Calls `read` under the state's read lock.
     fn lock_shared(&self, read: &mut dyn FnMut(&State<Store>));

@@ -1,6 +1,6 @@
 //! Decides when a tick of the consensus core is due.
 //!
-//! The core's dedicated thread wakes for every tick, but any other thread that has an input for the core may
+//! The [clock](super::clock) runs the core for its ticks, but any thread that has an input for the core may
 //! also run the core. So the core can run while ticks are overdue: the processors may be busy, or the process
 //! may have been suspended (SIGSTOP, a paused virtual machine) and resume with a message that it has already
 //! received. With read leases, running the core before the overdue ticks would be unsafe: a leader that slept
@@ -9,8 +9,8 @@
 //! A read among those inputs was requested before that clock reading, and is answered after it. So if the
 //! lease is valid at that clock reading, the read is linearizable.
 //!
-//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when the dedicated thread
-//! wakes, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
+//! Without leases, ticks only pace elections and heartbeats. Then the clock is read when a timer
+//! expires, and all but a few missed ticks are dropped: after a suspension a whole election timeout must not
 //! pass in one step.
 //!
 //! On Linux, the clock used here keeps counting while the computer is suspended.
@@ -20,11 +20,7 @@ use std::time::Duration;
 /// The length of a tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// While a group has a leader, it gets its ticks in batches of this size, so that it is woken less often.
-/// This does not apply to the first group.
-pub const TICKS_OF_KEYSPACE: u32 = 5;
-
-/// The maximum number of ticks processed at once without read leases.
+/// The maximum number of ticks processed at once without read leases, if ticks are not batched.
 const MAX_TICKS: u32 = 3;
 
 /// The maximum number of ticks processed at once when read leases are on. It is many times the longest
@@ -40,19 +36,14 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// Starts counting ticks. `is_keyspace` is true for every group except the first. Such a group gets
-    /// [`TICKS_OF_KEYSPACE`] ticks at once.
-    pub fn begin(leases: bool, is_keyspace: bool) -> Self {
-        let max = match (leases, is_keyspace) {
-            (true, _) => MAX_TICKS_WITH_LEASES,
-            (false, true) => MAX_TICKS + TICKS_OF_KEYSPACE,
-            (false, false) => MAX_TICKS,
-        };
+    /// Starts counting ticks for a core that gets up to `batch` of them at once.
+    pub fn begin(leases: bool, batch: u32) -> Self {
+        let max = if leases { MAX_TICKS_WITH_LEASES } else { MAX_TICKS + batch - 1 };
         Ticks { next_at: now() + TICK, leases, max }
     }
 
-    /// Returns the number of ticks to process before the current inputs. `woken` is true if the consensus
-    /// thread was woken by its timer.
+    /// Returns the number of ticks to process before the current inputs. `woken` is true if the group's
+    /// timer has expired.
     pub fn due(&mut self, woken: bool) -> u32 {
         match woken || self.leases {
             true => self.due_at(now()),
@@ -88,7 +79,7 @@ mod tests {
     use super::*;
 
     fn ticks(leases: bool) -> Ticks {
-        Ticks { next_at: TICK, ..Ticks::begin(leases, false) }
+        Ticks { next_at: TICK, ..Ticks::begin(leases, 1) }
     }
 
     #[test]

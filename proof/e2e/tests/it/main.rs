@@ -56,6 +56,7 @@ mod released;
 mod restarts;
 mod serve;
 mod shared_log;
+mod shared_threads;
 mod snapshot_saves;
 mod snapshots;
 mod tls;

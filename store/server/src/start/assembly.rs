@@ -8,7 +8,7 @@ use std::time::Instant;
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
 use quorate_budget::Memory;
-use quorate_protocol::NodeId;
+use quorate_protocol::{NodeId, Recovered};
 use quorate_wal::{RealDisk, Wal};
 use tokio::runtime::Handle;
 
@@ -38,12 +38,12 @@ use quorate_node::peers::names::MemberNames;
 use quorate_node::peers::receiver;
 use quorate_node::peers::registry::{Local, Peers};
 use quorate_node::peers::stream::PeerTls;
+use quorate_node::pools::Pools;
 use quorate_node::ports::{ClientPorts, Listener, check_free};
 use quorate_node::readiness::Readiness;
 use quorate_node::removal::Removal;
 use quorate_node::replica::consensus::Core;
 use quorate_node::stop_signal::{StopReason, StopSignal};
-use quorate_node::threads::ThreadBudget;
 use quorate_node::volumes::{self, Folder, RunningVolumes};
 use quorate_node::workers::Workers;
 use quorate_node::{ManagerInput, NodeContext};
@@ -83,7 +83,8 @@ fn assemble(
     let volumes = RunningVolumes::new(&cluster, files_runtime, folder);
     services.build(&cluster);
     let hosted = host_first_group(&cluster, store).inspect_err(|_| cluster.stop())?;
-    let first = start_group(&cluster, replica, recovered, hosted, false);
+    let is_early = is_early_candidate(NodeId(cluster.member()), &recovered);
+    let first = start_group(&cluster, replica, recovered, hosted, is_early);
     start_log(&mut threads, &node, wal, inputs.log);
     cluster.first.update_links();
     cluster.serve_peers();
@@ -98,9 +99,8 @@ fn assemble(
     let mut manager = ReplicaManager::new(&cluster, found, unread, promises, &groups, start_group);
     manager.follow_or_fail();
     let peer_addresses = listen_to_peers(&mut threads, &node, peers);
-    let manager = std::thread::Builder::new()
-        .name(format!("replicas {}", node.config.name))
-        .spawn(move || manager.run(&inputs.manager));
+    let builder = std::thread::Builder::new().name(format!("replicas {}", node.config.name));
+    let manager = builder.spawn(move || manager.run(&inputs.manager));
     Ok(Node {
         node,
         cluster,
@@ -113,6 +113,13 @@ fn assemble(
         stop_reasons: inputs.stop_reasons,
         peer_addresses,
     })
+}
+
+/// Returns true for the one member that campaigns in the first group as soon as it has restarted. That saves
+/// an election timeout if all members were down. Members that have a leader keep it.
+fn is_early_candidate(own: NodeId, recovered: &Recovered) -> bool {
+    recovered.promised.round > 0
+        && matches!(recovered.membership.voters().nodes(), [first, _, ..] if *first == own)
 }
 
 /// Starts the host of the first group, which is the default keyspace.
@@ -169,7 +176,7 @@ fn context(
             Arc::clone(&descriptors.peers),
         )),
         removal: Removal::read(&config.data_dir).map_err(io("cannot look for the record of a removal"))?,
-        threads: ThreadBudget::new(config.nodes_in_process),
+        pools: Pools::start(&config).map_err(io("cannot start the threads of the replicas"))?,
         config,
         identity,
         level,
@@ -186,6 +193,7 @@ fn context(
         descriptors,
         memory,
         waiting_replicas: 0.into(),
+        unread_replicas: 0.into(),
         started: Instant::now(),
     });
     Ok((node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons }))

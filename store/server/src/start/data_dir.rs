@@ -56,7 +56,7 @@ use quorate_node::identity::{Identity, InitialCluster, InitialMember};
 use quorate_node::peers::registry::PeerAddresses;
 use quorate_node::peers::registry::roster_addresses;
 use quorate_node::replica::{Replica, StateFiles};
-pub use restart::open_cache;
+pub use restart::open_unread;
 
 /// How long to wait before exiting, so that the last log message gets written.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
@@ -71,8 +71,8 @@ pub struct Opened {
     pub wal: Wal<RealDisk>,
     /// The groups, ordered by id, so that the first group comes first.
     pub groups: Vec<OpenedGroup>,
-    /// The logs of further groups, whose states are [read later](super::unread).
-    pub unread: BTreeMap<GroupId, Recovered>,
+    /// The kinds and logs of further groups, whose states are [read later](super::unread).
+    pub unread: BTreeMap<GroupId, (GroupKind, Recovered)>,
     /// The promises (votes) of replicas that have moved away from this member.
     pub promises: BTreeMap<GroupId, Recovered>,
     /// The list of members that the others have sent, if this member is joining.

@@ -1,4 +1,4 @@
-//! Starts and stops the threads and tasks of a group.
+//! Starts and stops the tasks of a group.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -14,7 +14,9 @@ use quorate_protocol::{self as protocol, NodeId, Random, Recovered};
 use tokio::task::AbortHandle;
 
 use quorate_config::Config;
-use quorate_node::replica::consensus::{self, ConsensusInput, Core};
+use quorate_node::pools::Task;
+use quorate_node::replica::clock::Clock;
+use quorate_node::replica::consensus::{ConsensusInput, Core};
 use quorate_node::replica::handles::ApplyInput;
 use quorate_node::replica::ticks::TICK;
 use quorate_node::replica::{Replica, checkpoint, consensus_handle};
@@ -25,13 +27,12 @@ const IDLE_MS: u64 = 2_000;
 /// The memory that a retained entry takes even if it holds next to nothing.
 const SMALL_ENTRY_BYTES: usize = 256;
 
-/// A replica with its threads and tasks.
+/// A replica with its tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
-    /// Tells the group's threads to stop.
     stop: Box<dyn Fn() + Send>,
-    threads: Vec<JoinHandle<()>>,
-    tasks: Vec<AbortHandle>,
+    join: Option<Job>,
+    workers: Vec<AbortHandle>,
 }
 
 /// A pointer to [`RunningGroup::start`], instantiated for the member's consensus protocol.
@@ -41,7 +42,7 @@ pub type StartGroup = fn(&Cluster, Arc<Replica>, Recovered, Hosted, bool) -> Run
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
-    /// Starts a replica's threads and tasks. `is_first_leader` means that this member should be the group's
+    /// Starts a replica's tasks. `is_first_leader` means that this member should be the group's
     /// first leader.
     pub fn start<C: Core>(
         cluster: &Cluster,
@@ -50,52 +51,51 @@ impl RunningGroup {
         hosted: Hosted,
         is_first_leader: bool,
     ) -> Self {
-        let Hosted { host, machine, threads: own_threads, workers, on_start, on_stop } = hosted;
+        let Hosted { host, machine, tasks, workers, on_start, on_stop } = hosted;
         let (node, is_first) = (&replica.node, replica.is_first());
         let core = C::recover(core_config(&replica, &recovered), recovered, Random::new(entropy()));
         let limits = with_cache_retention(cluster, &replica, limits(&node.config, is_first, is_first_leader));
         let core = consensus_handle::connect(&replica, Orderer::new(core, limits), &machine);
 
-        let mut threads = Threads { list: Vec::new(), member: node.config.name.clone() };
-        let applier = Arc::clone(&machine);
-        threads.spawn("apply", move || applier.run());
-        own_threads.into_iter().for_each(|(name, work)| threads.spawn(name, work));
-        let (saved, state) = (Arc::clone(&replica), Arc::clone(&machine));
-        threads.spawn("checkpoint", move || checkpoint::run(&saved, &state));
-        let clocked = Arc::clone(&core);
-        threads.spawn("consensus", move || consensus::run(&clocked, !is_first));
-        let tasks = workers.into_iter().map(|worker| node.workers.spawn(&node.runtime, worker)).collect();
+        checkpoint::start(&replica, &machine);
+        let clock = Clock::start(Arc::clone(&replica));
+        let workers = workers.into_iter().map(|worker| node.workers.spawn(&node.runtime, worker)).collect();
         cluster.add_host(replica.id, host);
         on_start();
 
+        let orderer = Arc::clone(&core);
+        let applier = Arc::clone(&machine);
+        let checkpointer = replica.checkpointer.clone();
+        let join = Box::new(move || {
+            clock.stop();
+            orderer.join();
+            applier.join();
+            checkpointer.stop();
+            tasks.iter().for_each(Task::stop);
+        });
         let stop = Box::new(move || {
             core.submit(ConsensusInput::Stop);
             machine.submit(ApplyInput::Stop);
             on_stop();
         });
-        RunningGroup { replica, stop, threads: threads.list, tasks }
+        RunningGroup { replica, stop, join: Some(join), workers }
     }
 
-    pub fn thread_count(&self) -> usize {
-        self.threads.len()
-    }
-
-    /// Tells the group's threads and tasks to stop.
+    /// Tells the group's tasks to stop.
     pub fn stop(&self) {
-        self.tasks.iter().for_each(AbortHandle::abort);
+        self.workers.iter().for_each(AbortHandle::abort);
         (self.stop)();
-        self.replica.checkpointer.wake();
     }
 
-    /// Waits for the group's threads.
+    /// Waits for the group's tasks, after [`stop`](Self::stop).
     pub fn join(&mut self) {
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
+        if let Some(join) = self.join.take() {
+            join();
         }
     }
 }
 
-/// The threads of a member or a group.
+/// The threads of a member.
 pub struct Threads {
     pub list: Vec<JoinHandle<()>>,
     /// The member's name.
@@ -106,8 +106,7 @@ impl Threads {
     /// Starts a thread that runs `work`, and adds it to the list.
     ///
     /// # Panics
-    /// Panics if the operating system cannot create another thread. For a replica's threads this should not
-    /// happen, because the member checks its thread budget before it starts a replica.
+    /// Panics if the operating system cannot create another thread.
     pub fn spawn(&mut self, name: &str, work: impl FnOnce() + Send + 'static) {
         let work: Job = Box::new(work);
         let name = format!("{name} {}", self.member);

@@ -3,9 +3,6 @@
 //!
 //! A replica's state is deleted only if the replicated directory says so: either the group has been deleted,
 //! or a move has settled and the group no longer has a replica on this member.
-//!
-//! The state file of an idle group stays open. An open file takes 0.2 MB of memory, but closing it would make
-//! the group's next request slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +29,6 @@ use quorate_node::groups::GroupId;
 use quorate_node::log_input::LogInput;
 use quorate_node::mailbox::Receiver;
 use quorate_node::replica::Replica;
-use quorate_node::replica::consensus::run_clock;
 use quorate_node::replica::ticks::TICK;
 use quorate_node::{ManagerInput, Shortage};
 
@@ -65,23 +61,20 @@ pub struct ReplicaManager {
     promises: BTreeMap<GroupId, Recovered>,
     /// The task that proposes this member's latest change of the directory.
     proposal: Option<JoinHandle<()>>,
-    /// Whether the thread that generates ticks for all groups but the first has been started.
-    has_clock: bool,
 }
 
 impl ReplicaManager {
     pub fn new(
         cluster: &Arc<Cluster>,
         found: impl Iterator<Item = OpenedGroup>,
-        unread: BTreeMap<GroupId, Recovered>,
+        unread: BTreeMap<GroupId, (GroupKind, Recovered)>,
         promises: BTreeMap<GroupId, Recovered>,
         groups: &RunningGroups,
         start_group: StartGroup,
     ) -> Self {
         let found: BTreeMap<_, _> = found.map(|group| (group.id, group)).collect();
         let stored = found.values().map(|group| (group.id, Stored::of(&group.recovered, true)));
-        let stored = stored.chain(unread.iter().map(|(id, log)| (*id, Stored::of(log, true))));
-        cluster.node.threads.measure();
+        let stored = stored.chain(unread.iter().map(|(id, (_, log))| (*id, Stored::of(log, true))));
         cluster.node.descriptors.set_of_groups(found.len() + unread.len());
         ReplicaManager {
             cluster: Arc::clone(cluster),
@@ -101,7 +94,6 @@ impl ReplicaManager {
             promises,
 
             proposal: None,
-            has_clock: false,
         }
     }
 
@@ -189,6 +181,7 @@ impl ReplicaManager {
         services
             .iter()
             .for_each(|service| service.after_replicas_change(&directory, &|id| self.waiting.contains(id)));
+        cluster.node.unread_replicas.store(self.unread.count_without_caches(), Ordering::Relaxed);
         self.count_descriptors();
         cluster.volumes().inspect(|access| access.volumes.on_directory());
         if self.replicas.begin_read() {
@@ -203,9 +196,9 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Takes over a state that has been read in the background, and begins to read the next.
+    /// Takes over the states that have been read in the background, and begins to read the next.
     fn read_states(&mut self) -> Result<(), StartError> {
-        if let Some((id, outcome)) = self.unread.take_finished() {
+        while let Some((id, outcome)) = self.unread.take_finished() {
             match outcome? {
                 Some(opened) => _ = self.found.insert(id, opened),
                 // The replica then starts with its promises and an empty state.
@@ -228,37 +221,26 @@ impl ReplicaManager {
         }
     }
 
-    /// Starts as many of the waiting replicas as the free threads and descriptors allow.
+    /// Starts as many of the waiting replicas as the free descriptors allow.
     fn start_waiting(
         &mut self,
         names: &BTreeMap<GroupId, (&str, &DirectoryEntry)>,
     ) -> Result<(), StartError> {
         let (node, own) = (Arc::clone(&self.cluster.node), NodeId(self.cluster.member()));
         let (mut leaders, mut shortage) = (None, None);
-        for (at, (id, origin)) in self.waiting.startable().into_iter().enumerate() {
-            // Other processes may have started threads since the free threads were last counted.
-            if at == 0 || !node.threads.has_room_for_replica() {
-                node.threads.measure();
-            }
-            if !node.threads.has_room_for_replica() {
-                shortage = Some(Shortage::Threads);
-                break;
-            }
+        for (id, origin) in self.waiting.startable() {
             if self.unread.contains(id) {
                 continue;
             }
-            self.count_descriptors();
             let is_open = origin == Origin::Stored;
+            if !is_open {
+                self.count_descriptors();
+            }
             if !is_open && !node.descriptors.has_room(1) {
                 shortage = Some(Shortage::Descriptors);
                 continue;
             }
-            let leaders = leaders.get_or_insert_with(|| {
-                let mut leaders =
-                    self.in_cluster(|cluster, _| cluster.first_leaders(|peer| node.peers.is_silent(peer)));
-                leaders.extend(substitutes(&self.directory, &leaders));
-                leaders
-            });
+            let leaders = leaders.get_or_insert_with(|| self.first_leaders());
             match self.start(names[&id], origin, leaders.get(&id) == Some(&own)) {
                 Ok(()) => self.waiting.remove(id),
                 Err(error) if !is_open && is_out_of_descriptors(&error) => {
@@ -267,12 +249,22 @@ impl ReplicaManager {
                 Err(error) => return Err(error),
             }
         }
-        if shortage.is_none() && node.threads.is_near_limit() {
-            node.threads.measure();
-        }
         self.waiting.log(shortage);
         node.waiting_replicas.store(self.waiting.count(), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns the member that campaigns at once in each group. A starting member assumes that its peers are
+    /// up. It has no connections yet, so otherwise every member would campaign in every group.
+    fn first_leaders(&mut self) -> BTreeMap<GroupId, NodeId> {
+        let node = Arc::clone(&self.cluster.node);
+        let is_connected = |peer| !node.readiness.is_set() || node.peers.is_connected(peer);
+        let mut leaders = self.in_cluster(|cluster, _| {
+            let cluster = placement::Cluster { is_connected: &is_connected, ..*cluster };
+            cluster.first_leaders(|peer| node.peers.is_silent(peer))
+        });
+        leaders.extend(substitutes(&self.directory, &leaders));
+        leaders
     }
 
     /// Updates the number of file descriptors that groups use: one for each replica's state file, and one for
@@ -310,16 +302,9 @@ impl ReplicaManager {
             hosted,
             is_first_leader,
         );
-        node.threads.take(running.thread_count());
         self.groups.lock().push(running);
         first.others.write().insert(id, Arc::clone(&replica));
         replica.update_target();
-        if !std::mem::replace(&mut self.has_clock, true) {
-            let (first, name) = (Arc::clone(first), format!("clock {}", node.config.name));
-            // The thread ends with the member.
-            let clock = std::thread::Builder::new().name(name).spawn(move || run_clock(&first));
-            clock.expect("the system has room for a thread");
-        }
         tracing::info!(group = replica.name(), id, "serving");
         Ok(())
     }
@@ -365,7 +350,6 @@ impl ReplicaManager {
         };
         running.replica.fail_requests();
         running.stop();
-        self.cluster.node.threads.give_back(running.thread_count());
         running.join();
         self.cluster.node.groups.remove(id);
         running.replica.update_links();

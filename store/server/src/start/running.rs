@@ -22,6 +22,7 @@ use quorate_node::ports::ClientPorts;
 use quorate_node::replica::Replica;
 use quorate_node::replica::checkpoint::checkpoint;
 use quorate_node::stop_signal::StopReason;
+use quorate_node::threads::map_concurrently;
 use quorate_node::volumes::RunningVolumes;
 use quorate_node::workers::WorkerStatus;
 use quorate_node::{ManagerInput, NodeContext};
@@ -227,17 +228,19 @@ impl Node {
             let _ = std::net::TcpStream::connect_timeout(address, Duration::from_millis(200));
         }
         groups.iter_mut().for_each(RunningGroup::join);
+        self.node.pools.stop();
         self.cluster.stop();
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        for RunningGroup { replica, .. } in &groups {
-            if !self.node.stop_signal.has_failed()
+        let replicas: Vec<&Replica> = groups.iter().map(|group| &*group.replica).collect();
+        map_concurrently(&replicas, |replica| {
+            if !replica.node.stop_signal.has_failed()
                 && let Err(error) = checkpoint(replica)
             {
                 tracing::warn!("the last checkpoint failed; the log is replayed at the next start: {error}");
             }
-        }
+        });
         self.cluster.first.others.write().clear();
         self.node.groups.clear();
         tracing::info!("stopped");

@@ -1,6 +1,6 @@
-//! The states of caches that are read only while the member runs, so that they do not delay its keyspaces.
+//! Large states, which are read only while the member runs, so that they do not delay its other groups.
 //!
-//! Opening a state verifies all of it, which takes seconds for each gigabyte. One thread reads one state at a
+//! Opening a state verifies all of it, which takes seconds for each gigabyte. A few states are read at a
 //! time. Until then the replica waits, and its group sees a member that is down.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, bounded};
+use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
 use quorate_node::{ManagerInput, NodeContext};
 use quorate_protocol::Recovered;
@@ -15,67 +16,76 @@ use quorate_protocol::Recovered;
 use super::data_dir::{self, OpenedGroup};
 use super::error::{StartError, io};
 
+const MAX_READINGS: usize = 4;
+
 /// A group whose state has been read, or `None` if that state was unusable and has been set aside.
 type Outcome = Result<Option<OpenedGroup>, StartError>;
 
 struct Reading {
-    id: GroupId,
+    kind: GroupKind,
     outcome: Receiver<Outcome>,
     thread: JoinHandle<()>,
 }
 
 pub struct Unread {
     /// The logs of the groups whose states nobody has begun to read.
-    logs: BTreeMap<GroupId, Recovered>,
-    reading: Option<Reading>,
+    logs: BTreeMap<GroupId, (GroupKind, Recovered)>,
+    readings: BTreeMap<GroupId, Reading>,
 }
 
 impl Unread {
-    pub fn new(logs: BTreeMap<GroupId, Recovered>) -> Self {
-        Unread { logs, reading: None }
+    pub fn new(logs: BTreeMap<GroupId, (GroupKind, Recovered)>) -> Self {
+        Unread { logs, readings: BTreeMap::new() }
     }
 
     pub fn contains(&self, id: GroupId) -> bool {
-        self.logs.contains_key(&id) || self.reading.as_ref().is_some_and(|reading| reading.id == id)
+        self.logs.contains_key(&id) || self.readings.contains_key(&id)
     }
 
     pub fn count(&self) -> usize {
-        self.logs.len() + usize::from(self.reading.is_some())
+        self.logs.len() + self.readings.len()
     }
 
-    /// Begins to read the next state, unless one is being read. The manager is woken when it is done.
+    pub fn count_without_caches(&self) -> usize {
+        let begun = self.readings.values().map(|reading| reading.kind);
+        self.logs.values().map(|(kind, _)| *kind).chain(begun).filter(|it| *it != GroupKind::Cache).count()
+    }
+
+    /// Begins to read the next states. The manager is woken whenever one is done.
     pub fn read_next(&mut self, node: &Arc<NodeContext>) -> Result<(), StartError> {
-        if self.reading.is_none()
-            && let Some((id, log)) = self.logs.pop_first()
+        while self.readings.len() < MAX_READINGS
+            && let Some((id, (kind, log))) = self.logs.pop_first()
         {
             let (done, outcome) = bounded(1);
             let node = Arc::clone(node);
             let thread =
                 std::thread::Builder::new().name(format!("read {}", node.config.name)).spawn(move || {
-                    tracing::info!(id, "reading the state of a cache");
-                    _ = done.send(data_dir::open_cache(&node.config, id, log));
+                    tracing::info!(id, "reading the state of a {}", kind.noun());
+                    _ = done.send(data_dir::open_unread(&node.config, id, kind, log));
                     node.manager.send(ManagerInput::Directory);
                 });
-            self.reading =
-                Some(Reading { id, outcome, thread: thread.map_err(io("cannot start a thread"))? });
+            let thread = thread.map_err(io("cannot start a thread"))?;
+            self.readings.insert(id, Reading { kind, outcome, thread });
         }
         Ok(())
     }
 
     pub fn take_finished(&mut self) -> Option<(GroupId, Outcome)> {
-        let outcome = self.reading.as_ref()?.outcome.try_recv().ok()?;
-        Some((self.reading.take()?.id, outcome))
+        let (id, outcome) =
+            self.readings.iter().find_map(|(id, it)| Some((*id, it.outcome.try_recv().ok()?)))?;
+        self.readings.remove(&id);
+        Some((id, outcome))
     }
 
     /// Forgets a group, and waits until its files are closed.
     pub fn remove(&mut self, id: GroupId) {
         self.logs.remove(&id);
-        _ = self.reading.take_if(|reading| reading.id == id).map(|reading| reading.thread.join());
+        _ = self.readings.remove(&id).map(|reading| reading.thread.join());
     }
 }
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        _ = self.reading.take().map(|reading| reading.thread.join());
+        std::mem::take(&mut self.readings).into_values().for_each(|reading| _ = reading.thread.join());
     }
 }

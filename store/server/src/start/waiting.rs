@@ -1,7 +1,7 @@
-//! The replicas that wait to start because the member is short of file descriptors or threads.
+//! The replicas that wait to start, for a file descriptor or until their states are [read](super::unread).
 //!
 //! To its group, a waiting replica looks like a member that is down. None of its data is removed, and it
-//! starts as soon as descriptors and threads are free.
+//! starts as soon as it can.
 
 use std::collections::BTreeMap;
 

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_harness::s3::{Client, Failure, Request};
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
-use rustix::process::{Pid, Resource, Signal, getrlimit, getuid, prlimit};
+use quorate_harness::{Cluster, TIMEOUT};
+use rustix::process::Signal;
 
 use super::store::{BLOCK_BYTES, Store, content, scaled};
 use crate::common::{Process, ok, program, refused, setup};
@@ -245,26 +245,4 @@ fn a_group_is_refused_if_another_member_has_no_descriptor() {
     assert!(create_until_refused(&cluster, "limit of open files") > 0);
     cluster.s3(2).put("bucket0", "a", b"b").expect("it serves");
     assert!(limited.ended().is_none());
-}
-
-#[test]
-fn replicas_without_threads_wait_until_there_are_some() {
-    if !getuid().is_root() {
-        return quorate_harness::skip("without root, the limit would count all threads of this user");
-    }
-    let cluster = Cluster::prepare(setup(1).with_s3());
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut member = start_limited(&cluster, &format!("-S -u {}", 120 + cores));
-    cluster.create_s3_key(0);
-    let last = format!("bucket{}", create_until_refused(&cluster, "limit of threads") - 1);
-    cluster.s3(0).put(&last, "a", b"b").expect("an object");
-    member.stop(Signal::TERM);
-
-    let mut member = start_limited(&cluster, &format!("-S -u {}", 95 + cores));
-    member.says("cannot start all its replicas");
-    put_key(&cluster);
-    prlimit(Pid::from_raw(member.id() as i32), Resource::Nproc, getrlimit(Resource::Nproc))
-        .expect("it is raised");
-    cluster.shows(0, "quorate_replicas_waiting 0");
-    wait_until!(cluster.s3(0).get(&last, "a").is_ok_and(|read| read.is_some()), TIMEOUT, "{}", member.said());
 }

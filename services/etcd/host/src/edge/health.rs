@@ -10,7 +10,8 @@
 //!
 //! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
 //! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches, and
-//! `include=blocks` until it has the blocks of its volumes.
+//! `include=blocks` until it has the blocks of its volumes. While large states are being read after a start,
+//! `/readyz` also fails the check `replicas`, which holds up a rolling restart.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -190,6 +191,11 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
                 writeln!(report, "[-]{} failed: {reason}", check.name())
             }
         };
+    }
+    let is_reading = checks == READYZ && group.node.unread_replicas.load(Ordering::Relaxed) > 0;
+    if is_reading && parameters(uri, "exclude").all(|excluded| excluded != "replicas") {
+        is_good = false;
+        report += "[-]replicas failed: large states are still being read\n";
     }
     if !is_good {
         return (StatusCode::SERVICE_UNAVAILABLE, report + "\n").into_response();

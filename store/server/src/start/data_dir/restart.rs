@@ -10,6 +10,7 @@ use quorate_kv::{GroupKind, State};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::Identity;
 use quorate_node::peers::registry::{PeerAddresses, roster_addresses};
+use quorate_node::threads::map_concurrently;
 use quorate_protocol::{LogId, Recovered};
 use quorate_storage::Store;
 use quorate_wal::{RealDisk, Wal, WalError};
@@ -22,18 +23,26 @@ use crate::start::leftovers;
 /// The states of caches are read at the start only up to this total size.
 const EARLY_CACHE_BYTES: u64 = 16 << 20;
 
+/// The state of another kind is read at the start only if it has at most this size.
+const EARLY_STATE_BYTES: u64 = 64 << 20;
+
 /// A group's state as a restart finds it, or why it cannot be used.
 type LoadedState = Result<State<Store>, String>;
 
 type States = BTreeMap<GroupId, LoadedState>;
 
-/// Reads the state of a cache that the start has left unread. Returns `None` if it is unusable, and has been
+/// Reads the state of a group that the start has left unread. Returns `None` if it is unusable, and has been
 /// set aside. The group's log must then start over.
 ///
 /// # Errors
 /// Fails on a disk error.
-pub fn open_cache(config: &Config, id: GroupId, log: Recovered) -> Result<Option<OpenedGroup>, StartError> {
-    let data_dir = DataDir { config, protocol: "", kinds: [(id, GroupKind::Cache)].into() };
+pub fn open_unread(
+    config: &Config,
+    id: GroupId,
+    kind: GroupKind,
+    log: Recovered,
+) -> Result<Option<OpenedGroup>, StartError> {
+    let data_dir = DataDir { config, protocol: "", kinds: [(id, kind)].into() };
     match data_dir.try_load(id)?.and_then(|state| check_continuous(state, &log)) {
         Ok(state) => Ok(Some(data_dir.opened(id, state, log, PeerAddresses::new()))),
         Err(why) => data_dir.set_aside(id, &why).map(|()| None),
@@ -58,8 +67,8 @@ impl DataDir<'_> {
         for id in postponed.extract_if(.., |id| is_forgotten(id)) {
             remove_state(&self.files(id))?;
         }
-        let unread =
-            postponed.into_iter().map(|id| (id, recovered.remove(&id).unwrap_or_default())).collect();
+        let with_log = |id| (id, (self.kinds[&id], recovered.remove(&id).unwrap_or_default()));
+        let unread = postponed.into_iter().map(with_log).collect();
         recovered.retain(|_, found| found.base != DELETED);
         // A replica that has moved to other members has left only its promises (votes) in the log.
         let has_left = |id: &GroupId, found: &mut Recovered| {
@@ -163,28 +172,35 @@ impl DataDir<'_> {
         }
     }
 
-    /// Returns the states of the groups, and the caches whose states would take too long to read now.
+    /// Returns the states of the groups, and the groups whose states would take too long to read now.
     fn load_states(&mut self) -> Result<(States, BTreeSet<GroupId>), StartError> {
         let needs_all = self.config.force_new_cluster || self.config.replace_lost_disk;
-        let mut states = States::new();
-        let mut postponed = BTreeSet::new();
+        let first = self.try_load(FIRST_GROUP)?;
+        let listed = first.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());
+        self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
+        let mut others = leftovers::groups(self.config)?;
+        others.retain(|id| *id != FIRST_GROUP);
         let mut budget = EARLY_CACHE_BYTES;
-        for id in leftovers::groups(self.config)? {
-            if !needs_all && self.kinds.get(&id) == Some(&GroupKind::Cache) {
-                let files = std::fs::read_dir(self.files(id).directory).into_iter().flatten();
-                let bytes: u64 = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum();
-                if bytes > budget {
-                    postponed.insert(id);
-                    continue;
-                }
-                budget -= bytes;
+        let is_large = |id: &mut GroupId| match self.kinds.get(id).filter(|_| !needs_all) {
+            Some(GroupKind::Cache) => {
+                let left = budget.checked_sub(self.state_bytes(*id));
+                budget = left.unwrap_or(budget);
+                left.is_none()
             }
-            let state = self.try_load(id)?;
-            let listed = state.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());
-            self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
-            states.insert(id, state);
+            Some(_) => self.state_bytes(*id) > EARLY_STATE_BYTES,
+            None => false,
+        };
+        let postponed = others.extract_if(.., is_large).collect();
+        let mut states = States::from([(FIRST_GROUP, first)]);
+        for (id, state) in map_concurrently(&others, |&id| (id, self.try_load(id))) {
+            states.insert(id, state?);
         }
         Ok((states, postponed))
+    }
+
+    fn state_bytes(&self, id: GroupId) -> u64 {
+        let files = std::fs::read_dir(self.files(id).directory).into_iter().flatten();
+        files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
     }
 
     /// Opens the log. A damaged log must know which entries each state has applied, since these are not

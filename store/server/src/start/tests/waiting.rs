@@ -40,7 +40,7 @@ fn a_physical_compaction_is_awaited() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
     let (group, runtime) = (&node.first(), &node.node.runtime);
-    // Block the checkpoint thread, which also advances compactions: hold the lock on the state's files, and
+    // Block the checkpoint task, which also advances compactions: hold the lock on the state's files, and
     // write enough to make a checkpoint due.
     let files = group.replica.files_lock.lock();
     for _ in 0..10 {

@@ -4,25 +4,26 @@
 //! a value, so no single thread owns the value. Inputs go into a queue, and the thread that adds an input
 //! also *runs* the value: it passes the queued inputs to the value. If another thread is running the value
 //! already, that other thread processes the new input (Hendler, Incze, Shavit, Tzafrir, "Flat combining and
-//! the synchronization-parallelism tradeoff", SPAA 2010). Each combiner still has a dedicated thread. It
-//! handles timers, and takes over when there is a lot to do, so that callers can return.
+//! the synchronization-parallelism tradeoff", SPAA 2010). Each combiner also has a [`Task`], which
+//! takes over when there is a lot to do, so that callers can return.
 //!
 //! # Invariants
 //!
 //! 1. Every input is processed once, in the order of the calls.
 //! 2. A value that has ended is never run again; later inputs are dropped.
 //! 3. After [`Combiner::submit`] returns, the input has been processed, or a running thread will process it,
-//!    or the dedicated thread has been woken for it.
+//!    or the task has been woken for it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, MutexGuard};
 
-/// How many batches a caller processes before it leaves the rest to the combiner's dedicated thread.
+use crate::{Pool, Task};
+
+/// How many batches a caller processes before it leaves the rest to the combiner's task.
 const CALLER_BATCHES: usize = 4;
 
-pub trait Work: Send {
+pub trait Work: Send + 'static {
     type Input: Send;
 
     /// Processes `inputs` and leaves the vector empty. Returns false if `self` has ended and must never run
@@ -33,27 +34,26 @@ pub trait Work: Send {
 pub struct Combiner<W: Work> {
     inputs: Mutex<Vec<W::Input>>,
     value: Mutex<Value<W>>,
-    ended: AtomicBool,
-    /// True if the combiner's dedicated thread was woken and has not run yet.
-    woken: Mutex<bool>,
-    wakeup: Condvar,
+    task: Task,
 }
 
 struct Value<W: Work> {
     work: W,
+    has_ended: bool,
     /// The batch being processed; reused to avoid allocations.
     taken: Vec<W::Input>,
 }
 
 impl<W: Work> Combiner<W> {
-    pub fn new(work: W) -> Self {
-        Combiner {
-            inputs: Mutex::default(),
-            value: Mutex::new(Value { work, taken: Vec::new() }),
-            ended: AtomicBool::new(false),
-            woken: Mutex::new(false),
-            wakeup: Condvar::new(),
-        }
+    pub fn new(work: W, pool: &Pool) -> Arc<Self> {
+        let value = Mutex::new(Value { work, has_ended: false, taken: Vec::new() });
+        let combiner = Arc::new(Combiner { inputs: Mutex::default(), value, task: pool.task() });
+        let weak = Arc::downgrade(&combiner);
+        combiner.task.start(move || {
+            weak.upgrade()?.run_inline();
+            None
+        });
+        combiner
     }
 
     /// Queues inputs without processing them. Use this only if another input will follow soon and cause the
@@ -68,59 +68,43 @@ impl<W: Work> Combiner<W> {
         self.run_inline();
     }
 
-    /// Queues an input, and wakes the combiner's dedicated thread to process it.
+    /// Queues an input, and wakes the combiner's task to process it.
     pub fn defer(&self, input: W::Input) {
         self.enqueue([input]);
-        self.wake();
+        self.task.wake();
     }
 
     /// Processes a few batches of queued inputs on the calling thread. If more inputs remain, wakes the
-    /// combiner's dedicated thread.
+    /// combiner's task.
     pub fn run_inline(&self) {
         for _ in 0..CALLER_BATCHES {
-            if self.run_batch() {
+            if self.value.try_lock().is_none_or(|value| self.run_batch(value)) {
                 return;
             }
         }
-        self.wake();
+        self.task.wake();
     }
 
-    /// Processes all inputs, then sleeps until woken or until `deadline`. Called by the combiner's dedicated
-    /// thread. Returns false if the `Work` has ended for good.
-    pub fn run_until(&self, deadline: Option<Instant>) -> bool {
-        while !self.run_batch() {}
-        let mut woken = self.woken.lock();
-        while !*woken && !self.ended.load(Ordering::SeqCst) {
-            match deadline {
-                Some(deadline) if self.wakeup.wait_until(&mut woken, deadline).timed_out() => break,
-                Some(_) => {}
-                None => self.wakeup.wait(&mut woken),
-            }
+    /// Returns once all inputs queued so far have been processed. This waits for a thread that is running the
+    /// value, but never for the pool, whose workers may all be waiting for the caller.
+    pub fn flush(&self) {
+        if !self.run_batch(self.value.lock()) {
+            self.task.wake();
         }
-        *woken = false;
-        !self.ended.load(Ordering::SeqCst)
     }
 
-    fn wake(&self) {
-        let mut woken = self.woken.lock();
-        let wake = !std::mem::replace(&mut *woken, true);
-        drop(woken);
-        if wake {
-            self.wakeup.notify_one();
-        }
+    /// Waits until no thread runs the value or will do so. The input that ends it must have been queued.
+    pub fn join(&self) {
+        self.flush();
+        self.task.stop();
     }
 
     /// Processes one batch. Returns true if the calling thread has nothing more to do.
-    fn run_batch(&self) -> bool {
-        let Some(mut value) = self.value.try_lock() else { return true };
-        let Value { work, taken } = &mut *value;
+    fn run_batch(&self, mut value: MutexGuard<'_, Value<W>>) -> bool {
+        let Value { work, has_ended, taken } = &mut *value;
         std::mem::swap(&mut *self.inputs.lock(), taken);
-        if self.ended.load(Ordering::SeqCst) {
-            taken.clear();
-        }
-        if !taken.is_empty() && !work.work(taken) {
-            self.ended.store(true, Ordering::SeqCst);
-            self.wake();
+        if !*has_ended && !taken.is_empty() {
+            *has_ended = !work.work(taken);
         }
         taken.clear();
         drop(value);
@@ -132,16 +116,17 @@ impl<W: Work> Combiner<W> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::sync::mpsc;
     use std::time::Duration;
 
     use super::*;
+    use crate::tests::pool;
 
     struct Sum {
         total: u64,
         count: u64,
         last: Vec<u64>,
-        report: crossbeam_channel::Sender<(u64, u64)>,
+        report: mpsc::Sender<(u64, u64)>,
         expected: u64,
     }
 
@@ -163,26 +148,24 @@ mod tests {
 
     #[test]
     fn an_ended_value_is_not_run_again() {
-        let (report, reported) = crossbeam_channel::bounded(4);
+        let (report, reported) = mpsc::channel();
         let sum = Sum { total: 0, count: 0, last: vec![0; 1], report, expected: 1 };
-        let combiner = Combiner::new(sum);
-        (1..=3).for_each(|n| combiner.submit((0, n)));
-        assert_eq!(reported.try_iter().collect::<Vec<_>>(), [(1, 1)]);
+        // The pool has no worker, so this also shows that `flush` needs none.
+        let combiner = Combiner::new(sum, &pool(0, 0));
+        combiner.defer((0, 1));
+        combiner.flush();
+        assert_eq!(reported.try_recv(), Ok((1, 1)));
+        (2..=3).for_each(|n| combiner.submit((0, n)));
         assert_eq!(combiner.value.lock().work.count, 1);
-        assert!(!combiner.run_until(None));
     }
 
     #[test]
     fn every_input_is_processed_once() {
         const EACH: u64 = 20_000;
-        let (report, reported) = crossbeam_channel::bounded(4);
+        let (report, reported) = mpsc::channel();
         let sum = Sum { total: 0, count: 0, last: vec![0; 4], report, expected: 4 * EACH };
-        let combiner = Arc::new(Combiner::new(sum));
-        let thread = {
-            let combiner = Arc::clone(&combiner);
-            // This thread has no deadline, so a lost wake-up makes the test time out.
-            std::thread::spawn(move || while combiner.run_until(None) {})
-        };
+        let pool = pool(2, 0);
+        let combiner = Combiner::new(sum, &pool);
         for who in 0..4 {
             let combiner = Arc::clone(&combiner);
             std::thread::spawn(move || {
@@ -196,6 +179,6 @@ mod tests {
         }
         let all = reported.recv_timeout(Duration::from_secs(20)).expect("an input was never processed");
         assert_eq!(all, (4 * EACH, 4 * EACH * (EACH + 1) / 2));
-        thread.join().expect("the thread ends when the value does");
+        combiner.join();
     }
 }

@@ -1,21 +1,25 @@
-//! The queues between a member's threads.
+//! The queues between a member's threads and tasks.
 //!
 //! A queue has many senders and one receiver. The receiver takes *everything* that is queued at once, so
 //! batches grow with the load. Which items share a batch depends on timing, so no result may depend on that.
 //!
 //! The receiver sleeps as soon as the queue is empty. The usual channel libraries spin for a while first,
 //! which pays off if there are more processors than busy threads; on small machines spinning cost a seventh
-//! of all processor time (`docs/benchmarks.md`).
+//! of all processor time (`docs/measurements.md`).
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::Task;
+
 #[derive(Debug)]
 struct Inner<T> {
     queue: Mutex<Queue<T>>,
     ready: Condvar,
+    /// The task that receives, unless a thread does.
+    task: Option<Task>,
 }
 
 #[derive(Debug)]
@@ -34,8 +38,17 @@ pub struct Sender<T>(Arc<Inner<T>>);
 pub struct Receiver<T>(Arc<Inner<T>>);
 
 pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
+    create(None)
+}
+
+/// Returns a mailbox whose items wake `task`, which takes them with [`Receiver::take_ready`].
+pub fn mailbox_for<T>(task: &Task) -> (Sender<T>, Receiver<T>) {
+    create(Some(task.clone()))
+}
+
+fn create<T>(task: Option<Task>) -> (Sender<T>, Receiver<T>) {
     let queue = Queue { items: Vec::new(), asleep: false, closed: false };
-    let inner = Arc::new(Inner { queue: Mutex::new(queue), ready: Condvar::new() });
+    let inner = Arc::new(Inner { queue: Mutex::new(queue), ready: Condvar::new(), task });
     (Sender(Arc::clone(&inner)), Receiver(inner))
 }
 
@@ -63,6 +76,9 @@ impl<T> Sender<T> {
         if wake {
             self.0.ready.notify_one();
         }
+        if let Some(task) = &self.0.task {
+            task.wake();
+        }
         true
     }
 }
@@ -88,6 +104,12 @@ impl<T> Receiver<T> {
             }
         }
         std::mem::swap(&mut queue.items, items);
+    }
+
+    /// Like [`take_all`](Self::take_all), but never waits.
+    pub fn take_ready(&self, items: &mut Vec<T>) {
+        debug_assert!(items.is_empty(), "the items taken before must be processed first");
+        std::mem::swap(&mut self.0.queue.lock().items, items);
     }
 
     pub fn is_empty(&self) -> bool {

@@ -1,0 +1,108 @@
+//! Wakes replicas for their [ticks](super::ticks), as seldom as possible.
+//!
+//! | group | woken by | for each tick | for batches of ticks | never |
+//! |---|---|---|---|---|
+//! | the first | a thread, since all groups depend on it | while busy or leaderless | otherwise | |
+//! | any other | a timer of the consensus pool | when an election begins | otherwise | while quiescent |
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use super::Replica;
+use super::ticks::TICK;
+use crate::node::mailbox::{Receiver, Sender, mailbox};
+use crate::node::pools::Task;
+
+const TICK_MS: u64 = TICK.as_millis() as u64;
+
+const MAX_BATCH: u64 = 5;
+
+/// A group without a leader gets this many single ticks. After that it probably lacks a quorum, and thousands
+/// of groups may do so at once.
+const ELECTION_TICKS: u64 = 32;
+
+/// The first group counts as busy for this long after it has applied an entry.
+const BUSY_PERIOD: Duration = Duration::from_secs(2);
+
+pub enum Clock {
+    Thread { stop: Sender<()>, thread: JoinHandle<()> },
+    Timer(Task),
+}
+
+impl Clock {
+    /// # Panics
+    /// Panics if the first group's thread cannot be started.
+    pub fn start(replica: Arc<Replica>) -> Clock {
+        if replica.is_first() {
+            let (stop, stopped) = mailbox();
+            let builder = std::thread::Builder::new().name(format!("clock {}", replica.node.config.name));
+            let thread = builder.spawn(move || run_first(&replica, &stopped));
+            return Clock::Thread { stop, thread: thread.expect("the system has room for a thread") };
+        }
+        let task = replica.ticker.clone();
+        let mut leaderless = 0;
+        task.start(move || {
+            replica.orderer().tick();
+            leaderless = if replica.leadership.leader().is_some() { 0 } else { leaderless + 1 };
+            let needs_ticks = !replica.is_quiescent() || replica.machine_needs_ticks.load(Ordering::Relaxed);
+            needs_ticks.then(|| replica.next_wake_up((1..=ELECTION_TICKS).contains(&leaderless)))
+        });
+        Clock::Timer(task)
+    }
+
+    pub fn stop(self) {
+        match self {
+            Clock::Thread { stop, thread } => {
+                stop.send(());
+                _ = thread.join();
+            }
+            Clock::Timer(task) => task.stop(),
+        }
+    }
+}
+
+fn run_first(replica: &Replica, stopped: &Receiver<()>) {
+    let mut stops = Vec::new();
+    let mut seen = 0;
+    let mut busy_at = Instant::now();
+    while stops.is_empty() {
+        replica.orderer().tick();
+        let applied = replica.applied.load(Ordering::Relaxed);
+        if std::mem::replace(&mut seen, applied) != applied || replica.leadership.leader().is_none() {
+            busy_at = Instant::now();
+        }
+        stopped.take_all(&mut stops, Some(replica.next_wake_up(busy_at.elapsed() < BUSY_PERIOD)));
+    }
+}
+
+impl Replica {
+    pub(super) fn set_orderer_needs_ticks(&self, needs_ticks: bool) {
+        self.set_needs_ticks(&self.orderer_needs_ticks, needs_ticks);
+    }
+
+    pub(super) fn set_machine_needs_ticks(&self, needs_ticks: bool) {
+        self.set_needs_ticks(&self.machine_needs_ticks, needs_ticks);
+    }
+
+    fn set_needs_ticks(&self, flag: &AtomicBool, needs_ticks: bool) {
+        if !flag.swap(needs_ticks, Ordering::Relaxed) && needs_ticks && !self.is_first() {
+            self.ticker.wake_soon();
+        }
+    }
+
+    pub(super) fn ticks_per_batch(&self) -> u32 {
+        let half_heartbeat = self.node.config.heartbeat_interval_ms / TICK_MS / 2;
+        (if self.is_first() { half_heartbeat.clamp(1, MAX_BATCH) } else { MAX_BATCH }) as u32
+    }
+
+    /// Returns the time of the next tick, or else of the next batch. All groups count from the member's
+    /// start, so that one wake-up serves many. Their ids spread them over the ticks of a batch.
+    fn next_wake_up(&self, is_single: bool) -> Instant {
+        let batch = if is_single { 1 } else { u64::from(self.ticks_per_batch()) };
+        let now = self.node.now_ms() / TICK_MS;
+        let next = now + batch - (now + u64::from(self.id)) % batch;
+        self.node.started + Duration::from_millis(next * TICK_MS)
+    }
+}

@@ -1,0 +1,23 @@
+//! Threads that many tasks share, and the queues that lead to them.
+//!
+//! | item | what it is |
+//! |---|---|
+//! | [`Pool`] | a few threads, which run tasks in turn |
+//! | [`Task`] | a function that runs when it is woken or its timer expires, and otherwise takes only memory |
+//! | [`mailbox`] | a queue to a thread or a task, which takes all items at once |
+//! | [`combiner`] | a value that is run by the threads that have inputs for it, and under load by a task |
+//!
+//! Tasks may block on locks and on the disk. That rules out the workers of tokio and rayon, where a few
+//! blocked tasks stall all others. Tokio's blocking pool has no timers, and starts a thread for each task of
+//! a burst.
+#![forbid(unsafe_code)]
+
+pub mod combiner;
+pub mod mailbox;
+mod pool;
+mod task;
+#[cfg(test)]
+mod tests;
+
+pub use pool::Pool;
+pub use task::Task;
