@@ -72,7 +72,7 @@ pub use quorate_directory::{
 };
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};
-pub use storage::{Meta, Size, Storage};
+pub use storage::{Meta, Size, Storage, VisitHead};
 pub use validate::{
     validate, validate_delete_range, validate_member_change, validate_put, validate_range, validate_txn,
 };

@@ -83,6 +83,12 @@ impl Storage for MemoryStorage {
         self.meta.clone_from(meta);
     }
 
+    fn set_applied(&mut self, meta: &Meta) {
+        self.meta.applied_index = meta.applied_index;
+        self.meta.applied_ballot = meta.applied_ballot;
+        self.meta.revision = meta.revision;
+    }
+
     fn size(&self) -> Size {
         Size { total: self.bytes, in_use: self.bytes }
     }

@@ -24,9 +24,11 @@
 //! Caveats. Commands should have passed [`crate::validate`]; those that have not are executed anyway, without
 //! a panic. It is a fatal error if the storage loses a record; see [`Storage`].
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::mem;
 
 use bytes::Bytes;
 
@@ -70,8 +72,10 @@ pub struct State<S> {
     index: CountedTree<Versions>,
     leases: BTreeMap<LeaseId, Lease>,
     meta: Meta,
+    /// True if the current entry may have changed more of `meta` than [`Storage::set_applied`] stores.
+    is_meta_changed: bool,
     compaction: Option<Compaction>,
-    loading: Option<Loading>,
+    loading: Option<Box<Loading>>,
 }
 
 impl<S: Storage> State<S> {
@@ -81,22 +85,27 @@ impl<S: Storage> State<S> {
     pub fn restore(storage: S) -> Self {
         let meta = storage.meta();
         let mut index = CountedTree::<Versions>::new();
-        let mut loading: Option<Loading> = None;
-        storage.scan(Revision::default(), &mut |revision, record| {
-            if meta.revision == EMPTY {
+        let mut loading: Option<Box<Loading>> = None;
+        if meta.revision == EMPTY {
+            storage.scan(Revision::default(), &mut |revision, record| {
                 loading.get_or_insert_default().add(revision, &record);
-                return true;
-            }
-            assert!(
-                revision.main <= meta.revision,
-                "the storage holds {revision:?}, beyond its own metadata"
-            );
-            index.upsert(record.key(), |versions| versions.add(revision, &record));
-            true
-        });
+                true
+            });
+        } else {
+            storage.scan_heads(&mut |revision, key, put| {
+                assert!(
+                    revision.main <= meta.revision,
+                    "the storage holds {revision:?}, beyond its own metadata"
+                );
+                index.upsert(key, |versions| match put {
+                    Some((create, version, lease)) => versions.put(revision, create, version, lease),
+                    None => versions.delete(revision),
+                });
+            });
+        }
         let leases = lease::rebuild(storage.leases(), &index);
         let compaction = Compaction::pending(&meta);
-        State { storage, index, leases, meta, compaction, loading }
+        State { storage, index, leases, meta, is_meta_changed: false, compaction, loading }
     }
 
     /// Creates the initial state of a cluster in an empty storage, with the metadata of [`Meta::founding`].
@@ -141,6 +150,8 @@ impl<S: Storage> State<S> {
     /// [`State::apply_noop`] to mark the entry as applied.
     pub fn execute_by(&mut self, principal: &Principal, index: u64, command: &Command) -> Applied {
         let mut change = Change::after(self.meta.revision);
+        self.is_meta_changed |=
+            !matches!(command, Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_));
         let permitted = self.check_command(principal, command);
         let outcome = permitted.and_then(|()| self.run(index, command, &mut change));
         if !change.events.is_empty() {
@@ -173,6 +184,7 @@ impl<S: Storage> State<S> {
     pub fn apply_config(&mut self, index: u64, ballot: (u64, u64), membership: &[u8]) {
         // Copy the bytes, because a slice would keep the whole buffer of the log entry alive.
         self.meta.membership = Bytes::copy_from_slice(membership);
+        self.is_meta_changed = true;
         self.finish(index, ballot);
     }
 
@@ -181,7 +193,10 @@ impl<S: Storage> State<S> {
         assert!(index > last, "entry {index} was given to apply after entry {last}");
         self.meta.applied_index = index;
         self.meta.applied_ballot = ballot;
-        self.storage.set_meta(&self.meta);
+        match mem::take(&mut self.is_meta_changed) {
+            true => self.storage.set_meta(&self.meta),
+            false => self.storage.set_applied(&self.meta),
+        }
     }
 
     fn run(&mut self, index: u64, command: &Command, change: &mut Change) -> Result<Outcome, Error> {

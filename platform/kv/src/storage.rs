@@ -34,8 +34,7 @@ pub struct Meta {
     /// The revision of the last compaction whose records have all been removed. It is less than
     /// `compact_revision` while a compaction is in progress.
     pub finished_compaction: i64,
-    /// The members table. It is in an `Arc` because it rarely changes and the metadata is copied for every
-    /// command.
+    /// The members table. It is in an `Arc` so that the metadata is cheap to copy.
     pub members: Arc<Members>,
     /// The last applied configuration of the consensus protocol, encoded; empty if none has been applied.
     /// This crate does not interpret it. It is stored so that checkpoints and snapshots include their
@@ -87,11 +86,24 @@ impl Default for Meta {
     }
 }
 
+/// Receives the revision and the key of a record, and for a put its `(create_revision, version, lease)`.
+pub type VisitHead<'v> = dyn FnMut(Revision, &[u8], Option<(i64, i64, LeaseId)>) + 'v;
+
 /// Stores records, leases and [`Meta`]. An implementation that can no longer read or write its data must stop
 /// the process: the state machine cannot handle a lost record.
 pub trait Storage {
     /// Returns the record at a revision, if it is there.
     fn get(&self, revision: Revision) -> Option<Record>;
+
+    /// Reads the records at `revisions`, which ascend. Calls `visit` for each record that is there, in any
+    /// order, with its position in `revisions`.
+    fn get_many(&self, revisions: &[Revision], visit: &mut dyn FnMut(usize, Record)) {
+        for (at, revision) in revisions.iter().enumerate() {
+            if let Some(record) = self.get(*revision) {
+                visit(at, record);
+            }
+        }
+    }
 
     /// Adds a record; `revision` is greater than that of every stored record.
     fn insert(&mut self, revision: Revision, record: Record);
@@ -103,6 +115,17 @@ pub trait Storage {
     /// Visits the records from `from` on, inclusive, in ascending order until `visit` returns false.
     fn scan(&self, from: Revision, visit: &mut dyn FnMut(Revision, Record) -> bool);
 
+    /// Visits all records in ascending order, without their values. The index is rebuilt from them.
+    fn scan_heads(&self, visit: &mut VisitHead<'_>) {
+        self.scan(Revision::default(), &mut |revision, record| {
+            match record {
+                Record::Put(kv) => visit(revision, &kv.key, Some((kv.create_revision, kv.version, kv.lease))),
+                Record::Tombstone { key } => visit(revision, &key, None),
+            }
+            true
+        });
+    }
+
     /// Stores a lease and its granted time to live in seconds.
     fn put_lease(&mut self, id: LeaseId, ttl: i64);
 
@@ -113,8 +136,14 @@ pub trait Storage {
 
     fn meta(&self) -> Meta;
 
-    /// Stores the metadata. Called once per applied command, after the command's other changes are stored.
+    /// Stores the metadata. Called after the other changes of a command are stored.
     fn set_meta(&mut self, meta: &Meta);
+
+    /// Called instead of [`Storage::set_meta`] if only `applied_index`, `applied_ballot` and `revision` have
+    /// changed, as they do with most commands.
+    fn set_applied(&mut self, meta: &Meta) {
+        self.set_meta(meta);
+    }
 
     fn size(&self) -> Size;
 }

@@ -2,19 +2,21 @@
 //!
 //! etcd returns the exact number of live keys in a range, even when it returns only some of those keys
 //! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
-//! the number of *live* (not deleted) keys below that child. A key's *rank* is the number of live keys before
-//! it, and is found in one descent from the root. The count of a range is the difference of two ranks. Inner
-//! nodes also count the *stale* keys, those with versions that a compaction may remove, so that a compaction
-//! finds them without visiting every key. The two counts together are a child's *weight*.
+//! a *weight*:
+//! - the number of *live* (not deleted) keys below that child, so that a range is counted along its two ends;
+//! - the last revision that created or deleted one of them, so that this number serves reads of the past;
+//! - the number of *stale* keys, those with versions that a compaction may remove, so that a compaction finds
+//!   them without visiting every key.
 //!
-//! The tree copies its keys (`Box<[u8]>`). An incoming key is a slice of a much larger network buffer, and
-//! sharing the slice would keep the whole buffer alive.
+//! The time of a lookup goes into cache misses. So a node holds what a search compares within itself (see
+//! [`keys`]), and siblings are adjacent in one allocation. An empty tree allocates nothing.
 //!
-//! Invariants, checked by [`CountedTree::check`] in tests:
+//! Invariants, which the tests check:
 //! 1. keys ascend strictly within a leaf and across leaves, and respect the separators above them;
 //! 2. all leaves are at one depth; an inner node has at least two children, and only a root may be an empty
 //!    leaf;
-//! 3. the weight that is stored for a child equals the sum of the weights below it.
+//! 3. the weight that is stored for a child equals the sum of the weights below it, except that
+//!    its revision may be later.
 //!
 //! A node holds up to [`FANOUT`] entries or children. If an insertion at the end of a node splits that node,
 //! the old node stays full, so ascending keys pack densely. The price is that nodes may be less than half
@@ -25,8 +27,15 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
+mod keys;
+
+use keys::Keys;
+
 /// The maximum number of entries of a leaf, and of children of an inner node.
 const FANOUT: usize = 32;
+
+/// A node's memory grows by this many entries or children. Doubling would leave a third of it unused.
+const GROWTH: usize = 4;
 
 /// The numbers of live and of stale keys: of one entry (0 or 1 each), or summed over a subtree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,13 +44,17 @@ pub struct Weight {
     pub live: u32,
     /// The number of keys with versions that a compaction may remove.
     pub stale: u32,
+    /// No key was created or deleted after this main revision.
+    pub settled: i64,
 }
 
 impl Weight {
     /// Updates this sum after one of its summands has changed from `before` to `after`.
+    #[inline]
     fn shift(&mut self, before: Weight, after: Weight) {
         self.live = self.live + after.live - before.live;
         self.stale = self.stale + after.stale - before.stale;
+        self.settled = self.settled.max(after.settled);
     }
 
     fn sum(weights: impl Iterator<Item = Weight>) -> Weight {
@@ -55,6 +68,9 @@ impl Weight {
 /// A value that reports whether its key counts as live and whether it counts as stale (see `Weight`).
 pub trait Weigh {
     fn weight(&self) -> Weight;
+
+    /// Returns true if the key existed at main revision `main`.
+    fn was_live(&self, main: i64) -> bool;
 }
 
 /// Selects the entries to visit. Subtrees without such entries are skipped.
@@ -62,14 +78,18 @@ pub trait Weigh {
 pub enum Only {
     Any,
     Live,
+    /// The entries that may have been live at this main revision.
+    MaybeLiveAt(i64),
     Stale,
 }
 
 impl Only {
-    fn admits(self, weight: Weight) -> bool {
+    #[inline]
+    pub fn admits(self, weight: Weight) -> bool {
         match self {
             Only::Any => true,
             Only::Live => weight.live > 0,
+            Only::MaybeLiveAt(main) => weight.live > 0 || weight.settled > main,
             Only::Stale => weight.stale > 0,
         }
     }
@@ -82,29 +102,28 @@ pub struct CountedTree<V> {
 }
 
 #[derive(Clone, Debug)]
-enum Node<V> {
-    Leaf(Leaf<V>),
-    Inner(Inner<V>),
+struct Node<V> {
+    /// In a leaf, the keys of the values. In an inner node, separators: key `i` is greater than every key
+    /// below child `i`, and less than or equal to every key below child `i + 1`.
+    keys: Keys,
+    body: Body<V>,
 }
 
 #[derive(Clone, Debug)]
-struct Leaf<V> {
-    keys: Vec<Box<[u8]>>,
-    values: Vec<V>,
+enum Body<V> {
+    Leaf(Vec<V>),
+    Inner(Children<V>),
 }
 
 #[derive(Clone, Debug)]
-struct Inner<V> {
-    /// `bounds[i]` is greater than every key in the subtree `children[i]`, and less than or equal to every
-    /// key in the subtree `children[i + 1]`.
-    bounds: Vec<Box<[u8]>>,
-    children: Vec<Node<V>>,
+struct Children<V> {
+    nodes: Vec<Node<V>>,
     weights: Vec<Weight>,
 }
 
-/// The right half of a node that has been split, with the bound that separates it from the left half.
+/// The right half of a node that has been split, with the key that separates it from the left half.
 struct Split<V> {
-    bound: Box<[u8]>,
+    separator: Vec<u8>,
     right: Node<V>,
 }
 
@@ -113,16 +132,37 @@ struct Split<V> {
 struct Edited<V, R> {
     before: Weight,
     after: Weight,
-    split: Option<Split<V>>,
+    split: Option<Box<Split<V>>>,
     answer: R,
 }
 
+impl<V: Weigh, R> Edited<V, R> {
+    fn of(value: &mut V, edit: impl FnOnce(&mut V) -> R) -> Self {
+        let before = value.weight();
+        let answer = edit(value);
+        Edited { before, after: value.weight(), split: None, answer }
+    }
+}
+
 /// A callback for each entry visited; returning false stops the traversal.
-pub type Visit<'v, 'a, V> = dyn FnMut(&'a [u8], &'a V) -> bool + 'v;
+pub type Visit<'v, V> = dyn FnMut(&[u8], &V) -> bool + 'v;
+
+/// The state of a traversal.
+struct Walk<'w, 'v, V> {
+    only: Only,
+    visit: &'w mut Visit<'v, V>,
+    buffer: Vec<u8>,
+}
+
+impl<V: Weigh> Walk<'_, '_, V> {
+    fn show(&mut self, keys: &Keys, at: usize, value: &V) -> bool {
+        !self.only.admits(value.weight()) || (self.visit)(keys.get(at, &mut self.buffer), value)
+    }
+}
 
 impl<V: Weigh> CountedTree<V> {
     pub fn new() -> Self {
-        CountedTree { root: Node::Leaf(Leaf { keys: Vec::new(), values: Vec::new() }), len: 0 }
+        CountedTree { root: Node::EMPTY, len: 0 }
     }
 
     /// Returns the number of entries, live or not.
@@ -138,9 +178,9 @@ impl<V: Weigh> CountedTree<V> {
     pub fn get(&self, key: &[u8]) -> Option<&V> {
         let mut node = &self.root;
         loop {
-            match node {
-                Node::Inner(inner) => node = &inner.children[inner.child_of(key)],
-                Node::Leaf(leaf) => return leaf.find(key).ok().map(|at| &leaf.values[at]),
+            match &node.body {
+                Body::Inner(children) => node = &children.nodes[node.keys.up_to(key)],
+                Body::Leaf(values) => return node.keys.find(key).ok().map(|at| &values[at]),
             }
         }
     }
@@ -152,13 +192,17 @@ impl<V: Weigh> CountedTree<V> {
     {
         let edited = self.root.upsert(key, &mut self.len, edit);
         if let Some(split) = edited.split {
-            let left =
-                mem::replace(&mut self.root, Node::Leaf(Leaf { keys: Vec::new(), values: Vec::new() }));
-            let weights = [left.weight(), split.right.weight()].into();
-            let (bounds, children) = ([split.bound].into(), [left, split.right].into());
-            self.root = Node::Inner(Inner { bounds, children, weights });
+            self.grow(*split);
         }
         edited.answer
+    }
+
+    /// Puts a new root above the two halves of the old one.
+    fn grow(&mut self, split: Split<V>) {
+        let left = mem::replace(&mut self.root, Node::EMPTY);
+        let weights = [left.weight(), split.right.weight()].into();
+        self.root.keys.insert(0, &split.separator);
+        self.root.body = Body::Inner(Children { nodes: [left, split.right].into(), weights });
     }
 
     /// Edits the value of `key`, if there is one.
@@ -169,301 +213,252 @@ impl<V: Weigh> CountedTree<V> {
     pub fn remove(&mut self, key: &[u8]) -> Option<V> {
         let removed = self.root.remove(key)?;
         self.len -= 1;
-        if let Node::Inner(inner) = &mut self.root
-            && inner.children.len() == 1
-            && let Some(child) = inner.children.pop()
+        if let Body::Inner(children) = &mut self.root.body
+            && children.nodes.len() == 1
         {
-            self.root = child;
+            self.root = children.nodes.remove(0);
         }
         Some(removed)
     }
 
-    /// Returns the number of live keys less than `key`.
-    pub fn rank(&self, key: &[u8]) -> usize {
-        let mut node = &self.root;
-        let mut rank = 0;
-        loop {
-            match node {
-                Node::Inner(inner) => {
-                    let at = inner.child_of(key);
-                    rank += inner.weights[..at].iter().map(|weight| weight.live as usize).sum::<usize>();
-                    node = &inner.children[at];
-                }
-                Node::Leaf(leaf) => {
-                    let at = leaf.find(key).unwrap_or_else(|at| at);
-                    return rank + leaf.values[..at].iter().map(|v| v.weight().live as usize).sum::<usize>();
-                }
-            }
-        }
+    /// Returns the number of keys in `from..before` that were live at main revision `main`. Besides the ends
+    /// of the range, it visits only the leaves in which a key has been created or deleted since.
+    pub fn count(&self, from: &[u8], before: Option<&[u8]>, main: i64) -> usize {
+        self.root.count(Some(from), before, main)
     }
 
     /// Visits entries with keys from `from` on, ascending.
-    pub fn ascend<'a>(&'a self, from: &[u8], only: Only, visit: &mut Visit<'_, 'a, V>) {
-        self.root.ascend(Some(from), only, visit);
+    pub fn ascend(&self, from: &[u8], only: Only, visit: &mut Visit<'_, V>) {
+        self.root.ascend(Some(from), &mut Walk { only, visit, buffer: Vec::new() });
     }
 
     /// Visits entries with keys less than `before` (`None` means no bound), descending.
-    pub fn descend<'a>(&'a self, before: Option<&[u8]>, only: Only, visit: &mut Visit<'_, 'a, V>) {
-        self.root.descend(before, only, visit);
+    pub fn descend(&self, before: Option<&[u8]>, only: Only, visit: &mut Visit<'_, V>) {
+        self.root.descend(before, &mut Walk { only, visit, buffer: Vec::new() });
     }
 }
 
 impl<V: Weigh> Node<V> {
+    const EMPTY: Self = Node { keys: Keys::new(), body: Body::Leaf(Vec::new()) };
+
     fn weight(&self) -> Weight {
-        match self {
-            Node::Leaf(leaf) => Weight::sum(leaf.values.iter().map(Weigh::weight)),
-            Node::Inner(inner) => Weight::sum(inner.weights.iter().copied()),
+        match &self.body {
+            Body::Leaf(values) => Weight::sum(values.iter().map(Weigh::weight)),
+            Body::Inner(children) => Weight::sum(children.weights.iter().copied()),
         }
     }
 
     /// Returns the number of entries of a leaf, or children of an inner node.
     fn size(&self) -> usize {
-        match self {
-            Node::Leaf(leaf) => leaf.keys.len(),
-            Node::Inner(inner) => inner.children.len(),
-        }
+        self.keys.len() + usize::from(matches!(self.body, Body::Inner(_)))
     }
 
     fn upsert<R>(&mut self, key: &[u8], len: &mut usize, edit: impl FnOnce(&mut V) -> R) -> Edited<V, R>
     where
         V: Default,
     {
-        match self {
-            Node::Leaf(leaf) => leaf.upsert(key, len, edit),
-            Node::Inner(inner) => {
-                let at = inner.child_of(key);
-                let mut edited = inner.children[at].upsert(key, len, edit);
-                inner.weights[at].shift(edited.before, edited.after);
+        match &mut self.body {
+            Body::Leaf(values) => match self.keys.find(key) {
+                Ok(at) => Edited::of(&mut values[at], edit),
+                Err(at) => {
+                    let mut value = V::default();
+                    let edited = Edited::of(&mut value, edit);
+                    *len += 1;
+                    Edited { before: Weight::default(), split: self.insert(at, key, value), ..edited }
+                }
+            },
+            Body::Inner(children) => {
+                let at = self.keys.up_to(key);
+                let mut edited = children.nodes[at].upsert(key, len, edit);
+                // Most puts change no weight, and need not fetch its cache line.
+                if edited.before != edited.after {
+                    children.weights[at].shift(edited.before, edited.after);
+                }
                 if let Some(split) = edited.split.take() {
-                    edited.split = inner.adopt(at, split);
+                    children.adopt(&mut self.keys, at, *split);
+                    // If the new child is the last one, this node stays nearly full.
+                    let middle = if at == FANOUT - 1 { at } else { FANOUT / 2 };
+                    edited.split = (self.size() > FANOUT).then(|| Box::new(self.cut(middle)));
                 }
                 edited
             }
         }
     }
 
+    /// Inserts an entry into a leaf. If the leaf is full, it splits, and its right half is returned.
+    fn insert(&mut self, at: usize, key: &[u8], value: V) -> Option<Box<Split<V>>> {
+        if let Body::Leaf(values) = &mut self.body
+            && values.len() < FANOUT
+        {
+            self.keys.insert(at, key);
+            insert_tightly(values, at, value);
+            return None;
+        }
+        let middle = if at == FANOUT { at } else { FANOUT / 2 };
+        let mut right = if at == FANOUT { Node::EMPTY } else { self.cut(middle).right };
+        match at.checked_sub(middle) {
+            Some(at) => right.insert(at, key, value),
+            None => self.insert(at, key, value),
+        };
+        Some(Box::new(Split { separator: self.keys.separator(&right.keys), right }))
+    }
+
     fn change<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut V) -> R) -> Option<Edited<V, R>> {
-        match self {
-            Node::Leaf(leaf) => {
-                let at = leaf.find(key).ok()?;
-                let before = leaf.values[at].weight();
-                let answer = edit(&mut leaf.values[at]);
-                Some(Edited { before, after: leaf.values[at].weight(), split: None, answer })
-            }
-            Node::Inner(inner) => {
-                let at = inner.child_of(key);
-                let edited = inner.children[at].change(key, edit)?;
-                inner.weights[at].shift(edited.before, edited.after);
+        match &mut self.body {
+            Body::Leaf(values) => Some(Edited::of(&mut values[self.keys.find(key).ok()?], edit)),
+            Body::Inner(children) => {
+                let at = self.keys.up_to(key);
+                let edited = children.nodes[at].change(key, edit)?;
+                children.weights[at].shift(edited.before, edited.after);
                 Some(edited)
             }
         }
     }
 
     fn remove(&mut self, key: &[u8]) -> Option<V> {
-        match self {
-            Node::Leaf(leaf) => {
-                let at = leaf.find(key).ok()?;
-                leaf.keys.remove(at);
-                Some(leaf.values.remove(at))
+        match &mut self.body {
+            Body::Leaf(values) => {
+                let at = self.keys.find(key).ok()?;
+                self.keys.remove(at);
+                Some(values.remove(at))
             }
-            Node::Inner(inner) => {
-                let at = inner.child_of(key);
-                let removed = inner.children[at].remove(key)?;
-                inner.weights[at].shift(removed.weight(), Weight::default());
-                inner.tend(at);
+            Body::Inner(children) => {
+                let at = self.keys.up_to(key);
+                let removed = children.nodes[at].remove(key)?;
+                children.weights[at].shift(removed.weight(), Weight::default());
+                children.rebalance(&mut self.keys, at);
                 Some(removed)
             }
         }
     }
 
-    fn ascend<'a>(&'a self, from: Option<&[u8]>, only: Only, visit: &mut Visit<'_, 'a, V>) -> bool {
-        match self {
-            Node::Leaf(leaf) => {
-                let first = from.map_or(0, |key| leaf.find(key).unwrap_or_else(|at| at));
-                (first..leaf.keys.len()).all(|at| leaf.show(at, only, visit))
+    fn count(&self, from: Option<&[u8]>, before: Option<&[u8]>, main: i64) -> usize {
+        let end = before.map_or(self.keys.len(), |key| self.keys.below(key));
+        match &self.body {
+            Body::Leaf(values) => {
+                let first = from.map_or(0, |key| self.keys.below(key));
+                (first..end).filter(|at| values[*at].was_live(main)).count()
             }
-            Node::Inner(inner) => {
-                let first = from.map_or(0, |key| inner.child_of(key));
-                (first..inner.children.len()).all(|at| {
-                    let bound = if at == first { from } else { None };
-                    !only.admits(inner.weights[at]) || inner.children[at].ascend(bound, only, visit)
+            Body::Inner(Children { nodes, weights }) => {
+                let first = from.map_or(0, |key| self.keys.up_to(key));
+                let count = |at: usize| match (from.filter(|_| at == first), before.filter(|_| at == end)) {
+                    (None, None) if weights[at].settled <= main => weights[at].live as usize,
+                    (from, before) => nodes[at].count(from, before, main),
+                };
+                (first..=end).map(count).sum()
+            }
+        }
+    }
+
+    fn ascend(&self, from: Option<&[u8]>, walk: &mut Walk<'_, '_, V>) -> bool {
+        match &self.body {
+            Body::Leaf(values) => {
+                let first = from.map_or(0, |key| self.keys.below(key));
+                (first..values.len()).all(|at| walk.show(&self.keys, at, &values[at]))
+            }
+            Body::Inner(Children { nodes, weights }) => {
+                let first = from.map_or(0, |key| self.keys.up_to(key));
+                (first..nodes.len()).all(|at| {
+                    !walk.only.admits(weights[at]) || nodes[at].ascend(from.filter(|_| at == first), walk)
                 })
             }
         }
     }
 
-    fn descend<'a>(&'a self, before: Option<&[u8]>, only: Only, visit: &mut Visit<'_, 'a, V>) -> bool {
-        match self {
-            Node::Leaf(leaf) => {
-                let end = before.map_or(leaf.keys.len(), |key| leaf.find(key).unwrap_or_else(|at| at));
-                (0..end).rev().all(|at| leaf.show(at, only, visit))
-            }
-            Node::Inner(inner) => {
-                let last = before.map_or(inner.children.len() - 1, |key| inner.child_of(key));
-                (0..=last).rev().all(|at| {
-                    let bound = if at == last { before } else { None };
-                    !only.admits(inner.weights[at]) || inner.children[at].descend(bound, only, visit)
-                })
-            }
+    fn descend(&self, before: Option<&[u8]>, walk: &mut Walk<'_, '_, V>) -> bool {
+        let end = before.map_or(self.keys.len(), |key| self.keys.below(key));
+        match &self.body {
+            Body::Leaf(values) => (0..end).rev().all(|at| walk.show(&self.keys, at, &values[at])),
+            Body::Inner(Children { nodes, weights }) => (0..=end).rev().all(|at| {
+                !walk.only.admits(weights[at]) || nodes[at].descend(before.filter(|_| at == end), walk)
+            }),
         }
     }
 
-    /// Splits off the entries or children from `at` on.
+    /// Splits off the entries or children from `at` on. Neither half may be empty.
     fn cut(&mut self, at: usize) -> Split<V> {
-        match self {
-            Node::Leaf(leaf) => leaf.split_off(at).into_split(),
-            Node::Inner(inner) => inner.cut(at),
-        }
+        let keys = self.keys.split_off(at);
+        let (separator, body) = match &mut self.body {
+            Body::Leaf(values) => (self.keys.separator(&keys), Body::Leaf(split_tightly(values, at))),
+            Body::Inner(Children { nodes, weights }) => {
+                let right = Children { nodes: split_tightly(nodes, at), weights: split_tightly(weights, at) };
+                (self.keys.take(at - 1), Body::Inner(right))
+            }
+        };
+        Split { separator, right: Node { keys, body } }
     }
 
-    /// Moves all entries or children of the sibling `right` to the end of this node. `bound` is the key that
-    /// separates the two nodes.
-    fn append(&mut self, bound: Box<[u8]>, right: Node<V>) {
-        match (self, right) {
-            (Node::Leaf(left), Node::Leaf(mut right)) => {
-                left.keys.append(&mut right.keys);
-                left.values.append(&mut right.values);
-            }
-            (Node::Inner(left), Node::Inner(mut right)) => {
-                left.bounds.push(bound);
-                left.bounds.append(&mut right.bounds);
-                left.children.append(&mut right.children);
-                left.weights.append(&mut right.weights);
+    /// Moves all entries or children of the next sibling to the end of this node.
+    fn append(&mut self, Split { separator, right }: Split<V>) {
+        match (&mut self.body, right.body) {
+            (Body::Leaf(left), Body::Leaf(right)) => append_tightly(left, right),
+            (Body::Inner(left), Body::Inner(right)) => {
+                self.keys.insert(self.keys.len(), &separator);
+                append_tightly(&mut left.nodes, right.nodes);
+                append_tightly(&mut left.weights, right.weights);
             }
             _ => unreachable!("siblings are at one depth"),
         }
+        self.keys.append(right.keys);
     }
 }
 
-impl<V: Weigh> Leaf<V> {
-    fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        self.keys.binary_search_by(|probe| (**probe).cmp(key))
+impl<V: Weigh> Children<V> {
+    /// Inserts the right half of the child at `at`, which has split. There is room for `FANOUT + 1` children,
+    /// because they need only `FANOUT` separators.
+    fn adopt(&mut self, separators: &mut Keys, at: usize, split: Split<V>) {
+        separators.insert(at, &split.separator);
+        self.weights[at] = self.nodes[at].weight();
+        insert_tightly(&mut self.weights, at + 1, split.right.weight());
+        insert_tightly(&mut self.nodes, at + 1, split.right);
     }
 
-    fn show<'a>(&'a self, at: usize, only: Only, visit: &mut Visit<'_, 'a, V>) -> bool {
-        let value = &self.values[at];
-        !only.admits(value.weight()) || visit(&self.keys[at], value)
-    }
-
-    fn upsert<R>(&mut self, key: &[u8], len: &mut usize, edit: impl FnOnce(&mut V) -> R) -> Edited<V, R>
-    where
-        V: Default,
-    {
-        match self.find(key) {
-            Ok(at) => {
-                let before = self.values[at].weight();
-                let answer = edit(&mut self.values[at]);
-                Edited { before, after: self.values[at].weight(), split: None, answer }
-            }
-            Err(at) => {
-                let mut value = V::default();
-                let answer = edit(&mut value);
-                let after = value.weight();
-                *len += 1;
-                let split = self.insert(at, key.into(), value);
-                Edited { before: Weight::default(), after, split, answer }
-            }
-        }
-    }
-
-    fn insert(&mut self, at: usize, key: Box<[u8]>, value: V) -> Option<Split<V>> {
-        if self.keys.len() < FANOUT {
-            self.put(at, key, value);
-            return None;
-        }
-        // Split before inserting: one more entry would make the full vectors double their capacity.
-        let middle = if at == FANOUT { at } else { FANOUT / 2 };
-        let mut right = self.split_off(middle);
-        match at.checked_sub(middle) {
-            Some(at) => right.put(at, key, value),
-            None => self.put(at, key, value),
-        }
-        Some(right.into_split())
-    }
-
-    fn put(&mut self, at: usize, key: Box<[u8]>, value: V) {
-        self.keys.insert(at, key);
-        self.values.insert(at, value);
-    }
-
-    /// Splits off the entries from `at` on. The left half releases its spare capacity, because it gets no
-    /// more entries when keys are inserted in ascending order under a prefix.
-    fn split_off(&mut self, at: usize) -> Leaf<V> {
-        let right = Leaf { keys: self.keys.split_off(at), values: self.values.split_off(at) };
-        self.keys.shrink_to_fit();
-        self.values.shrink_to_fit();
-        right
-    }
-
-    /// Converts this leaf into the right half of a split.
-    fn into_split(self) -> Split<V> {
-        Split { bound: self.keys[0].clone(), right: Node::Leaf(self) }
-    }
-}
-
-impl<V: Weigh> Inner<V> {
-    /// Returns the index of the child that contains `key`, or into which `key` would be inserted.
-    fn child_of(&self, key: &[u8]) -> usize {
-        self.bounds.partition_point(|bound| **bound <= *key)
-    }
-
-    /// Handles a split of the child at `at`: inserts its right half at `at + 1`, and corrects the weights. If
-    /// this node overflows, it splits too, and its right half is returned.
-    fn adopt(&mut self, at: usize, split: Split<V>) -> Option<Split<V>> {
-        let weight = split.right.weight();
-        self.weights[at].shift(weight, Weight::default());
-        self.bounds.insert(at, split.bound);
-        self.children.insert(at + 1, split.right);
-        self.weights.insert(at + 1, weight);
-        let size = self.children.len();
-        if size <= FANOUT {
-            return None;
-        }
-        // If the new child is the last one, keep this node nearly full and move only two children to the new
-        // node. An inner node needs at least two.
-        Some(self.cut(if at + 2 == size { size - 2 } else { size / 2 }))
-    }
-
-    /// Splits off the children from `at` on.
-    fn cut(&mut self, at: usize) -> Split<V> {
-        let children = self.children.split_off(at);
-        let weights = self.weights.split_off(at);
-        let bounds = self.bounds.split_off(at);
-        let bound = self.bounds.pop().expect("there are children on both sides of a cut");
-        Split { bound, right: Node::Inner(Inner { bounds, children, weights }) }
-    }
-
-    /// Rebalances the child at `at`, which lost an entry: merges it with a neighbour if both fit into one
-    /// node, or balances the two if it has become very small.
-    fn tend(&mut self, at: usize) {
-        let size = self.children[at].size();
-        if size > FANOUT / 2 || self.children.len() < 2 {
+    /// Rebalances the child at `at`, which lost an entry. It merges with its smaller neighbour if both fit
+    /// into one node with room to spare. Else, if it has become very small, it takes half of that neighbour.
+    fn rebalance(&mut self, separators: &mut Keys, at: usize) {
+        let size = self.nodes[at].size();
+        if size > FANOUT / 2 {
             return;
         }
-        let fits = |other: usize| self.children.get(other).is_some_and(|node| node.size() + size <= FANOUT);
-        let left = if fits(at + 1) {
-            at
-        } else if at > 0 && (fits(at - 1) || size < FANOUT / 4) {
-            at - 1
+        let sized = |other: usize| Some((self.nodes.get(other)?.size(), other));
+        let neighbours = at.checked_sub(1).and_then(sized).into_iter().chain(sized(at + 1));
+        let Some((other_size, other)) = neighbours.min() else { return };
+        if size + other_size <= FANOUT - GROWTH {
+            self.merge(separators, at.min(other));
         } else if size < FANOUT / 4 {
-            at
-        } else {
-            return;
-        };
-        let bound = self.bounds.remove(left);
-        let right = self.children.remove(left + 1);
-        let weight = self.weights.remove(left + 1);
-        self.weights[left].shift(Weight::default(), weight);
-        self.children[left].append(bound, right);
-        let merged = self.children[left].size();
-        if merged > FANOUT {
-            let split = self.children[left].cut(merged / 2);
-            let overflow = self.adopt(left, split);
-            debug_assert!(overflow.is_none(), "one child was taken out before one was added");
+            let split = self.nodes[other].cut(other_size / 2);
+            self.adopt(separators, other, split);
+            // On whichever side the neighbour is, the child and the nearer half are now at `at` and `at + 1`.
+            self.merge(separators, at);
         }
     }
+
+    /// Merges the child at `at` with the next one.
+    fn merge(&mut self, separators: &mut Keys, at: usize) {
+        let weight = self.weights.remove(at + 1);
+        self.weights[at].shift(Weight::default(), weight);
+        let right = self.nodes.remove(at + 1);
+        self.nodes[at].append(Split { separator: separators.take(at), right });
+    }
+}
+
+fn insert_tightly<T>(items: &mut Vec<T>, at: usize, item: T) {
+    items.reserve_exact(GROWTH - items.len() % GROWTH);
+    items.insert(at, item);
+}
+
+fn append_tightly<T>(items: &mut Vec<T>, mut more: Vec<T>) {
+    items.reserve_exact(more.len());
+    items.append(&mut more);
+}
+
+/// Splits off the items from `at` on. The left half releases its spare capacity, because it gets no more
+/// items when keys are inserted in ascending order under a prefix.
+fn split_tightly<T>(items: &mut Vec<T>, at: usize) -> Vec<T> {
+    let right = items.split_off(at);
+    items.shrink_to_fit();
+    right
 }
 
 #[cfg(test)]
-#[path = "tree_tests.rs"]
 mod tests;

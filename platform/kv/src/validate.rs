@@ -95,8 +95,12 @@ pub fn validate_delete_range(delete: &DeleteRange) -> Result<(), Error> {
 /// [`Error::DuplicateKey`] if it changes a key twice. Also fails if a comparison or an operation is invalid.
 pub fn validate_txn(txn: &Txn, max_txn_ops: usize) -> Result<(), Error> {
     check_txn(txn, max_txn_ops, 0)?;
-    footprint(&txn.success)?;
-    footprint(&txn.failure)?;
+    for ops in [&txn.success, &txn.failure] {
+        // It takes two operations to change a key twice.
+        if matches!(ops[..], [Op::Txn(_)] | [_, _, ..]) {
+            footprint(ops)?;
+        }
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The index entry of a key: the revisions of its versions, and the fields of the newest one.
 //!
 //! Nearly every key of a compacted store has exactly one version. The newest version is therefore stored
-//! inline and the older ones behind a pointer, so the entry of a key with one version takes 48 bytes. The
+//! inline and the older ones in one allocation: an entry takes 56 bytes, and each older version 12. The
 //! entry has all fields of the newest record except the value, so neither a put nor a listing of keys has to
 //! read a record from the storage.
 //!
@@ -13,6 +13,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::mem;
 
 use crate::record::{LeaseId, Record, Revision};
 use crate::tree::{Weigh, Weight};
@@ -22,22 +23,34 @@ pub const LATEST: i64 = i64::MAX;
 
 /// One version of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(Rust, packed(4))]
 pub struct Version {
-    main: i64,
+    /// The main revision, negated for a deletion.
+    signed_main: i64,
     /// The sub revision. 32 bits suffice: more than 2^32 changes in a transaction would not fit into memory.
     sub: u32,
-    /// True if this version is a deletion.
-    pub tombstone: bool,
 }
 
 impl Version {
     fn new(revision: Revision, tombstone: bool) -> Self {
         let sub = u32::try_from(revision.sub).expect("a transaction's changes fit in 32 bits");
-        Version { main: revision.main, sub, tombstone }
+        Version { signed_main: if tombstone { -revision.main } else { revision.main }, sub }
     }
 
+    #[inline]
+    fn main(self) -> i64 {
+        self.signed_main.abs()
+    }
+
+    /// Returns true if this version is a deletion.
+    #[inline]
+    pub fn is_tombstone(self) -> bool {
+        self.signed_main < 0
+    }
+
+    #[inline]
     pub fn revision(self) -> Revision {
-        Revision { main: self.main, sub: i64::from(self.sub) }
+        Revision { main: self.main(), sub: i64::from(self.sub) }
     }
 }
 
@@ -49,8 +62,9 @@ pub struct Versions {
     create: i64,
     version: i64,
     lease: LeaseId,
-    #[expect(clippy::box_collection, reason = "8 bytes instead of 24 in the many keys that have none")]
-    older: Option<Box<Vec<Version>>>,
+    /// The first `older_len` are the other versions; the rest is room for more. A `Vec` would be larger.
+    older: Box<[Version]>,
+    older_len: u32,
 }
 
 /// The newest record of a live key, without its value.
@@ -65,36 +79,33 @@ pub struct Head {
 
 impl Versions {
     /// Returns the newest record, if the key is live.
+    #[inline]
     pub fn head(&self) -> Option<Head> {
         let Versions { create, version, lease, .. } = *self;
         self.is_live().then(|| Head { revision: self.last.revision(), create, version, lease })
     }
 
     /// Returns true if the key exists at the newest revision.
+    #[inline]
     pub fn is_live(&self) -> bool {
-        self.last.main > 0 && !self.last.tombstone
-    }
-
-    /// Returns true if the key existed at main revision `main`.
-    pub fn was_live(&self, main: i64) -> bool {
-        self.at(main).is_some_and(|version| !version.tombstone)
+        self.last.signed_main > 0
     }
 
     /// Returns the newest version at or before main revision `main`.
     pub fn at(&self, main: i64) -> Option<Version> {
-        if self.last.main <= main {
-            return (self.last.main > 0).then_some(self.last);
+        if self.last.main() <= main {
+            return (self.last.main() > 0).then_some(self.last);
         }
         let older = self.older();
-        let after = older.partition_point(|version| version.main <= main);
+        let after = older.partition_point(|version| version.main() <= main);
         after.checked_sub(1).map(|at| older[at])
     }
 
     /// Returns the versions from main revision `from` on, ascending.
     pub fn since(&self, from: i64) -> impl Iterator<Item = Version> {
         let older = self.older();
-        let first = older.partition_point(|version| version.main < from);
-        older[first..].iter().copied().chain((self.last.main >= from.max(1)).then_some(self.last))
+        let first = older.partition_point(|version| version.main() < from);
+        older[first..].iter().copied().chain((self.last.main() >= from.max(1)).then_some(self.last))
     }
 
     /// Adds a put as the newest version of the key.
@@ -122,9 +133,9 @@ impl Versions {
     /// Compaction).
     pub fn garbage(&self, compact: i64, most: usize) -> Vec<Revision> {
         let Some(newest) = self.at(compact) else { return Vec::new() };
-        let end = match newest {
-            Version { tombstone: true, main, .. } if main < compact => newest.revision(),
-            _ => Revision { sub: newest.revision().sub - 1, ..newest.revision() },
+        let end = match newest.is_tombstone() && newest.main() < compact {
+            true => newest.revision(),
+            false => Revision { sub: newest.revision().sub - 1, ..newest.revision() },
         };
         self.since(0).map(Version::revision).take_while(|revision| *revision <= end).take(most).collect()
     }
@@ -136,13 +147,13 @@ impl Versions {
             *self = Versions::default();
             return true;
         }
-        if let Some(list) = &mut self.older {
-            list.drain(..count);
-            list.shrink_to(list.len() * 2);
+        let left = older - count;
+        if left * 2 < self.older.len() {
+            self.older = self.older[count..older].into();
+        } else {
+            self.older.copy_within(count..older, 0);
         }
-        if count == older {
-            self.older = None;
-        }
+        self.older_len = left as u32;
         false
     }
 
@@ -151,22 +162,36 @@ impl Versions {
     }
 
     fn older(&self) -> &[Version] {
-        self.older.as_ref().map_or(&[], |older| older.as_slice())
+        &self.older[..self.older_len as usize]
     }
 
     fn push(&mut self, version: Version) {
         debug_assert!(self.last.revision() < version.revision(), "versions ascend");
-        if self.last.main > 0 {
-            self.older.get_or_insert_default().push(self.last);
+        if self.last.main() > 0 {
+            let len = self.older_len as usize;
+            if len == self.older.len() {
+                let mut older = mem::take(&mut self.older).into_vec();
+                older.reserve_exact(len + 2);
+                older.resize(2 * len + 2, Version::default());
+                self.older = older.into();
+            }
+            self.older[len] = self.last;
+            self.older_len = self.older_len.checked_add(1).expect("a key has fewer than 2^32 versions");
         }
         self.last = version;
     }
 }
 
 impl Weigh for Versions {
+    #[inline]
     fn weight(&self) -> Weight {
-        let stale = self.older.is_some() || self.last.tombstone;
-        Weight { live: u32::from(self.is_live()), stale: u32::from(stale) }
+        let stale = self.older_len > 0 || self.last.is_tombstone();
+        let settled = if self.is_live() { self.create } else { self.last.main() };
+        Weight { live: u32::from(self.is_live()), stale: u32::from(stale), settled }
+    }
+
+    fn was_live(&self, main: i64) -> bool {
+        self.at(main).is_some_and(|version| !version.is_tombstone())
     }
 }
 
@@ -180,7 +205,7 @@ mod tests {
 
     #[test]
     fn one_version_is_small() {
-        assert_eq!(size_of::<Versions>(), 48);
+        assert_eq!((size_of::<Versions>(), size_of::<Version>()), (56, 12));
     }
 
     #[test]
@@ -197,7 +222,7 @@ mod tests {
         assert_eq!(versions.garbage(7, 1), [revision(2, 0)]);
         assert!(!versions.forget(2));
         assert_eq!(versions.garbage(6, 9), []);
-        assert_eq!(versions.weight(), Weight { live: 0, stale: 1 });
+        assert_eq!(versions.weight(), Weight { live: 0, stale: 1, settled: 6 });
         assert!(versions.forget(1));
     }
 

@@ -39,7 +39,8 @@ impl<S: Storage> State<S> {
 
     fn check_index(&self, rebuilt: &CountedTree<Versions>) -> Result<(), &'static str> {
         let index = self.loading.as_ref().map_or(&self.index, |loading| &loading.index);
-        let mut equal = index.len() == rebuilt.len() && index.weight() == rebuilt.weight();
+        let counts = |tree: &CountedTree<Versions>| (tree.len(), tree.weight().live, tree.weight().stale);
+        let mut equal = counts(index) == counts(rebuilt);
         index.ascend(&[], Only::Any, &mut |key, versions| {
             equal &= rebuilt.get(key).is_some_and(|other| versions.is_same(other));
             equal

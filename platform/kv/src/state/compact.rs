@@ -127,7 +127,7 @@ impl<S: Storage> State<S> {
         }
         let newest: Option<Version> = self.index.get(key).and_then(|versions| versions.at(compact));
         newest.is_some_and(|newest| {
-            newest.revision() == revision && (!newest.tombstone || revision.main == compact)
+            newest.revision() == revision && (!newest.is_tombstone() || revision.main == compact)
         })
     }
 }

@@ -10,7 +10,7 @@ use crate::members::Members;
 use crate::record::{Record, Revision};
 use crate::span::{End, Span};
 use crate::storage::Storage;
-use crate::tree::Only;
+use crate::tree::{Only, Weigh};
 use quorate_directory::{Directory, DirectoryEntry};
 
 /// The result of etcd's `HashKV`.
@@ -116,7 +116,7 @@ impl<S: Storage> State<S> {
     fn any_live(&self, at: i64) -> bool {
         let mut any = false;
         let everything = Span { start: &[], end: End::Open };
-        self.each_key(everything, Only::Any, false, &mut |_, versions| {
+        self.each_key(everything, Only::MaybeLiveAt(at), false, &mut |_, versions| {
             any = versions.was_live(at);
             !any
         });

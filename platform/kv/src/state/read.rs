@@ -1,17 +1,13 @@
 //! Reads of key ranges (`docs/etcd/reference.md`, Range).
 //!
-//! For a read at the newest revision, the in-memory index has everything but the values. The number of keys
-//! in a range is the difference between the ranks of its two ends, where a rank is the number of smaller live
-//! keys. Filtering and sorting need no record from the storage, unless the sort is by value. A read with a
-//! limit fetches only the records that it returns.
-//!
-//! At an older revision, the number of keys is either derived from the present count and the changes since
-//! that revision, or found by visiting the keys of the range.
+//! For a read at the newest revision, the in-memory index has everything but the values. Filtering and
+//! sorting need no record from the storage, unless the sort is by value. At any revision, the index counts
+//! the keys of a range without visiting them all. A read with a limit fetches only the records that it
+//! returns, in one batch.
 //!
 //! Records that are equal in the sorted field are returned in ascending key order; etcd does not specify
 //! their order.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::cmp::Ordering;
@@ -20,18 +16,16 @@ use super::State;
 use crate::Error;
 use crate::command::{KeyRange, Range, SortOrder, SortTarget};
 use crate::outcome::RangeOutcome;
-use crate::record::{KeyValue, Revision};
+use crate::record::{KeyValue, Record, Revision};
 use crate::span::{End, Span};
 use crate::storage::Storage;
-use crate::tree::{Only, Visit};
+use crate::tree::{Only, Visit, Weigh};
 use crate::versions::{Head, LATEST, Versions};
 
-/// Reading one record from the storage costs about as much as visiting this many keys in the index.
-const WALK_COST: usize = 8;
-
 /// A record that a range query has found: its revision, and the fields known so far.
-struct RangeHit<'a> {
-    key: &'a [u8],
+struct RangeHit {
+    /// A copy of the key, if the query wants no values and `head` is available.
+    key: Option<Bytes>,
     revision: Revision,
     /// The record's fields other than key and value; available if this is the key's newest version.
     head: Option<Head>,
@@ -63,7 +57,7 @@ impl<S: Storage> State<S> {
 
     /// Returns the number of live keys in a range at the newest revision.
     pub fn count(&self, range: &KeyRange) -> u64 {
-        self.count_live(Span::from(range)) as u64
+        self.count_at(Span::from(range), LATEST) as u64
     }
 
     /// Returns the record of `key` at `revision`, if the key was live then and the revision is not compacted.
@@ -72,15 +66,14 @@ impl<S: Storage> State<S> {
             return None;
         }
         let version = self.index.get(key)?.at(revision)?;
-        (!version.tombstone).then(|| self.record(version.revision()))
+        (!version.is_tombstone()).then(|| self.record(version.revision()))
     }
 
     /// Visits the keys that begin with `prefix` and were live at `revision`, ascending from `from` on, until
     /// `visit` returns false. Unlike [`State::range`] it counts nothing and reads no record. The revision
     /// must not be compacted.
     pub fn scan_keys(&self, from: &[u8], prefix: &[u8], revision: i64, visit: &mut dyn FnMut(&[u8]) -> bool) {
-        let only = if revision >= self.meta.revision { Only::Live } else { Only::Any };
-        self.index.ascend(from.max(prefix), only, &mut |key, versions| {
+        self.index.ascend(from.max(prefix), Only::MaybeLiveAt(revision), &mut |key, versions| {
             key.starts_with(prefix) && (!versions.was_live(revision) || visit(key))
         });
     }
@@ -89,7 +82,10 @@ impl<S: Storage> State<S> {
     /// [`LATEST`] includes changes of the running transaction.
     pub(super) fn read(&self, query: &Range, at: i64) -> RangeOutcome {
         let span = Span::from(&query.range);
-        let count = if at == LATEST { self.count_live(span) } else { self.count_at(span, at) } as i64;
+        if span.end == End::Single {
+            return self.read_one(query, at);
+        }
+        let count = self.count_at(span, at) as i64;
         if query.count_only || count == 0 {
             return RangeOutcome { kvs: Vec::new(), more: false, count };
         }
@@ -100,55 +96,34 @@ impl<S: Storage> State<S> {
         if more {
             found.truncate(limit);
         }
+        self.fetch_all(&mut found, |hit| hit.key.is_none());
         let kvs = found.into_iter().map(|found| self.materialise(found, query.keys_only)).collect();
         RangeOutcome { kvs, more, count }
     }
 
-    fn count_live(&self, span: Span<'_>) -> usize {
-        match span.end {
-            _ if span.is_empty() => 0,
-            End::Single => usize::from(self.head(span.start).is_some()),
-            End::Before(end) => self.index.rank(end) - self.index.rank(span.start),
-            End::Open => self.index.weight().live as usize - self.index.rank(span.start),
-        }
+    /// Executes a query for a single key, with one lookup in the index.
+    fn read_one(&self, query: &Range, at: i64) -> RangeOutcome {
+        let key = &query.range.key;
+        let hit = self.index.get(key).and_then(|versions| RangeHit::of(query, key, versions, at));
+        let Some(mut hit) = hit else { return RangeOutcome::default() };
+        let is_wanted = !query.count_only && Filters::of(query).admit(self, &mut hit);
+        let kvs = if is_wanted { [self.materialise(hit, query.keys_only)].into() } else { Vec::new() };
+        RangeOutcome { kvs, more: false, count: 1 }
     }
 
-    /// Returns the number of live keys in a range at revision `at`. If `at` is recent, the count is derived
-    /// from the present count and the changes since. That is common: clients page through a range at the
-    /// revision of their first page.
+    /// Returns the number of keys in a range that were live at revision `at`.
     fn count_at(&self, span: Span<'_>, at: i64) -> usize {
-        let live = self.count_live(span);
-        let behind = usize::try_from(self.meta.revision - at).unwrap_or(usize::MAX);
-        if behind.saturating_mul(WALK_COST) < live {
-            return self.count_back(span, at, live);
+        match span.end {
+            End::Single => usize::from(self.index.get(span.start).is_some_and(|key| key.was_live(at))),
+            End::Before(end) => self.index.count(span.start, Some(end), at),
+            End::Open => self.index.count(span.start, None, at),
         }
-        let mut count = 0;
-        self.each_key(span, Only::Any, false, &mut |_, versions| {
-            count += usize::from(versions.was_live(at));
-            true
-        });
-        count
-    }
-
-    /// Derives the number of live keys at revision `at` from `live`, the present count.
-    fn count_back(&self, span: Span<'_>, at: i64, live: usize) -> usize {
-        let mut changed = BTreeSet::new();
-        self.storage.scan(Revision { main: at + 1, sub: 0 }, &mut |_, record| {
-            if span.contains(record.key()) {
-                changed.insert(record.key().clone());
-            }
-            true
-        });
-        let versions = || changed.iter().filter_map(|key| self.index.get(key));
-        let were = versions().filter(|versions| versions.was_live(at)).count();
-        let are = versions().filter(|versions| versions.is_live()).count();
-        live - are + were
     }
 
     /// Collects the records that match a query, in key order. That order is descending only if the query
     /// sorts by descending key. If the limit applies before sorting, this stops at one record more than the
     /// limit, so that the caller can tell that there are more.
-    fn find<'a>(&'a self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit<'a>> {
+    fn find(&self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
         // With a sort target other than the key but no sort order, etcd applies the limit before it sorts.
@@ -160,35 +135,30 @@ impl<S: Storage> State<S> {
             _ => usize::MAX,
         };
         let descend = by_key && query.sort_order == SortOrder::Descend;
-        let only = if at == LATEST { Only::Live } else { Only::Any };
         let mut found = Vec::new();
-        self.each_key(span, only, descend, &mut |key, versions| {
-            let Some(version) = versions.at(at).filter(|version| !version.tombstone) else { return true };
-            let revision = version.revision();
-            let head = versions.head().filter(|head| head.revision == revision);
-            let mut entry = RangeHit { key, revision, head, record: None };
-            if filters.admit(self, &mut entry) {
-                found.push(entry);
+        self.each_key(span, Only::MaybeLiveAt(at), descend, &mut |key, versions| {
+            if let Some(mut hit) = RangeHit::of(query, key, versions, at)
+                && filters.admit(self, &mut hit)
+            {
+                found.push(hit);
             }
             found.len() < most
         });
         found
     }
 
-    fn sort(&self, query: &Range, found: &mut [RangeHit<'_>]) {
-        let target: fn(&RangeHit<'_>, &RangeHit<'_>) -> Ordering = match query.sort_target {
+    fn sort(&self, query: &Range, found: &mut [RangeHit]) {
+        let target: fn(&RangeHit, &RangeHit) -> Ordering = match query.sort_target {
             SortTarget::Key => return,
             SortTarget::Version => |a, b| a.version().cmp(&b.version()),
             SortTarget::Create => |a, b| a.create().cmp(&b.create()),
             SortTarget::Mod => |a, b| a.revision.main.cmp(&b.revision.main),
             SortTarget::Value => |a, b| a.value().cmp(b.value()),
         };
-        for entry in &mut *found {
-            match query.sort_target {
-                SortTarget::Value => self.fetch(entry),
-                SortTarget::Version | SortTarget::Create if entry.head.is_none() => self.fetch(entry),
-                _ => {}
-            }
+        match query.sort_target {
+            SortTarget::Value => self.fetch_all(found, |_| true),
+            SortTarget::Version | SortTarget::Create => self.fetch_all(found, |hit| hit.head.is_none()),
+            SortTarget::Key | SortTarget::Mod => {}
         }
         match query.sort_order {
             SortOrder::Descend => found.sort_by(|a, b| target(b, a)),
@@ -196,18 +166,33 @@ impl<S: Storage> State<S> {
         }
     }
 
-    fn fetch(&self, found: &mut RangeHit<'_>) {
+    fn fetch(&self, found: &mut RangeHit) {
         if found.record.is_none() {
             found.record = Some(self.record(found.revision));
         }
     }
 
-    fn materialise(&self, mut found: RangeHit<'_>, keys_only: bool) -> KeyValue {
+    /// Reads the missing records of the hits that need them, in the order in which they are stored.
+    fn fetch_all(&self, found: &mut [RangeHit], needs: fn(&RangeHit) -> bool) {
+        let mut hits: Vec<_> = found.iter_mut().filter(|hit| hit.record.is_none() && needs(hit)).collect();
+        hits.sort_unstable_by_key(|hit| hit.revision);
+        let revisions: Vec<_> = hits.iter().map(|hit| hit.revision).collect();
+        self.storage.get_many(&revisions, &mut |at, record| {
+            if let Record::Put(kv) = record {
+                hits[at].record = Some(kv);
+            }
+        });
+        if let Some(lost) = hits.iter().find(|hit| hit.record.is_none()) {
+            panic!("the storage holds no put at {:?}, where a put was stored", lost.revision);
+        }
+    }
+
+    fn materialise(&self, mut found: RangeHit, keys_only: bool) -> KeyValue {
         if let Some(head) = found.head
-            && keys_only
+            && let Some(key) = found.key
         {
             return KeyValue {
-                key: Bytes::copy_from_slice(found.key),
+                key,
                 create_revision: head.create,
                 mod_revision: head.revision.main,
                 version: head.version,
@@ -223,23 +208,24 @@ impl<S: Storage> State<S> {
     }
 
     /// Visits the keys of a range, in order, until `visit` returns false.
-    pub(super) fn each_key<'a>(
-        &'a self,
+    pub(super) fn each_key(
+        &self,
         span: Span<'_>,
         only: Only,
         descend: bool,
-        visit: &mut Visit<'_, 'a, Versions>,
+        visit: &mut Visit<'_, Versions>,
     ) {
         if span.is_empty() {
             return;
         }
         match (span.end, descend) {
-            (End::Single, _) => self.index.ascend(span.start, only, &mut |key, versions| {
-                if key == span.start {
-                    visit(key, versions);
+            (End::Single, _) => {
+                if let Some(versions) = self.index.get(span.start)
+                    && only.admits(versions.weight())
+                {
+                    visit(span.start, versions);
                 }
-                false
-            }),
+            }
             (_, false) => self
                 .index
                 .ascend(span.start, only, &mut |key, versions| span.contains(key) && visit(key, versions)),
@@ -259,9 +245,19 @@ impl<S: Storage> State<S> {
     }
 }
 
+impl RangeHit {
+    /// Returns the hit for a key, if it was live at revision `at`.
+    fn of(query: &Range, key: &[u8], versions: &Versions, at: i64) -> Option<Self> {
+        let revision = versions.at(at).filter(|version| !version.is_tombstone())?.revision();
+        let head = versions.head().filter(|head| head.revision == revision);
+        let key = (query.keys_only && head.is_some()).then(|| Bytes::copy_from_slice(key));
+        Some(RangeHit { key, revision, head, record: None })
+    }
+}
+
 /// These methods read the fields to sort by. They need `head` or `record` to be present, which `sort`
 /// ensures.
-impl RangeHit<'_> {
+impl RangeHit {
     fn create(&self) -> i64 {
         let fetched = || self.record.as_ref().map_or(0, |kv| kv.create_revision);
         self.head.map_or_else(fetched, |head| head.create)
@@ -299,7 +295,7 @@ impl Filters {
         [self.min_mod, self.max_mod, self.min_create, self.max_create] != [0; 4]
     }
 
-    fn admit<S: Storage>(&self, state: &State<S>, found: &mut RangeHit<'_>) -> bool {
+    fn admit<S: Storage>(&self, state: &State<S>, found: &mut RangeHit) -> bool {
         let within =
             |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
         if !within(found.revision.main, self.min_mod, self.max_mod) {

@@ -14,6 +14,7 @@
 //! missing key with `ignore_value`.
 
 use alloc::vec::Vec;
+use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::slice;
 
@@ -27,7 +28,7 @@ use crate::span::Span;
 use crate::storage::Storage;
 use crate::versions::{Head, LATEST};
 
-/// The branch taken by a transaction and by each nested one that runs, in execution order.
+/// The branch taken by each nested transaction that runs, in execution order.
 type Path = Vec<bool>;
 
 fn branch(txn: &Txn, taken: bool) -> &[Op] {
@@ -62,37 +63,54 @@ impl<S: Storage> State<S> {
     }
 
     pub(super) fn txn(&mut self, txn: &Txn, change: &mut Change) -> Result<TxnOutcome, Error> {
+        let succeeded = self.holds(txn);
+        let ops = branch(txn, succeeded);
         let mut path = Path::new();
-        self.decide(txn, &mut path);
-        let mut ops = Vec::new();
-        flatten(txn, &mut path.iter(), &mut ops);
-        self.check_puts(&ops)?;
-        for op in &ops {
-            if let Op::Range(range) = op {
+        self.decide(ops, &mut path);
+        if path.is_empty() {
+            self.check_ops(ops)?;
+        } else {
+            let mut flat = Vec::new();
+            flatten(ops, &mut path.iter(), &mut flat);
+            self.check_ops(&flat)?;
+        }
+        Ok(self.execute(txn, succeeded, &mut path.iter(), change))
+    }
+
+    fn decide(&self, ops: &[Op], path: &mut Path) {
+        for op in ops {
+            if let Op::Txn(nested) = op {
+                let succeeded = self.holds(nested);
+                path.push(succeeded);
+                self.decide(branch(nested, succeeded), path);
+            }
+        }
+    }
+
+    /// Checks the operations that will run. None of them is a transaction.
+    fn check_ops(&self, ops: &[impl Borrow<Op>]) -> Result<(), Error> {
+        self.check_puts(ops)?;
+        for op in ops {
+            if let Op::Range(range) = op.borrow() {
                 self.check_range(range)?;
             }
         }
         for (at, op) in ops.iter().enumerate() {
-            if let Op::Put(put) = op {
+            if let Op::Put(put) = op.borrow() {
                 check_undeleted(put, &ops[..at])?;
             }
         }
-        Ok(self.execute(txn, &mut path.iter(), change))
+        Ok(())
     }
 
-    fn decide(&self, txn: &Txn, path: &mut Path) {
-        let succeeded = self.holds(txn);
-        path.push(succeeded);
-        for op in branch(txn, succeeded) {
-            if let Op::Txn(nested) = op {
-                self.decide(nested, path);
-            }
-        }
-    }
-
-    fn execute(&mut self, txn: &Txn, path: &mut slice::Iter<'_, bool>, change: &mut Change) -> TxnOutcome {
-        let succeeded = next(path);
-        let mut responses = Vec::new();
+    fn execute(
+        &mut self,
+        txn: &Txn,
+        succeeded: bool,
+        path: &mut slice::Iter<'_, bool>,
+        change: &mut Change,
+    ) -> TxnOutcome {
+        let mut responses = Vec::with_capacity(branch(txn, succeeded).len());
         for op in branch(txn, succeeded) {
             let outcome = match op {
                 Op::Range(range) => OpResult::Range(self.txn_range(range, change)),
@@ -101,7 +119,7 @@ impl<S: Storage> State<S> {
                     let (deleted, prev_kvs) = self.delete_range(delete, change);
                     OpResult::DeleteRange { deleted, prev_kvs }
                 }
-                Op::Txn(nested) => OpResult::Txn(self.execute(nested, path, change)),
+                Op::Txn(nested) => OpResult::Txn(self.execute(nested, next(path), path, change)),
                 // Never reached: `check_puts` refuses a branch with an empty operation.
                 Op::Empty => continue,
             };
@@ -129,9 +147,9 @@ impl<S: Storage> State<S> {
         }
     }
 
-    fn check_puts(&self, ops: &[&Op]) -> Result<(), Error> {
+    fn check_puts(&self, ops: &[impl Borrow<Op>]) -> Result<(), Error> {
         for op in ops {
-            match op {
+            match op.borrow() {
                 Op::Put(put) => {
                     self.check_ignore(put)?;
                     self.check_lease(put)?;
@@ -188,22 +206,22 @@ fn next(path: &mut slice::Iter<'_, bool>) -> bool {
 }
 
 /// Collects the operations that run, in order, without the transactions that contain them.
-fn flatten<'a>(txn: &'a Txn, path: &mut slice::Iter<'_, bool>, ops: &mut Vec<&'a Op>) {
-    for op in branch(txn, next(path)) {
+fn flatten<'a>(ops: &'a [Op], path: &mut slice::Iter<'_, bool>, flat: &mut Vec<&'a Op>) {
+    for op in ops {
         match op {
-            Op::Txn(nested) => flatten(nested, path, ops),
-            op => ops.push(op),
+            Op::Txn(nested) => flatten(branch(nested, next(path)), path, flat),
+            op => flat.push(op),
         }
     }
 }
 
 /// If `put` keeps its key's current value or lease, checks that the key still exists after the operations in
 /// `before`.
-fn check_undeleted(put: &Put, before: &[&Op]) -> Result<(), Error> {
+fn check_undeleted(put: &Put, before: &[impl Borrow<Op>]) -> Result<(), Error> {
     if !put.ignore_value && !put.ignore_lease {
         return Ok(());
     }
-    let last = before.iter().rev().find_map(|op| match op {
+    let last = before.iter().rev().find_map(|op| match op.borrow() {
         Op::Put(other) if other.key == put.key => Some(true),
         Op::DeleteRange(delete) if Span::from(&delete.range).contains(&put.key) => Some(false),
         _ => None,

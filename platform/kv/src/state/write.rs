@@ -132,6 +132,10 @@ impl<S: Storage> State<S> {
         self.discard_load();
         let revision = change.next();
         self.storage.insert(revision, record.clone());
+        if change.events.is_empty() {
+            // Most commands change one key, and `push` would make room for four.
+            change.events.reserve_exact(1);
+        }
         change.events.push(Event { revision, record });
     }
 }

@@ -100,12 +100,49 @@ fn a_page_reads_what_it_returns() {
     };
     check(&state, oldest, 1);
     // Write 20 more keys, then read a page at the revision before these writes, as a paginating client does.
-    // That reads 30 records: 10 for the page, and the 20 later changes to compute the count.
     for index in 0..20 {
-        let write = put(&format!("new{index}"), "");
+        let write = put(&format!("k{index}new"), "");
         state.apply(2000 + index, (1, 1), &Command::Put(write)).outcome.expect("a put");
     }
-    check(&state, Range { revision: 1001, ..page(10) }, 30);
+    check(&state, Range { revision: 1001, ..page(10) }, 10);
+}
+
+#[test]
+fn a_compare_and_put_reads_a_record_only_if_it_fails() {
+    let mut state = thousand();
+    let txn = Command::Txn(Box::new(Txn {
+        success: vec![Op::Put(put("k500", "y"))],
+        failure: vec![Op::Range(get("k500", ""))],
+        ..when(keys("k500", ""), CompareTarget::Mod(502), CompareResult::Equal)
+    }));
+    for (index, read) in [(2000, 0), (2001, 1)] {
+        assert_eq!(state.apply(index, (1, 1), &txn).revision, 1002);
+        assert_eq!(state.storage().read.get(), read);
+    }
+}
+
+/// The model's tests have too few keys for an index of several levels.
+#[test]
+fn every_past_revision_is_counted_without_reading() {
+    let mut state = thousand();
+    let mut counts = Vec::new();
+    for step in 0..600 {
+        let key = format!("k{:03}", step * 35 % 1000);
+        let command = match step % 3 {
+            0 => Command::DeleteRange(delete(&key, &format!("{}:", &key[..3]))),
+            _ => Command::Put(put(&key, "y")),
+        };
+        let revision = state.apply(2000 + step, (1, 1), &command).revision;
+        counts.push((revision, state.count(&keys("k1", "k9")) as i64));
+    }
+    state.apply(3000, (1, 1), &Command::Compact { revision: counts[200].0 }).outcome.expect("a compaction");
+    for &(revision, count) in &counts[200..] {
+        state.compact_step(2);
+        let range = Range { revision, count_only: true, ..get("k1", "k9") };
+        assert_eq!(reads(&state, || state.range(&range).expect("readable").count), (0, count));
+        let listed = state.range(&Range { count_only: false, ..range }).expect("readable");
+        assert_eq!(listed.kvs.len() as i64, count);
+    }
 }
 
 #[test]
