@@ -1,7 +1,10 @@
 //! The arguments of `quorate bench`.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 
+use super::kubernetes::Kubernetes;
 use super::load::KeyOrder;
 
 /// Measure the throughput and latency of a running cluster
@@ -21,6 +24,9 @@ pub(super) enum Op {
     Mix(MixArgs),
     /// Put one key in each of several keyspaces, atomically
     Transaction(TransactionArgs),
+    /// Send what Kubernetes sends: updates, lists, leases, watches
+    #[command(subcommand)]
+    Kubernetes(Kubernetes),
 }
 
 #[derive(Debug, Clone, Args)]
@@ -73,6 +79,12 @@ pub(super) struct Common {
     /// Number of calls to measure
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) total: u64,
+    /// Measure for this long, instead of --total calls
+    #[arg(long, value_name = "SECONDS", conflicts_with = "total", value_parser = seconds)]
+    pub(super) duration: Option<Duration>,
+    /// Calls per second in all; latency counts from when each is due
+    #[arg(long, conflicts_with = "pause_ms", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
+    pub(super) rate: Option<u32>,
     /// Number of warm-up calls to make before measuring
     #[arg(long, default_value_t = 1_000)]
     pub(super) warmup: u64,
@@ -123,6 +135,11 @@ fn at_most<const MAX: usize>(text: &str) -> Result<usize, String> {
     }
 }
 
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().filter(|seconds| (0.001..=86_400.0).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or("must be a number of seconds from 0.001 to 86400")
+}
+
 impl Common {
     /// Returns the number of connections. The default is a quarter of the clients, at most 100, as in etcd's
     /// published figures: 1, 16, 64 and 100 connections for 1, 64, 256 and 1,000 clients.
@@ -139,6 +156,7 @@ impl Op {
             Op::Range(_) => "linearizable range",
             Op::Mix(_) => "mix of ranges and puts",
             Op::Transaction(_) => "transaction across keyspaces",
+            Op::Kubernetes(load) => load.name(),
         }
     }
 }
@@ -150,6 +168,7 @@ impl BenchArgs {
             Op::Range(range) => &range.common,
             Op::Mix(mix) => &mix.common,
             Op::Transaction(transaction) => &transaction.common,
+            Op::Kubernetes(load) => &load.shared().common,
         }
     }
 }
@@ -198,6 +217,15 @@ mod tests {
             ("bench put --keys zipf", "--keys"),
             ("bench put --serializable", "--serializable"),
             ("bench put --pids x", "--pids"),
+            ("bench put --rate 0", "--rate"),
+            ("bench put --duration NaN", "--duration"),
+            ("bench put --total 5 --duration 1", "--duration"),
+            ("bench put --pause-ms 1 --rate 1", "--rate"),
+            ("bench kubernetes update --prefix /", "--prefix"),
+            ("bench kubernetes update --key-bytes 8", "--key-bytes"),
+            ("bench kubernetes update --value-bytes 7", "--value-bytes"),
+            ("bench kubernetes update --key-space 10000001", "--key-space"),
+            ("bench kubernetes update --watchers 1", "--watchers"),
         ] {
             let text = parse(line).expect_err(line).to_string();
             assert!(text.contains(word), "{line}: {text}");

@@ -1,11 +1,11 @@
-//! The client's half of HTTP/2 for unary gRPC calls, as a state machine without I/O: bytes in, bytes out.
+//! The client's half of HTTP/2 for gRPC calls, as a state machine without I/O: bytes in, bytes out.
 //!
 //! Source: RFC 9113. The load tool shares the machine with the servers it measures, and a general-purpose
 //! client costs more processor time per call than the servers do. Here a call is two frames appended to a
 //! buffer, and a batch of responses is parsed in one pass over the received bytes.
 //!
 //! Simplifications: responses are never throttled (the client announces the largest stream window and refills
-//! the connection window in large steps), and received header blocks need no dynamic table (see
+//! the windows in large steps), and received header blocks need no dynamic table (see
 //! [`super::hpack`]). The following are implemented in full: the *sender's* duties of flow control (stream
 //! and connection windows, frame size), settings, pings, and the outcome of every call.
 //!
@@ -26,7 +26,7 @@ pub(crate) const SILENT_PREFACE: [u8; 33] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
 pub(crate) const PING_FRAME: [u8; 17] = *b"\0\0\x08\x06\0\0\0\0\0_silent_";
 
 const FRAME_HEADER: usize = 9;
-/// The largest frame accepted: the protocol's default.
+/// The largest frame accepted: the protocol's default, which gRPC's Go client keeps too.
 const MAX_FRAME_IN: usize = 16_384;
 const WINDOW_DEFAULT: i64 = 65_535;
 /// The size of the peer's header table, unless its settings say otherwise.
@@ -48,6 +48,9 @@ const END_STREAM: u8 = 0x1;
 const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
+
+/// Takes each piece of an answer's body, with the slot of its call.
+pub(crate) type Sink<'a> = &'a mut dyn FnMut(u32, &[u8]);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CallResult {
@@ -85,6 +88,9 @@ struct Stream {
     window: i64,
     /// The part of the request that cannot be sent until the flow-control window opens.
     unsent: Vec<u8>,
+    /// The flags of the request's last frame.
+    last_flags: u8,
+    window_in_used: u32,
     answered: bool,
     found: bool,
     live: bool,
@@ -127,7 +133,7 @@ impl Http2 {
             out.extend_from_slice(&name.to_be_bytes());
             out.extend_from_slice(&value.to_be_bytes());
         }
-        window_update(&mut out, WINDOW_IN);
+        window_update(&mut out, 0, WINDOW_IN);
         Http2 {
             indexed: headers.table_bytes <= TABLE_BYTES_DEFAULT,
             headers,
@@ -171,41 +177,47 @@ impl Http2 {
 
     /// Starts a call. The request is already framed for gRPC.
     pub(crate) fn start(&mut self, slot: u32, started: Instant, request: &[u8]) {
-        let block = if self.indexed && self.begun { &self.headers.later } else { &self.headers.first };
-        self.begun = true;
-        frame_header(
-            &mut self.out,
-            block.len(),
-            HEADERS,
-            END_HEADERS,
-            self.front + 2 * self.streams.len() as u32,
-        );
-        self.out.extend_from_slice(block);
-        self.start_stream(slot, started, request);
+        self.usual_headers();
+        self.start_stream(slot, started, request, END_STREAM);
+    }
+
+    /// Starts a streaming call with these requests, and never closes it.
+    pub(crate) fn start_endless(&mut self, slot: u32, started: Instant, requests: &[u8]) {
+        self.usual_headers();
+        self.start_stream(slot, started, requests, 0);
     }
 
     /// Starts a call to the gRPC method at `path`, instead of the connection's usual method.
     pub(crate) fn start_elsewhere(&mut self, path: &str, slot: u32, started: Instant, request: &[u8]) {
+        let id = self.next_id();
         let block = self.headers.elsewhere(path);
-        frame_header(
-            &mut self.out,
-            block.len(),
-            HEADERS,
-            END_HEADERS,
-            self.front + 2 * self.streams.len() as u32,
-        );
+        frame_header(&mut self.out, block.len(), HEADERS, END_HEADERS, id);
         self.out.extend_from_slice(&block);
-        self.start_stream(slot, started, request);
+        self.start_stream(slot, started, request, END_STREAM);
+    }
+
+    fn usual_headers(&mut self) {
+        let id = self.next_id();
+        let block = if self.indexed && self.begun { &self.headers.later } else { &self.headers.first };
+        self.begun = true;
+        frame_header(&mut self.out, block.len(), HEADERS, END_HEADERS, id);
+        self.out.extend_from_slice(block);
+    }
+
+    fn next_id(&self) -> u32 {
+        self.front + 2 * self.streams.len() as u32
     }
 
     /// Opens the next stream and sends its request. Its headers must have been queued already.
-    fn start_stream(&mut self, slot: u32, started: Instant, request: &[u8]) {
-        let id = self.front + 2 * self.streams.len() as u32;
+    fn start_stream(&mut self, slot: u32, started: Instant, request: &[u8], last_flags: u8) {
+        let id = self.next_id();
         let mut stream = Stream {
             slot,
             started,
             window: self.peer_window,
             unsent: Vec::new(),
+            last_flags,
+            window_in_used: 0,
             answered: false,
             found: false,
             live: true,
@@ -213,7 +225,7 @@ impl Http2 {
         let size = request.len();
         if size <= self.peer_frame && size as i64 <= stream.window.min(self.window_out) {
             // The usual case: one frame, copied once.
-            frame_header(&mut self.out, size, DATA, END_STREAM, id);
+            frame_header(&mut self.out, size, DATA, last_flags, id);
             self.out.extend_from_slice(request);
             self.window_out -= size as i64;
         } else {
@@ -238,7 +250,7 @@ impl Http2 {
     }
 
     /// Processes received bytes. Returns the number of bytes consumed, which covers complete frames only.
-    pub(crate) fn receive(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
+    pub(crate) fn receive(&mut self, bytes: &[u8], sink: Sink<'_>) -> Result<usize, Fault> {
         let mut used = 0;
         while let Some(header) = bytes[used..].first_chunk::<FRAME_HEADER>() {
             let len = u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize;
@@ -247,18 +259,18 @@ impl Http2 {
             }
             let id = u32::from_be_bytes([header[5], header[6], header[7], header[8]]) & 0x7fff_ffff;
             let Some(payload) = bytes[used + FRAME_HEADER..].get(..len) else { break };
-            self.frame(header[3], header[4], id, payload)?;
+            self.frame(header[3], header[4], id, payload, sink)?;
             used += FRAME_HEADER + len;
         }
         Ok(used)
     }
 
-    fn frame(&mut self, kind: u8, flags: u8, id: u32, payload: &[u8]) -> Result<(), Fault> {
+    fn frame(&mut self, kind: u8, flags: u8, id: u32, payload: &[u8], sink: Sink<'_>) -> Result<(), Fault> {
         if self.partial.is_some() && kind != CONTINUATION {
             return Err(Fault::Protocol("a header block was interrupted"));
         }
         match kind {
-            DATA => self.data(flags, id, payload),
+            DATA => self.data(flags, id, payload, sink),
             HEADERS => {
                 let block = unpadded(flags, payload)?;
                 let skip = if flags & PRIORITY != 0 { 5 } else { 0 };
@@ -296,18 +308,18 @@ impl Http2 {
         }
     }
 
-    fn data(&mut self, flags: u8, id: u32, payload: &[u8]) -> Result<(), Fault> {
-        self.window_in_used += payload.len() as u32;
-        if self.window_in_used > WINDOW_IN / 2 {
-            window_update(&mut self.out, self.window_in_used);
-            self.window_in_used = 0;
-        }
-        let payload = unpadded(flags, payload)?;
-        if let Some(stream) = self.stream(id)
-            && !stream.answered
+    fn data(&mut self, flags: u8, id: u32, payload: &[u8], sink: Sink<'_>) -> Result<(), Fault> {
+        consume(&mut self.out, 0, &mut self.window_in_used, payload.len());
+        let body = unpadded(flags, payload)?;
+        if let Some(stream) = self.position(id).map(|at| &mut self.streams[at])
+            && stream.live
         {
-            stream.answered = true;
-            stream.found = payload.get(5..).is_some_and(has_field_two);
+            consume(&mut self.out, id, &mut stream.window_in_used, payload.len());
+            if !stream.answered {
+                stream.answered = true;
+                stream.found = body.get(5..).is_some_and(has_field_two);
+            }
+            sink(stream.slot, body);
         }
         if flags & END_STREAM != 0 {
             let message = "the answer ended without a gRPC status".into();
@@ -389,7 +401,7 @@ impl Http2 {
                 if size == 0 {
                     break;
                 }
-                let flags = if size == stream.unsent.len() { END_STREAM } else { 0 };
+                let flags = if size == stream.unsent.len() { stream.last_flags } else { 0 };
                 frame_header(&mut self.out, size, DATA, flags, id);
                 self.out.extend(stream.unsent.drain(..size));
                 stream.window -= size as i64;
@@ -434,8 +446,16 @@ fn frame_header(out: &mut Vec<u8>, len: usize, kind: u8, flags: u8, id: u32) {
     out.extend_from_slice(&[len[1], len[2], len[3], kind, flags, id[0], id[1], id[2], id[3]]);
 }
 
-fn window_update(out: &mut Vec<u8>, by: u32) {
-    frame_header(out, 4, WINDOW_UPDATE, 0, 0);
+/// Counts received bytes against the window of stream `id`, or of the connection for 0, and refills it.
+fn consume(out: &mut Vec<u8>, id: u32, used: &mut u32, bytes: usize) {
+    *used += bytes as u32;
+    if *used > WINDOW_IN / 2 {
+        window_update(out, id, std::mem::take(used));
+    }
+}
+
+fn window_update(out: &mut Vec<u8>, id: u32, by: u32) {
+    frame_header(out, 4, WINDOW_UPDATE, 0, id);
     out.extend_from_slice(&by.to_be_bytes());
 }
 

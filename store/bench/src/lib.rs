@@ -5,6 +5,9 @@
 //! with every server of etcd's API. It usually shares the machine with the servers, so it is built to use
 //! little processor time ([`http2`]), and it prints how much it has used.
 //!
+//! `--rate` replaces the closed loop with a fixed [`schedule`]. [`load`] has the requests for single keys,
+//! and [`kubernetes`] those of kube-apiserver.
+//!
 //! The tool first connects and, with `--fill`, puts every key once. It then makes `--warmup` calls that are
 //! not measured, and `--total` calls that are. The processor time reported for the servers covers only the
 //! measured calls.
@@ -17,12 +20,18 @@ mod args;
 mod held;
 mod hpack;
 mod http2;
+mod kubernetes;
+mod link;
 mod load;
 mod report;
 mod run;
+mod schedule;
 mod servers;
 mod target;
 
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 pub use args::BenchArgs;
@@ -30,7 +39,8 @@ use args::{Common, Op};
 use held::IdleConnections;
 use load::{KeyOrder, KeySpace, Load};
 use report::{Hits, Report};
-use run::{Connection, Phase, run_phase};
+use run::{Connection, Phase, SharedLoad, Tally, run_phase};
+use schedule::{Length, Schedule};
 use servers::Server;
 use target::Targets;
 
@@ -58,58 +68,151 @@ pub fn main(args: &BenchArgs, options: &Options) -> u8 {
 }
 
 async fn bench(args: &BenchArgs, options: &Options) -> Result<Report, BenchError> {
-    let (common, client) = (args.common(), options.client()?);
+    let common = args.common();
     let keys = KeySpace::new(common.key_space, common.key_bytes)
-        .ok_or(BenchError::Width { count: common.key_space, width: common.key_bytes })?;
-    let endpoints = if common.target_leader {
-        vec![client.leader().await.ok_or(BenchError::NoLeader)?.0]
-    } else {
-        client.endpoints().to_vec()
+        .ok_or(BenchError::Width { count: common.key_space, width: common.key_bytes });
+    let load: &dyn Fn(KeySpace, u64) -> Load = match &args.op {
+        Op::Put(_) => &|keys, seed| Load::put(keys, common.keys, common.value_bytes, seed),
+        Op::Range(range) => &|keys, seed| Load::range(keys, common.keys, range.serializable, seed),
+        Op::Mix(mix) => &|keys, seed| Load::mix(keys, common.keys, mix.puts, common.value_bytes, seed),
+        Op::Transaction(args) => {
+            &|keys, seed| Load::transaction(keys, common, &args.across, args.outcome_only, seed)
+        }
+        Op::Kubernetes(load) => return kubernetes::run(&Bench::new(args, options).await?, load).await,
     };
-    let targets = target::targets(&client, &endpoints).await?;
-    if let Op::Range(range) = &args.op
-        && range.fill
-    {
-        fill(common, keys, &targets).await?;
+    let keys = keys?;
+    let bench = Bench::new(args, options).await?;
+    let mut existing = None;
+    if let Op::Range(range) = &args.op {
+        if range.fill {
+            fill(&bench, keys).await?;
+        }
+        existing = Some(count(&bench.client, keys).await?);
     }
-    let found = match &args.op {
-        Op::Put(_) | Op::Mix(_) | Op::Transaction(_) => None,
-        Op::Range(_) => Some(Hits { keys: count(&client, keys).await?, of: keys.count, answers: 0 }),
-    };
-    let held = IdleConnections::open(&targets, common.idle_connections, common.slow_connections);
-    let _held = held.await.map_err(BenchError::IdleConnections)?;
-    let load = |seed: u64| match &args.op {
-        Op::Put(_) => Load::put(keys, common.keys, common.value_bytes, seed),
-        Op::Range(range) => Load::range(keys, common.keys, range.serializable, seed),
-        Op::Mix(mix) => Load::mix(keys, common.keys, mix.puts, common.value_bytes, seed),
-        Op::Transaction(args) => Load::transaction(keys, common, &args.across, args.outcome_only, seed),
-    };
-    let connections = common.connections();
-    let opened = open(common, &targets, load(common.seed).path, common.clients, connections).await?;
-    let stall = Duration::from_secs(common.timeout);
-    let phase = |load, total| Phase::new(load, total, Duration::from_millis(common.pause_ms));
-    let (opened, _, warm) = run_phase(opened, phase(load(common.seed), common.warmup), stall).await;
-    warm?;
+    let (opened, _held) = bench.warm_up(Rc::new(RefCell::new(load(keys, common.seed)))).await?;
 
     // Use a different seed, so that the measured calls do not repeat the calls of the warm-up.
-    let counted = load(common.seed.wrapping_add(1));
-    let servers = watched(common, &client);
-    let own_before = servers::own_cpu_seconds();
-    let begun = Instant::now();
-    let (_, tally, result) = run_phase(opened, phase(counted, common.total), stall).await;
-    let elapsed = begun.elapsed();
-    Ok(Report {
-        op: args.op.name(),
-        common: common.clone(),
-        connections,
-        endpoints: authorities(&endpoints),
-        elapsed,
-        found: found.map(|found| Hits { answers: tally.found, ..found }),
-        tally,
-        own_cpu_seconds: servers::own_cpu_seconds() - own_before,
-        servers: servers.iter().map(Server::usage).collect(),
-        cut_short: result.err().map(|error| error.to_string()),
-    })
+    let counted = Rc::new(RefCell::new(load(keys, common.seed.wrapping_add(1))));
+    let meter = bench.meter();
+    let mut report = bench.measure(opened, counted).await;
+    report.found = existing.map(|found| Hits { keys: found, of: keys.count, answers: report.tally.found });
+    Ok(meter.stop(report))
+}
+
+/// The cluster under test, and the steps that all loads share.
+struct Bench<'a> {
+    op: &'a Op,
+    common: &'a Common,
+    client: Client,
+    targets: Targets,
+}
+
+impl<'a> Bench<'a> {
+    async fn new(args: &'a BenchArgs, options: &Options) -> Result<Bench<'a>, BenchError> {
+        let client = options.client()?;
+        let endpoints = if args.common().target_leader {
+            vec![client.leader().await.ok_or(BenchError::NoLeader)?.0]
+        } else {
+            client.endpoints().to_vec()
+        };
+        let targets = target::targets(&client, &endpoints).await?;
+        Ok(Bench { op: &args.op, common: args.common(), client, targets })
+    }
+
+    fn stall(&self) -> Duration {
+        Duration::from_secs(self.common.timeout)
+    }
+
+    /// Opens the connections, and distributes clients over connections and connections over endpoints.
+    async fn open(
+        &self,
+        load: &SharedLoad,
+        clients: u32,
+        connections: u32,
+    ) -> Result<Vec<Connection>, BenchError> {
+        let timeout = self.stall().min(Duration::from_secs(10));
+        let path = load.borrow().path();
+        let mut opened = Vec::new();
+        for at in 0..connections {
+            let own = share(clients, connections, at);
+            let mut connection = Connection::new(self.targets.clone(), at as usize, own, path, timeout);
+            connection.open().await?;
+            opened.push(connection);
+        }
+        Ok(opened)
+    }
+
+    /// Runs `count` operations as fast as possible, on connections of their own.
+    async fn fill(&self, load: SharedLoad, count: u64) -> Result<Tally, BenchError> {
+        let clients = count.min(FILL_CLIENTS.into()) as u32;
+        let opened = self.open(&load, clients, clients.div_ceil(16)).await?;
+        let schedule = Schedule::new(Instant::now(), Length::Operations(count), None);
+        let (_, tally, result) =
+            run_phase(opened, Phase::new(load, schedule, Duration::ZERO), self.stall()).await;
+        result?;
+        Ok(tally)
+    }
+
+    fn phase(&self, load: SharedLoad, length: Length) -> Rc<Phase> {
+        let schedule = Schedule::new(Instant::now(), length, self.common.rate);
+        Phase::new(load, schedule, Duration::from_millis(self.common.pause_ms))
+    }
+
+    /// Opens all connections, and makes the calls that are not measured.
+    async fn warm_up(&self, load: SharedLoad) -> Result<(Vec<Connection>, IdleConnections), BenchError> {
+        let common = self.common;
+        let held = IdleConnections::open(&self.targets, common.idle_connections, common.slow_connections);
+        let held = held.await.map_err(BenchError::IdleConnections)?;
+        let opened = self.open(&load, common.clients, common.connections()).await?;
+        let phase = self.phase(load, Length::Operations(common.warmup));
+        let (opened, _, result) = run_phase(opened, phase, self.stall()).await;
+        result?;
+        Ok((opened, held))
+    }
+
+    fn meter(&self) -> Meter {
+        let servers = watched(self.common, &self.client);
+        Meter { servers, own_before: servers::own_cpu_seconds(), begun: Instant::now() }
+    }
+
+    /// Makes the measured calls. [`Meter::stop`] adds their cost to the report.
+    async fn measure(&self, opened: Vec<Connection>, load: SharedLoad) -> Report {
+        let length = self.common.duration.map_or(Length::Operations(self.common.total), Length::Time);
+        let begun = Instant::now();
+        let (_, tally, result) = run_phase(opened, self.phase(load, length), self.stall()).await;
+        Report {
+            elapsed: begun.elapsed(),
+            op: self.op.name(),
+            common: self.common.clone(),
+            keys: match self.op {
+                Op::Kubernetes(load) => format!("under {}/", load.shared().prefix),
+                _ => format!("of {} bytes", self.common.key_bytes),
+            },
+            connections: self.common.connections(),
+            endpoints: self.targets.iter().map(|target| target.authority.clone()).collect(),
+            tally,
+            found: None,
+            list: None,
+            watch: None,
+            own_cpu_seconds: 0.0,
+            servers: Vec::new(),
+            cut_short: result.err().map(|error| error.to_string()),
+        }
+    }
+}
+
+/// Measures what the servers and this tool use.
+struct Meter {
+    servers: Vec<Server>,
+    own_before: f64,
+    begun: Instant,
+}
+
+impl Meter {
+    fn stop(self, report: Report) -> Report {
+        let own_cpu_seconds = servers::own_cpu_seconds() - self.own_before;
+        Report { own_cpu_seconds, servers: self.servers.iter().map(Server::usage).collect(), ..report }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -120,6 +223,10 @@ pub(crate) enum BenchError {
     Width { count: u64, width: usize },
     #[error("no member says that it leads: --target-leader needs a cluster with a leader")]
     NoLeader,
+    #[error("{prefix}/ holds {key}, which is not this tool's. Nothing was written: choose another --prefix")]
+    Foreign { prefix: String, key: String },
+    #[error("cannot create the pods: {0}")]
+    Fill(String),
     #[error("cannot hold that many connections (see ulimit -n): {0}")]
     IdleConnections(std::io::Error),
     #[error(transparent)]
@@ -132,33 +239,16 @@ fn authorities(endpoints: &[Endpoint]) -> Vec<String> {
     endpoints.iter().map(|endpoint| endpoint.authority.clone()).collect()
 }
 
-/// Opens the connections, and distributes clients over connections and connections over endpoints.
-async fn open(
-    common: &Common,
-    targets: &Targets,
-    path: &'static str,
-    clients: u32,
-    connections: u32,
-) -> Result<Vec<Connection>, BenchError> {
-    let timeout = Duration::from_secs(common.timeout.min(10));
-    let mut opened = Vec::new();
-    for at in 0..connections {
-        let share = clients / connections + u32::from(at < clients % connections);
-        let mut connection = Connection::new(targets.clone(), at as usize, share, path, timeout);
-        connection.open().await?;
-        opened.push(connection);
-    }
-    Ok(opened)
+/// Divides `0..total` evenly into `parts` ranges, and returns one of them.
+fn share(total: u32, parts: u32, part: u32) -> Range<u32> {
+    let start = |part: u32| part * (total / parts) + part.min(total % parts);
+    start(part)..start(part + 1)
 }
 
 /// Puts every key once.
-async fn fill(common: &Common, keys: KeySpace, targets: &Targets) -> Result<(), BenchError> {
-    let load = Load::put(keys, KeyOrder::Sequential, common.value_bytes, common.seed);
-    let clients = FILL_CLIENTS.min(u32::try_from(keys.count).unwrap_or(FILL_CLIENTS));
-    let opened = open(common, targets, load.path, clients, clients.div_ceil(16)).await?;
-    let stall = Duration::from_secs(common.timeout);
-    let (_, tally, result) = run_phase(opened, Phase::new(load, keys.count, Duration::ZERO), stall).await;
-    result?;
+async fn fill(bench: &Bench<'_>, keys: KeySpace) -> Result<(), BenchError> {
+    let load = Load::put(keys, KeyOrder::Sequential, bench.common.value_bytes, bench.common.seed);
+    let tally = bench.fill(Rc::new(RefCell::new(load)), keys.count).await?;
     if !tally.errors.is_empty() {
         let errors: u64 = tally.errors.values().sum();
         eprintln!("quorate bench: {errors} of {} puts failed while filling: {:?}", keys.count, tally.errors);

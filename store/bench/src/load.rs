@@ -5,12 +5,15 @@
 //! size, the keys form one contiguous range, and a person can look one up. The value is one block of
 //! pseudorandom bytes for the whole run, as in etcd's own load tool: a single value cannot be compressed.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, request_op};
 use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionPart};
 use quorate_api::rpc::Rpc;
 
 use super::args::Common;
+use super::run::Workload;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum KeyOrder {
@@ -59,7 +62,7 @@ impl Random {
     }
 
     /// Returns a uniform number below `bound`, with a bias of at most `bound` in 2^64.
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 }
@@ -75,7 +78,7 @@ struct Request {
 
 pub(crate) struct Load {
     /// The gRPC path of `request`. All calls go to this path, except those made with `other`.
-    pub(crate) path: &'static str,
+    path: &'static str,
     request: Request,
     /// A second kind of request, and its share of the calls in percent.
     other: Option<(Request, u64)>,
@@ -147,6 +150,18 @@ impl Load {
     }
 }
 
+impl Workload for Load {
+    fn path(&self) -> &'static str {
+        self.path
+    }
+
+    fn request(&mut self, _client: u32, _due: Instant) -> (&'static str, &[u8]) {
+        let usual = self.path;
+        let (request, path) = self.next();
+        (path.unwrap_or(usual), request)
+    }
+}
+
 impl Request {
     fn put(keys: KeySpace, value_bytes: usize, seed: u64) -> Request {
         Request::new(put(keys, value_bytes, seed), keys)
@@ -177,11 +192,8 @@ impl Request {
 
     /// Prepares a request. `message` has key number 0 as a placeholder wherever a key is to be filled in.
     fn new<Q: Rpc>(message: Q, keys: KeySpace) -> Request {
-        let body = message.encode_to_vec();
-        // gRPC's message prefix: a zero byte for "not compressed", and then the length.
-        let mut bytes = vec![0];
-        bytes.extend_from_slice(&(body.len() as u32).to_be_bytes());
-        bytes.extend_from_slice(&body);
+        let mut bytes = Vec::new();
+        frame(&message, &mut bytes);
         let key = keys.key(0);
         let is_key = |at: &usize| bytes[*at..].starts_with(&key);
         let mut keys_at = Vec::new();
@@ -192,15 +204,28 @@ impl Request {
     }
 }
 
-/// Returns a put whose value has no digits, so that the value is not mistaken for a key.
+/// Replaces the contents of `out` with a message that is framed for gRPC.
+pub(crate) fn frame(message: &impl prost::Message, out: &mut Vec<u8>) {
+    out.clear();
+    // gRPC's message prefix: a zero byte for "not compressed", and then the length.
+    out.push(0);
+    out.extend_from_slice(&(message.encoded_len() as u32).to_be_bytes());
+    message.encode(out).expect("a vector grows as needed");
+}
+
 fn put(keys: KeySpace, value_bytes: usize, seed: u64) -> PutRequest {
+    PutRequest { key: keys.key(0), value: value(value_bytes, seed), ..PutRequest::default() }
+}
+
+/// Returns a value that has no digits, so that it is not mistaken for a key.
+pub(crate) fn value(value_bytes: usize, seed: u64) -> Bytes {
     let mut random = Random(seed ^ 0x0076_616c_7565);
     let mut value: Vec<u8> = Vec::with_capacity(value_bytes + 8);
     while value.len() < value_bytes {
         value.extend_from_slice(&(random.next() | 0x8080_8080_8080_8080).to_le_bytes());
     }
     value.truncate(value_bytes);
-    PutRequest { key: keys.key(0), value: value.into(), ..PutRequest::default() }
+    value.into()
 }
 
 #[cfg(test)]

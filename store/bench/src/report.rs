@@ -3,9 +3,11 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::args::Common;
+use super::kubernetes::{Delivered, Listed};
 use super::run::Tally;
 use super::servers::Usage;
 
@@ -22,17 +24,22 @@ pub(super) struct Hits {
 pub(super) struct Report {
     pub(super) op: &'static str,
     pub(super) common: Common,
+    /// What the keys look like, such as "of 8 bytes".
+    pub(super) keys: String,
     pub(super) connections: u32,
     pub(super) endpoints: Vec<String>,
     pub(super) elapsed: Duration,
     pub(super) tally: Tally,
     pub(super) found: Option<Hits>,
+    pub(super) list: Option<Listed>,
+    pub(super) watch: Option<Delivered>,
     pub(super) own_cpu_seconds: f64,
     pub(super) servers: Vec<Usage>,
     pub(super) cut_short: Option<String>,
 }
 
-const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
+const QUANTILES: [(&str, f64); 5] =
+    [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
 impl Report {
     fn succeeded(&self) -> u64 {
@@ -43,8 +50,15 @@ impl Report {
         self.tally.errors.values().sum()
     }
 
+    fn total(&self) -> u64 {
+        match self.common.duration {
+            Some(_) => self.succeeded() + self.tally.conflicts + self.errors(),
+            None => self.common.total,
+        }
+    }
+
     fn per_second(&self) -> f64 {
-        self.succeeded() as f64 / self.elapsed.as_secs_f64().max(1e-9)
+        per_second(self.succeeded(), self.elapsed)
     }
 
     fn micros_per_op(&self, seconds: f64) -> f64 {
@@ -66,14 +80,14 @@ impl Report {
         let common = &self.common;
         let _ = writeln!(
             out,
-            "{}: {} calls, {} clients on {} connections to {}, {} keys of {} bytes, values of {} bytes",
+            "{}: {} calls, {} clients on {} connections to {}, {} keys {}, values of {} bytes",
             self.op,
-            common.total,
+            self.total(),
             common.clients,
             self.connections,
             self.endpoints.join(" "),
             common.key_space,
-            common.key_bytes,
+            self.keys,
             common.value_bytes
         );
         let _ = writeln!(
@@ -82,12 +96,11 @@ impl Report {
             self.per_second(),
             self.elapsed.as_secs_f64()
         );
-        let latency = &self.tally.latency;
-        let _ = write!(out, "  latency ms ");
-        for (name, quantile) in QUANTILES {
-            let _ = write!(out, " {name} {:.3} ", latency.value_at_quantile(quantile) as f64 / 1000.0);
+        if let Some(rate) = common.rate {
+            let _ = writeln!(out, "  schedule    {rate} per second; latency counts from when a call was due");
         }
-        let _ = writeln!(out, " max {:.3}", latency.max() as f64 / 1000.0);
+        let _ = writeln!(out, "  latency ms  {}", milliseconds(&self.tally.latency));
+        self.text_of_kubernetes(&mut out);
         if let Some(Hits { keys, of, answers }) = &self.found {
             let _ =
                 writeln!(out, "  found       {answers} answers held a record ({keys} of {of} keys exist)");
@@ -107,6 +120,22 @@ impl Report {
             let _ = writeln!(out, "  CUT SHORT   {why}");
         }
         out
+    }
+
+    fn text_of_kubernetes(&self, out: &mut String) {
+        if self.tally.conflicts > 0 {
+            let _ = writeln!(out, "  conflicts   {} (not part of the throughput)", self.tally.conflicts);
+        }
+        if let Some(Listed { pages, keys }) = self.list {
+            let rate = per_second(keys, self.elapsed);
+            let _ = writeln!(out, "  listed      {keys} keys in {pages} pages, {rate:.0} keys per second");
+        }
+        if let Some(Delivered { watchers, delay, elapsed }) = &self.watch {
+            let rate = per_second(delay.len(), *elapsed);
+            let _ =
+                writeln!(out, "  events      {} to {watchers} watchers, {rate:.0} per second", delay.len());
+            let _ = writeln!(out, "  delay ms    {}", milliseconds(delay));
+        }
     }
 
     fn text_of_servers(&self, out: &mut String) {
@@ -129,8 +158,21 @@ impl Report {
     pub(super) fn json(&self) -> String {
         let rounded = |number: f64, decimals| (number * 10f64.powi(decimals)).round() / 10f64.powi(decimals);
         let per_op = |seconds| rounded(self.micros_per_op(seconds), 2);
-        let latency = &self.tally.latency;
-        let quantiles = QUANTILES.map(|(name, quantile)| (name, latency.value_at_quantile(quantile)));
+        let list = self.list.map(|Listed { pages, keys }| {
+            let rate = rounded(per_second(keys, self.elapsed), 1);
+            json!({ "pages": pages, "keys": keys, "keys_per_second": rate })
+        });
+        let watch = self.watch.as_ref().map(|Delivered { watchers, delay, elapsed }| {
+            let per_event = |seconds| rounded(seconds * 1e6 / delay.len().max(1) as f64, 3);
+            json!({
+                "watchers": watchers,
+                "events": delay.len(),
+                "seconds": rounded(elapsed.as_secs_f64(), 6),
+                "events_per_second": rounded(per_second(delay.len(), *elapsed), 1),
+                "delay_us": Value::from_iter(quantiles(delay)),
+                "server_cpu_us_per_event": self.server_cpu_seconds().map(per_event),
+            })
+        });
         let servers = self.servers.iter().map(|server| {
             let cpu = server.cpu_seconds.map(|seconds| rounded(seconds, 2));
             json!({ "pid": server.pid, "cpu_seconds": cpu, "peak_memory_bytes": server.peak_bytes })
@@ -139,21 +181,37 @@ impl Report {
             "op": self.op,
             "clients": self.common.clients,
             "connections": self.connections,
-            "total": self.common.total,
+            "total": self.total(),
             "value_bytes": self.common.value_bytes,
             "key_space": self.common.key_space,
             "endpoints": self.endpoints,
             "seconds": rounded(self.elapsed.as_secs_f64(), 6),
             "succeeded": self.succeeded(),
             "per_second": rounded(self.per_second(), 1),
-            "latency_us": Value::from_iter(quantiles.into_iter().chain([("max", latency.max())])),
+            "latency_us": Value::from_iter(quantiles(&self.tally.latency)),
             "found": self.found.as_ref().map(|found| found.answers),
             "errors": self.tally.errors,
             "tool_cpu_us_per_op": per_op(self.own_cpu_seconds),
             "server_cpu_us_per_op": self.server_cpu_seconds().map(per_op),
             "servers": Value::from_iter(servers),
             "cut_short": self.cut_short,
+            "rate": self.common.rate,
+            "conflicts": self.tally.conflicts,
+            "list": list,
+            "watch": watch,
         });
         format!("{report}\n")
     }
+}
+
+fn per_second(count: u64, elapsed: Duration) -> f64 {
+    count as f64 / elapsed.as_secs_f64().max(1e-9)
+}
+
+fn quantiles(micros: &Histogram<u64>) -> [(&'static str, u64); 5] {
+    QUANTILES.map(|(name, quantile)| (name, micros.value_at_quantile(quantile)))
+}
+
+fn milliseconds(micros: &Histogram<u64>) -> String {
+    quantiles(micros).map(|(name, micros)| format!("{name} {:.3}", micros as f64 / 1000.0)).join("  ")
 }

@@ -2,38 +2,77 @@
 //!
 //! One thread drives all connections. Each connection has a task. The task waits for its socket, processes
 //! all answers that have arrived, and starts the next call of each client that got an answer. It sends these
-//! calls in one write. The tasks do not communicate with each other. The latency of a call runs from when its
-//! request enters the send buffer to when its answer is decoded.
+//! calls in one write. An operation is one call, or several in a row such as the pages of a list. Its latency
+//! runs from when it is due (see [`super::schedule`]) to when its last answer is decoded.
 //!
 //! If a connection breaks, its calls in flight count as errors and are not repeated, and its clients continue
 //! at the next endpoint in the list.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::ops::Range;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::http2::{CallResult, Done, Http2};
-use super::load::Load;
-use super::target::{Stream, Target, Targets};
+use super::http2::{CallResult, Done};
+use super::link::Link;
+use super::schedule::Schedule;
+use super::target::Targets;
 
-const READ_BUFFER_BYTES: usize = 64 << 10;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What the clients ask, and what they make of the answers.
+pub(crate) trait Workload {
+    /// Returns the gRPC path of most calls.
+    fn path(&self) -> &'static str;
+
+    /// Chooses a client's next operation.
+    fn begin(&mut self, _client: u32) {}
+
+    /// Returns the path and the framed request of the operation's next call.
+    fn request(&mut self, client: u32, due: Instant) -> (&'static str, &[u8]);
+
+    /// Takes a piece of the answer.
+    fn receive(&mut self, _client: u32, _bytes: &[u8]) {}
+
+    /// Judges the answer of a call that has ended with gRPC's status OK.
+    fn answered(&mut self, _client: u32) -> Step {
+        Step::Done
+    }
+}
+
+pub(crate) type SharedLoad = Rc<RefCell<dyn Workload>>;
+
+/// What an answer means for its operation.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Done,
+    /// The operation needs another call.
+    Continue,
+    /// A comparison failed, and nothing was written.
+    Conflict,
+    Failed(String),
+    /// The answer is not what the store must hold. This ends the run.
+    Wrong(String),
+}
+
+/// Returns an empty histogram of microseconds.
+pub(crate) fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).expect("constant bounds are valid")
+}
+
 /// The results of one phase of a benchmark, such as the warm-up.
+#[derive(Clone)]
 pub(crate) struct Tally {
-    /// Latencies of successful calls, in microseconds.
+    /// Latencies of successful operations, in microseconds.
     pub(crate) latency: Histogram<u64>,
     /// The number of reads that found their key.
     pub(crate) found: u64,
+    pub(crate) conflicts: u64,
     /// The number of failed calls for each error message.
     pub(crate) errors: BTreeMap<String, u64>,
 }
@@ -41,48 +80,112 @@ pub(crate) struct Tally {
 /// One phase of a benchmark: the initial put of all keys, the warm-up, or the counted calls. All connections
 /// share this state.
 pub(crate) struct Phase {
-    load: RefCell<Load>,
+    load: SharedLoad,
     /// The pause between an answer and the next calls on its connection.
     pause: Duration,
-    remaining: Cell<u64>,
+    schedule: Schedule,
+    /// What was wrong with the first wrong answer.
+    wrong: OnceCell<String>,
     ended: Cell<u64>,
     tally: RefCell<Tally>,
 }
 
 impl Phase {
-    pub(crate) fn new(load: Load, total: u64, pause: Duration) -> Rc<Phase> {
-        let latency = Histogram::new_with_bounds(1, 600_000_000, 3).expect("constant bounds are valid");
-        let tally = Tally { latency, found: 0, errors: BTreeMap::new() };
-        Rc::new(Phase {
-            load: RefCell::new(load),
-            pause,
-            remaining: Cell::new(total),
-            ended: Cell::new(0),
-            tally: RefCell::new(tally),
-        })
+    pub(crate) fn new(load: SharedLoad, schedule: Schedule, pause: Duration) -> Rc<Phase> {
+        let tally =
+            RefCell::new(Tally { latency: histogram(), found: 0, conflicts: 0, errors: BTreeMap::new() });
+        Rc::new(Phase { load, pause, schedule, wrong: OnceCell::new(), ended: Cell::new(0), tally })
     }
 
-    /// Reserves one more call. Returns false if this phase of the benchmark has none left.
-    fn take(&self) -> bool {
-        let left = self.remaining.get();
-        self.remaining.set(left.saturating_sub(1));
-        left > 0
+    fn is_over(&self) -> bool {
+        self.wrong.get().is_some() || self.schedule.is_over(Instant::now())
     }
 
-    fn record(&self, done: Done, now: Instant) {
+    /// Runs these clients on one link until the phase is over and their operations have ended.
+    async fn exchange(&self, link: &mut Link, clients: Range<u32>) -> io::Result<()> {
+        let mut free: Vec<u32> = clients.collect();
+        let mut sink = |client, bytes: &[u8]| self.load.borrow_mut().receive(client, bytes);
+        loop {
+            self.begin(link, &mut free);
+            let is_over = self.is_over();
+            if link.http2.in_flight() == 0 && is_over {
+                return link.send().await;
+            }
+            if link.http2.in_flight() == 0 && link.http2.exhausted() {
+                return Err(io::Error::other("all stream numbers are used up"));
+            }
+            let can_begin = !is_over && !free.is_empty() && !link.http2.exhausted();
+            tokio::select! {
+                biased;
+                read = link.turn(&mut sink) => read?,
+                () = self.schedule.wait(), if can_begin => continue,
+            };
+            let now = Instant::now();
+            if !self.pause.is_zero() && !link.http2.done.is_empty() {
+                tokio::time::sleep(self.pause).await;
+            }
+            while let Some(done) = link.http2.done.pop() {
+                if self.record(&done, now) {
+                    free.push(done.slot);
+                } else {
+                    self.call(link, done.slot, done.started);
+                }
+            }
+        }
+    }
+
+    /// Gives the operations that are due to free clients.
+    fn begin(&self, link: &mut Link, free: &mut Vec<u32>) {
+        let now = Instant::now();
+        while let Some(&client) = free.last()
+            && !link.http2.exhausted()
+            && self.wrong.get().is_none()
+            && let Some(due) = self.schedule.take(now)
+        {
+            free.pop();
+            self.load.borrow_mut().begin(client);
+            self.call(link, client, due);
+        }
+        self.schedule.pass_on(now);
+    }
+
+    fn call(&self, link: &mut Link, client: u32, due: Instant) {
+        let mut load = self.load.borrow_mut();
+        let usual = load.path();
+        match load.request(client, due) {
+            (path, request) if path == usual => link.http2.start(client, due, request),
+            (path, request) => link.http2.start_elsewhere(path, client, due, request),
+        }
+    }
+
+    /// Records the end of a call. Returns true if that ends its operation.
+    fn record(&self, done: &Done, now: Instant) -> bool {
         self.ended.set(self.ended.get() + 1);
         let mut tally = self.tally.borrow_mut();
-        match done.outcome {
+        let step = match &done.outcome {
             CallResult::Ok { found } => {
-                tally.found += u64::from(found);
+                tally.found += u64::from(*found);
+                self.load.borrow_mut().answered(done.slot)
+            }
+            CallResult::Failed { code, message } => {
+                let name = tonic::Code::from(*code as i32).description();
+                Step::Failed(format!("{name} ({code}): {message}"))
+            }
+        };
+        match step {
+            Step::Continue => return false,
+            Step::Done => {
                 let micros = now.duration_since(done.started).as_micros() as u64;
                 tally.latency.saturating_record(micros.max(1));
             }
-            CallResult::Failed { code, message } => {
-                let text = format!("{} ({code}): {message}", tonic::Code::from(code as i32).description());
-                *tally.errors.entry(text).or_default() += 1;
+            Step::Conflict => tally.conflicts += 1,
+            Step::Failed(text) => *tally.errors.entry(text).or_default() += 1,
+            Step::Wrong(text) => {
+                *tally.errors.entry("wrong answer".into()).or_default() += 1;
+                self.wrong.get_or_init(|| text);
             }
         }
+        true
     }
 
     fn fail(&self, count: u64, text: &str) {
@@ -97,17 +200,10 @@ pub(crate) struct Connection {
     targets: Targets,
     /// The index of the server in `targets` that this connection uses.
     at: usize,
-    clients: u32,
+    clients: Range<u32>,
     path: &'static str,
     link: Option<Link>,
     timeout: Duration,
-}
-
-struct Link {
-    socket: Box<dyn Stream>,
-    http2: Http2,
-    input: Vec<u8>,
-    filled: usize,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -116,40 +212,50 @@ pub(crate) enum RunError {
     Unreachable(String),
     #[error(
         "{endpoint} allows {allowed} calls at a time on a connection and {clients} clients share one: \
-         raise --connections"
+         raise {flag}"
     )]
-    TooManyClients { endpoint: String, allowed: u32, clients: u32 },
+    TooManyClients { endpoint: String, allowed: u32, clients: u32, flag: &'static str },
     #[error("no call has ended for {0} s: the servers do not answer (see --timeout)")]
     Stalled(u64),
+    /// The answers or the events are not what they must be.
+    #[error("{0}")]
+    Check(String),
 }
 
 impl Connection {
     pub(crate) fn new(
         targets: Targets,
         at: usize,
-        clients: u32,
+        clients: Range<u32>,
         path: &'static str,
         timeout: Duration,
     ) -> Self {
         Connection { at: at % targets.len(), targets, clients, path, link: None, timeout }
     }
 
-    /// Connects and waits for the server's settings. Tries the endpoints in turn until `timeout` has passed.
     pub(crate) async fn open(&mut self) -> Result<(), RunError> {
+        self.link = Some(self.connect("--connections").await?);
+        Ok(())
+    }
+
+    /// Tries the endpoints in turn until `timeout` has passed. `flag` sets the number of such connections.
+    pub(crate) async fn connect(&mut self, flag: &'static str) -> Result<Link, RunError> {
+        let clients = self.clients.len() as u32;
         let begun = Instant::now();
         loop {
             let target = &self.targets[self.at];
             let endpoint = &target.authority;
             let refusal = match tokio::time::timeout(CONNECT_TIMEOUT, Link::open(target, self.path)).await {
-                Ok(Ok(link)) if link.http2.peer_streams() < self.clients => {
+                Ok(Ok(link)) if link.http2.peer_streams() < clients => {
                     let allowed = link.http2.peer_streams();
-                    let clients = self.clients;
-                    return Err(RunError::TooManyClients { endpoint: endpoint.clone(), allowed, clients });
+                    return Err(RunError::TooManyClients {
+                        endpoint: endpoint.clone(),
+                        allowed,
+                        clients,
+                        flag,
+                    });
                 }
-                Ok(Ok(link)) => {
-                    self.link = Some(link);
-                    return Ok(());
-                }
+                Ok(Ok(link)) => return Ok(link),
                 Ok(Err(error)) => format!("{endpoint}: {error}"),
                 Err(_) => format!("{endpoint}: no answer within {} s", CONNECT_TIMEOUT.as_secs()),
             };
@@ -168,106 +274,16 @@ impl Connection {
                 self.open().await?;
             }
             let Some(link) = &mut self.link else { return Ok(()) };
-            for slot in 0..self.clients {
-                if phase.take() {
-                    link.start(slot, phase);
-                }
-            }
-            let Err(error) = link.exchange(phase).await else { return Ok(()) };
-            let lost = link.http2.abandon();
-            phase.fail(lost.len() as u64, &format!("connection lost: {error}"));
+            let Err(error) = phase.exchange(link, self.clients.clone()).await else { return Ok(()) };
+            let lost = link.http2.abandon().len() + link.http2.done.len();
+            phase.fail(lost as u64, &format!("connection lost: {error}"));
             self.link = None;
-            if phase.remaining.get() == 0 {
+            if phase.is_over() {
                 return Ok(());
             }
             self.at = (self.at + 1) % self.targets.len();
             tokio::time::sleep(RECONNECT_PAUSE).await;
         }
-    }
-}
-
-impl Link {
-    async fn open(target: &Target, path: &'static str) -> io::Result<Link> {
-        let socket = target.connect().await?;
-        let http2 = Http2::new(target.headers(path));
-        let mut link = Link { socket, http2, input: vec![0; READ_BUFFER_BYTES], filled: 0 };
-        while !link.http2.settled() {
-            link.turn().await?;
-        }
-        Ok(link)
-    }
-
-    fn start(&mut self, slot: u32, phase: &Phase) {
-        let mut load = phase.load.borrow_mut();
-        match load.next() {
-            (request, None) => self.http2.start(slot, Instant::now(), request),
-            (request, Some(path)) => self.http2.start_elsewhere(path, slot, Instant::now(), request),
-        }
-    }
-
-    /// Processes answers and starts calls until none is in flight.
-    async fn exchange(&mut self, phase: &Phase) -> io::Result<()> {
-        while self.http2.in_flight() > 0 {
-            self.turn().await?;
-            if self.http2.done.is_empty() {
-                continue;
-            }
-            let now = Instant::now();
-            if !phase.pause.is_zero() {
-                tokio::time::sleep(phase.pause).await;
-            }
-            let mut done = std::mem::take(&mut self.http2.done);
-            for call in done.drain(..) {
-                let slot = call.slot;
-                phase.record(call, now);
-                if !self.http2.exhausted() && phase.take() {
-                    self.start(slot, phase);
-                }
-            }
-            self.http2.done = done;
-        }
-        if self.http2.exhausted() && phase.remaining.get() > 0 {
-            return Err(io::Error::other("all stream numbers are used up"));
-        }
-        // Bytes that the socket does not accept now are sent in the benchmark's next phase.
-        poll_fn(|context| match self.poll_send(context) {
-            Poll::Pending => Poll::Ready(Ok(())),
-            sent => sent,
-        })
-        .await
-    }
-
-    /// Writes the send buffer to the socket, then waits for one read and processes its bytes.
-    async fn turn(&mut self) -> io::Result<()> {
-        let count = poll_fn(|context| {
-            // The remaining bytes are sent when the socket accepts more, or after the next answers.
-            if let Poll::Ready(Err(error)) = self.poll_send(context) {
-                return Poll::Ready(Err(error));
-            }
-            let mut free = ReadBuf::new(&mut self.input[self.filled..]);
-            ready!(Pin::new(&mut self.socket).poll_read(context, &mut free))?;
-            Poll::Ready(Ok(free.filled().len()))
-        });
-        let count = count.await?;
-        if count == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.filled += count;
-        let used = self.http2.receive(&self.input[..self.filled]).map_err(io::Error::other)?;
-        self.input.copy_within(used..self.filled, 0);
-        self.filled -= used;
-        Ok(())
-    }
-
-    /// Writes the send buffer to the socket. Returns `Ready` once everything is sent.
-    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.http2.out.is_empty() {
-            match ready!(Pin::new(&mut self.socket).poll_write(context, &self.http2.out))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => drop(self.http2.out.drain(..count)),
-            }
-        }
-        Pin::new(&mut self.socket).poll_flush(context)
     }
 }
 
@@ -307,8 +323,12 @@ pub(crate) async fn run_phase(
         }
     }
     drop(tasks);
-    let empty =
-        Tally { latency: Histogram::new(3).expect("a valid precision"), found: 0, errors: BTreeMap::new() };
-    let tally = phase.tally.replace(empty);
+    if let Some(wrong) = phase.wrong.get() {
+        result = Err(RunError::Check(wrong.clone()));
+    }
+    let tally = phase.tally.borrow().clone();
     (kept, tally, result)
 }
+
+#[cfg(test)]
+mod tests;

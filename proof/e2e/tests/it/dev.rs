@@ -39,6 +39,7 @@ fn a_cluster_answers_every_verb_and_leaves_nothing_behind() {
     assert_eq!(status.lines().count(), 4, "{status}");
     assert_eq!(status.matches(" leader ").count(), 1, "{status}");
     bench(&all);
+    bench_kubernetes(&all);
 
     cluster.stop(Signal::TERM);
     assert_eq!(entries(temporary.path()), 0, "the temporary directory is still there");
@@ -98,6 +99,28 @@ fn bench(all: &str) {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let text = String::from_utf8(output.stdout).expect("text");
     assert!(text.contains("5 x") && text.contains("etcdserver: request is too large"), "{text}");
+}
+
+fn bench_kubernetes(all: &str) {
+    let bench = |load: &str| {
+        let line = format!("bench kubernetes {load} --key-space 50 --json --endpoints {all}");
+        run(&line.split(' ').collect::<Vec<_>>())
+    };
+    ok(&["put", "/registry/pods/default/real", "x", "--endpoints", all]);
+    for (load, expected) in [
+        ("update --rate 200 --duration 0.1", r#""succeeded":20,"#),
+        ("list --limit 20 --total 2", r#""pages":6,"keys":100,"#),
+        ("lease --total 5", r#""succeeded":5,"#),
+        ("watch --watchers 7 --watch-streams 3 --total 20", r#""events":140,"#),
+        ("mix --clients 8 --total 200", r#""errors":{}"#),
+    ] {
+        let output = bench(load);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && text.contains(expected), "{load}: {output:?}");
+    }
+    let output = bench("update --prefix /registry");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("Nothing was written"), "{output:?}");
+    assert_eq!(ok(&["get", "/registry", "--prefix", "--endpoints", all]), "/registry/pods/default/real\nx\n");
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn frame(kind: u8, flags: u8, id: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 fn give(http2: &mut Http2, bytes: &[u8]) {
-    assert_eq!(http2.receive(bytes), Ok(bytes.len()));
+    assert_eq!(http2.receive(bytes, &mut |_, _| {}), Ok(bytes.len()));
 }
 
 /// Returns every frame in `bytes`: kind, flags, stream, length.
@@ -173,8 +173,8 @@ fn a_cut_is_no_matter_and_nonsense_never_panics() {
         let mut http2 = connection();
         http2.start(0, Instant::now(), b"1");
         http2.start(1, Instant::now(), b"1");
-        let used = http2.receive(&whole[..cut]).expect("first part");
-        assert_eq!(http2.receive(&whole[used..]), Ok(whole.len() - used));
+        let used = http2.receive(&whole[..cut], &mut |_, _| {}).expect("first part");
+        assert_eq!(http2.receive(&whole[used..], &mut |_, _| {}), Ok(whole.len() - used));
         assert_eq!(http2.done.len(), 2, "cut at {cut}");
     }
     let mut state = 7u64;
@@ -187,17 +187,37 @@ fn a_cut_is_no_matter_and_nonsense_never_panics() {
         };
         let payload: Vec<u8> = (0..byte() % 16).map(|_| byte()).collect();
         let nonsense = frame(byte() % 11, byte(), u32::from(byte() % 4), &payload);
-        let _ = http2.receive(&nonsense);
-        let _ = http2.receive(&nonsense);
+        let _ = http2.receive(&nonsense, &mut |_, _| {});
+        let _ = http2.receive(&nonsense, &mut |_, _| {});
     }
 }
 
 #[test]
 fn broken_peers_are_faults() {
     assert_eq!(
-        connection().receive(&frame(GOAWAY, 0, 0, &[0, 0, 0, 0, 0, 0, 0, 11])),
+        connection().receive(&frame(GOAWAY, 0, 0, &[0, 0, 0, 0, 0, 0, 0, 11]), &mut |_, _| {}),
         Err(Fault::GoAway(11))
     );
-    assert!(matches!(connection().receive(b"HTTP/1.1 400 Bad Request\r\n"), Err(Fault::Protocol(_))));
-    assert!(matches!(connection().receive(&frame(CONTINUATION, 0, 1, b"")), Err(Fault::Protocol(_))));
+    assert!(matches!(
+        connection().receive(b"HTTP/1.1 400 Bad Request\r\n", &mut |_, _| {}),
+        Err(Fault::Protocol(_))
+    ));
+    assert!(matches!(
+        connection().receive(&frame(CONTINUATION, 0, 1, b""), &mut |_, _| {}),
+        Err(Fault::Protocol(_))
+    ));
+}
+
+#[test]
+fn an_endless_call_stays_open_and_its_window_is_refilled() {
+    let mut http2 = connection();
+    http2.start_endless(0, Instant::now(), b"1");
+    let data = frame(DATA, 0, 1, &[0; MAX_FRAME_IN]);
+    for _ in 0..=WINDOW_IN as usize / 2 / MAX_FRAME_IN {
+        give(&mut http2, &data);
+    }
+    assert_eq!(
+        frames(&http2.out)[1..],
+        [(DATA, 0, 1, 1), (WINDOW_UPDATE, 0, 0, 4), (WINDOW_UPDATE, 0, 1, 4)]
+    );
 }
