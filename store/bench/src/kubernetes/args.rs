@@ -41,7 +41,9 @@ pub(crate) enum Kubernetes {
 #[command(
     mut_arg("warmup", |arg| arg.default_value("0")),
     mut_arg("value_bytes", |arg| arg.default_value("2048").value_parser(value_bytes)),
-    mut_arg("key_space", |arg| arg.default_value("10000").value_parser(value_parser!(u64).range(1..=MAX_PODS))),
+    mut_arg("key_space", |arg| {
+        arg.default_value("10000").value_parser(value_parser!(u64).range(1..=MAX_PODS))
+    }),
     mut_arg("key_bytes", |arg| arg.hide(true).default_value("0").value_parser(no_key_bytes))
 )]
 pub(crate) struct Shared {
