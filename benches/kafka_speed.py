@@ -62,6 +62,16 @@ def full_load(cluster: Cluster, topic: str, *settings: str) -> Iterator[Producer
     producer.stop()
 
 
+def rate_and_cost(producer: Producer, seconds: float) -> tuple[float, float]:
+    """Returns the records per second, and the servers' microseconds for each."""
+    servers = producer.cluster.servers.values()
+    before = producer.run_for(0)
+    begun = time.monotonic()
+    cpu_before = sum(map(cpu_seconds, servers))
+    records = producer.run_for(seconds) - before
+    return records / (time.monotonic() - begun), (sum(map(cpu_seconds, servers)) - cpu_before) / records * 1e6
+
+
 @dataclasses.dataclass
 class Production:
     per_second: float
@@ -83,11 +93,7 @@ def produce(cluster: Cluster, *settings: str, partitions: int = PARTITIONS, is_s
         return [producer.acknowledged * RECORD_BYTES, traffic.received_bytes() if traffic else 0, written]
 
     def one_round() -> tuple[float, float]:
-        before = producer.run_for(0)
-        begun = time.monotonic()
-        cpu_before = sum(map(cpu_seconds, servers))
-        records = producer.run_for(cluster.options.scaled(60)) - before
-        return records / (time.monotonic() - begun), (sum(map(cpu_seconds, servers)) - cpu_before) / records * 1e6
+        return rate_and_cost(producer, cluster.options.scaled(60))
 
     with full_load(cluster, topic, *settings) as producer, traffic.sampling() if traffic else contextlib.nullcontext():
         first = totals()

@@ -59,7 +59,8 @@ def idle(processes, seconds=10):
 class Cluster:
     """Three members of quorate."""
 
-    def __init__(self, work):
+    def __init__(self, work, program):
+        self.program = program
         self.work, self.base = work, free_ports(6)
         self.endpoints = ",".join(f"http://127.0.0.1:{self.base + 2 * at}" for at in range(3))
         self.members = []
@@ -69,7 +70,7 @@ class Cluster:
         listed = ",".join(f"m{at}={url(self.base + 2 * at + 1)}" for at in range(3))
         for at in range(3):
             client, peer = url(self.base + 2 * at), url(self.base + 2 * at + 1)
-            command = [QUORATE, "serve", f"--name=m{at}", f"--data-dir={self.work}/m{at}", f"--listen-client-urls={client}",
+            command = [self.program, "serve", f"--name=m{at}", f"--data-dir={self.work}/m{at}", f"--listen-client-urls={client}",
                        f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}",
                        f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={listed}", "--log-level=error"]
             self.members.append(subprocess.Popen(command))
@@ -82,7 +83,7 @@ class Cluster:
         self.members = []
 
     def run(self, *words):
-        command = [QUORATE, *words, "--endpoints", self.endpoints]
+        command = [self.program, *words, "--endpoints", self.endpoints]
         return subprocess.run(command, check=False, capture_output=True, text=True)
 
     def ok(self, *words):
@@ -119,10 +120,22 @@ def create(cluster, name):
     return 1000 * (time.monotonic() - begun)
 
 
-def with_cluster(measure):
+def create_idle(cluster, count):
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda at: create(cluster, f"idle-{at}"), range(count)))
+
+
+def restart(cluster, count):
+    """Seconds from the start of all members until the last of the idle keyspaces serves."""
+    cluster.stop()
+    cluster.start()
+    return cluster.wait_for("get", "k", "--keyspace", f"idle-{count - 1}")
+
+
+def with_cluster(measure, program=QUORATE):
     """What `measure` returns, given a new cluster."""
     with tempfile.TemporaryDirectory() as work:
-        cluster = Cluster(work)
+        cluster = Cluster(work, program)
         cluster.start()
         try:
             cluster.wait_for("put", "k", "v")
@@ -144,16 +157,12 @@ def measure_creation(cluster, row):
 
 def measure_idle(cluster, count, row):
     begun = time.monotonic()
-    with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda at: create(cluster, f"idle-{at}"), range(count)))
+    create_idle(cluster, count)
     row(f"creating {count:,} keyspaces, 8 at a time", f"{time.monotonic() - begun:.0f} s")
     time.sleep(15)
     memory, cpu = idle(cluster.members)
     row(f"{count:,} idle keyspaces, each member", f"{memory:.0f} MB, {cpu:.1f} % of a core")
-    cluster.stop()
-    cluster.start()
-    row("restart of all members until the last keyspace serves",
-        f"{cluster.wait_for('get', 'k', '--keyspace', f'idle-{count - 1}'):.1f} s")
+    row("restart of all members until the last keyspace serves", f"{restart(cluster, count):.1f} s")
     return memory
 
 

@@ -1,0 +1,172 @@
+#!/usr/bin/env python3
+"""Measure all services beside their genuine peers, and write the results into the documents.
+
+    benches/suite.py --etcd FILE --minio FILE --valkey FOLDER --jars FOLDER [SECTION ...]
+
+Each section is stored in docs/benchmarks.json when it ends. The tables of docs/benchmarks.md, the plots and the figures
+of README.md are written from that file. docs/benchmarks.md says what is needed, and how each section measures.
+
+A section that fails makes the exit code 1, and the others still run. A missed goal is only marked. Listens on loopback
+and in network namespaces of its own, and ends what it has started.
+"""
+
+import argparse
+import contextlib
+import json
+import math
+import multiprocessing
+import os
+import pathlib
+import platform
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+import suite_pages
+from files_servers import load_generator, program
+from kafka import progress, run
+from keyspaces import QUORATE
+from suite_pages import ROOT, Result
+from suite_sections import SECTIONS, Options, Run
+
+NEEDED_GB = 15
+
+# A section is ended after this multiple of its expected duration.
+PATIENCE = 3
+# With the fewest rounds, a section takes about this share of its expected duration.
+HURRIED = 0.85
+
+
+def peer_version(peer: str, options: Options) -> str:
+    """Exits if the peer, or a tool that its section needs, is missing."""
+    if peer == "Kafka":
+        for tool in "java", "kcat":
+            program(tool)
+        for jar in options.jars.glob("kafka_2.13-*.jar"):
+            return f"Kafka {jar.stem.partition('-')[2]}"
+        raise SystemExit(f"{options.jars} has no jar of Kafka: name their folder with --jars")
+    if peer == "MinIO":
+        load_generator()
+    name, flag = {
+        "etcd": (options.etcd, "--version"),
+        "MinIO": (options.minio, "--version"),
+        "Valkey": (os.path.join(options.valkey, "valkey-server"), "--version"),
+        "nginx": (shutil.which("nginx") or "/usr/sbin/nginx", "-v"),
+    }[peer]
+    printed = subprocess.check_output([program(name), flag], stderr=subprocess.STDOUT, text=True)
+    version = re.search(r"\d+[.-]\d+[.-]\d+", printed)
+    return f"{peer} {version[0] if version else 'of an unknown version'}"
+
+
+def file_system() -> str:
+    return run(["df", "--output=fstype", tempfile.gettempdir()]).split()[-1]
+
+
+def circumstances() -> dict[str, str]:
+    git = ["git", "-C", str(ROOT)]
+    is_changed = run([*git, "status", "--porcelain", "--", "*.rs", "*.toml", "*.lock"])
+    model = re.search(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
+    return {
+        "date": time.strftime("%Y-%m-%d"),
+        "commit": run([*git, "rev-parse", "--short", "HEAD"]).strip() + (" with changes" if is_changed else ""),
+        "machine": f"{len(os.sched_getaffinity(0))} cores of {model[1] if model else platform.machine()}, {memory:.0f} GiB, "
+                   f"{file_system()}, Linux {platform.release().split('-')[0]}",
+    }
+
+
+def measure(name: str, options: Options, deadline: float) -> Result:
+    """Runs a section in a process group and a folder of its own, so that nothing of it outlasts a failure."""
+    with tempfile.TemporaryDirectory(prefix="quorate-suite-", ignore_cleanup_errors=True) as folder:
+        samples = pathlib.Path(folder, "samples")
+        samples.touch()
+
+        def section() -> None:
+            os.setsid()
+            tempfile.tempdir = folder
+            SECTIONS[name].measure(Run(options, samples, deadline))
+
+        os.sync()
+        child = multiprocessing.get_context("fork").Process(target=section, name=name)
+        child.start()
+        assert child.pid
+        try:
+            child.join(PATIENCE * SECTIONS[name].seconds)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(child.pid, signal.SIGKILL)
+            child.join()
+        for log in pathlib.Path(folder).glob("*/*.log"):
+            progress(f"{log.name} ends with: {log.read_text(errors='replace')[-1000:]}")
+        rounds: dict[str, list[list[float]]] = {}
+        for key, side, value in map(json.loads, samples.read_text().splitlines()):
+            rounds.setdefault(key, [[], []])[side].append(value)
+    return {"is_complete": child.exitcode == 0, "rounds": rounds}
+
+
+def measure_all(options: Options) -> list[str]:
+    """Returns the sections that have failed."""
+    names = options.sections
+    versions = {name: peer_version(peer, options) for name in names if (peer := SECTIONS[name].peer)}
+    common = circumstances()
+    end = time.monotonic() + 60 * options.minutes
+    failed = []
+    for position, name in enumerate(names, 1):
+        progress(f"== {name} ({position} of {len(names)})")
+        begun = time.monotonic()
+        reserved = HURRIED * sum(SECTIONS[later].seconds for later in names[position:])
+        result = common | {"peer": versions.get(name)} | measure(name, options, end - reserved)
+        progress(f"== {name} has {'ended' if result['is_complete'] else 'FAILED'} after {time.monotonic() - begun:.0f} s")
+        if not result["is_complete"]:
+            failed.append(name)
+        if not options.quick:
+            suite_pages.store(name, result)
+            suite_pages.write()
+        print(f"\n{suite_pages.table(name, result)}\n", flush=True)
+    return failed
+
+
+def parse() -> Options:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"{', '.join(SECTIONS)} (default: all)")
+    parser.add_argument("--program", default=str(QUORATE), help="quorate, built from the commit that is checked out")
+    parser.add_argument("--etcd", default="etcd", help="the program itself, not a script that starts it (default: on PATH)")
+    parser.add_argument("--minio", default="minio", help="default: on PATH")
+    parser.add_argument("--valkey", default="", help="the folder of Valkey's programs (default: on PATH)")
+    parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for kafka_goals.py")
+    parser.add_argument("--minutes", type=float, default=math.inf, help="go down to three rounds if the run would take longer")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--quick", action="store_true", help="only try the sections, with tiny loads, and store nothing")
+    mode.add_argument("--write", action="store_true", help="only write the documents from the stored results")
+    mode.add_argument("--check", action="store_true", help="only check that the documents agree with the stored results")
+    options = parser.parse_intermixed_args(namespace=Options())
+    options.sections = options.sections or list(SECTIONS)
+    if unknown := [name for name in options.sections if name not in SECTIONS]:
+        parser.error(f"{', '.join(unknown)}: choose from {', '.join(SECTIONS)}")
+    return options
+
+
+def main() -> None:
+    options = parse()
+    if options.write:
+        suite_pages.write()
+    elif options.check:
+        if stale := [str(path.relative_to(ROOT)) for path in suite_pages.outdated()]:
+            sys.exit(f"not as in docs/benchmarks.json: {', '.join(stale)}. Run benches/suite.py --write")
+    else:
+        options.program = os.path.abspath(program(options.program))
+        if not options.quick and (file_system() == "tmpfs" or shutil.disk_usage(tempfile.gettempdir()).free < NEEDED_GB * 1e9):
+            sys.exit(f"{tempfile.gettempdir()} is not on a disk with {NEEDED_GB} GB free: set TMPDIR")
+        for number in signal.SIGTERM, signal.SIGHUP:
+            if signal.getsignal(number) != signal.SIG_IGN:
+                signal.signal(number, signal.default_int_handler)
+        if failed := measure_all(options):
+            sys.exit(f"failed: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()
