@@ -12,7 +12,7 @@
 //! Most layouts are declared with [`layout!`](crate::layout), which generates both encoder and decoder.
 
 use alloc::vec::Vec;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 mod standard;
 
@@ -20,7 +20,11 @@ mod standard;
 const RESERVE_BYTES: usize = 64 << 10;
 
 /// A value of at least this many bytes is not copied, but kept as a separate buffer for a vectored write.
-const GATHER_BYTES: usize = 4096;
+const GATHER_BYTES: usize = 1024;
+
+/// The room that a growing buffer leaves for the small fields that follow. Without it, one number after a
+/// value would double the buffer and copy the value again.
+const SPARE_BYTES: usize = 64;
 
 /// A decoding error, which names the malformed part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,28 +182,33 @@ impl Writer {
         self.len == 0
     }
 
+    #[inline]
+    fn append(&mut self, bytes: &[u8]) {
+        if self.tail.capacity() - self.tail.len() < bytes.len() {
+            self.tail.reserve(bytes.len() + SPARE_BYTES);
+        }
+        self.tail.extend_from_slice(bytes);
+        self.len += bytes.len();
+    }
+
     /// Writes one byte.
     pub fn u8(&mut self, value: u8) {
-        self.tail.put_u8(value);
-        self.len += 1;
+        self.append(&[value]);
     }
 
     /// Writes four bytes.
     pub fn u32(&mut self, value: u32) {
-        self.tail.put_u32_le(value);
-        self.len += 4;
+        self.append(&value.to_le_bytes());
     }
 
     /// Writes eight bytes.
     pub fn u64(&mut self, value: u64) {
-        self.tail.put_u64_le(value);
-        self.len += 8;
+        self.append(&value.to_le_bytes());
     }
 
     /// Writes a signed integer as eight bytes.
     pub fn i64(&mut self, value: i64) {
-        self.tail.put_i64_le(value);
-        self.len += 8;
+        self.append(&value.to_le_bytes());
     }
 
     /// Writes one byte, 0 or 1.
@@ -215,22 +224,18 @@ impl Writer {
     /// Writes a length (four bytes) and the bytes themselves.
     pub fn bytes(&mut self, value: &Bytes) {
         self.u32(u32::try_from(value.len()).expect("a value is shorter than 4 GiB"));
-        self.len += value.len();
-        if value.len() >= GATHER_BYTES {
-            if !self.tail.is_empty() {
-                self.segments.push(self.tail.split().freeze());
-            }
-            self.segments.push(value.clone());
-        } else {
-            self.tail.put_slice(value);
+        if value.len() < GATHER_BYTES {
+            return self.append(value);
         }
+        self.segments.push(self.tail.split().freeze());
+        self.segments.push(value.clone());
+        self.len += value.len();
     }
 
     /// Writes a length (four bytes) and a copy of the bytes.
     pub fn slice(&mut self, value: &[u8]) {
         self.u32(u32::try_from(value.len()).expect("a value is shorter than 4 GiB"));
-        self.tail.put_slice(value);
-        self.len += value.len();
+        self.append(value);
     }
 
     /// Writes a count (four bytes) and the items.
@@ -256,17 +261,13 @@ impl Writer {
 
     /// Returns all bytes in one buffer. Copies only if there is more than one buffer to join.
     pub fn into_bytes(self) -> Bytes {
-        let len = self.len;
-        let mut segments = self.into_segments();
-        match segments.len() {
-            0 => Bytes::new(),
-            1 => segments.remove(0),
-            _ => {
-                let mut all = BytesMut::with_capacity(len);
-                segments.iter().for_each(|segment| all.put_slice(segment));
-                all.freeze()
-            }
+        if self.segments.is_empty() {
+            return self.tail.freeze();
         }
+        let mut all = Vec::with_capacity(self.len);
+        self.segments.iter().for_each(|segment| all.extend_from_slice(segment));
+        all.extend_from_slice(&self.tail);
+        all.into()
     }
 }
 
@@ -413,6 +414,16 @@ mod tests {
         assert_eq!(reader.bytes(), Ok(large));
         assert_eq!(reader.bytes(), Ok(Bytes::from_static(b"small")));
         assert_eq!(reader.remaining(), 0);
+    }
+
+    #[test]
+    fn a_field_after_a_value_does_not_double_the_buffer() {
+        for len in [256, 2048] {
+            let value = (Bytes::from(alloc::vec![7u8; len]), 1u64);
+            let encoded = Writer::whole(&value);
+            assert_eq!(Reader::whole(encoded.clone()), Ok(value));
+            assert!(Vec::from(encoded).capacity() <= 4 + len + SPARE_BYTES);
+        }
     }
 
     #[test]

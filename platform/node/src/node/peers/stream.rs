@@ -18,6 +18,9 @@ use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
 use quorate_tls::{Client, Server};
 
+/// The maximum number of buffers that are encrypted in one call.
+const SEALED_AT_ONCE: usize = 64;
+
 /// Splits a peer's address, `host:port` or `https://host:port`, into the address to dial and, for TLS, the
 /// host's name.
 pub fn split(address: &str) -> (&str, Option<&str>) {
@@ -184,11 +187,13 @@ impl Seal {
     pub fn seal(&mut self, message: Vec<Bytes>) -> io::Result<Vec<Bytes>> {
         let Some(tls) = &mut self.0 else { return Ok(message) };
         let mut sealed = Vec::new();
-        for segment in &message {
-            let mut rest = &segment[..];
+        // The segments of one vectored write share TLS records.
+        for segments in message.chunks(SEALED_AT_ONCE) {
+            let mut slices: Vec<IoSlice<'_>> = segments.iter().map(|segment| IoSlice::new(segment)).collect();
+            let mut rest = &mut slices[..];
             while !rest.is_empty() {
-                let taken = tls.writer().write(rest)?;
-                rest = &rest[taken..];
+                let taken = tls.writer().write_vectored(rest)?;
+                IoSlice::advance_slices(&mut rest, taken);
                 write_tls(tls, &mut sealed)?;
             }
         }
