@@ -99,7 +99,11 @@ impl LogWriter {
         let mut inputs = Vec::new();
         let mut scrubber = Scrubber::new(&self.wal, &self.node.metrics);
         loop {
-            self.inputs.take_all(&mut inputs, Some(Instant::now() + IDLE));
+            if inputs.is_empty() {
+                self.inputs.take_all(&mut inputs, Some(Instant::now() + IDLE));
+            } else {
+                self.take_arrived(&mut inputs);
+            }
             if inputs.is_empty() {
                 self.wal.seal()?;
                 self.inputs.take_all(&mut inputs, Some(scrubber.next_at()));
@@ -112,10 +116,30 @@ impl LogWriter {
                     self.commit()?;
                 }
             }
-            self.commit()?;
             if stop {
+                self.commit()?;
                 return self.wal.seal();
             }
+            if self.sync()? {
+                // A write wakes this thread at once, so its acknowledgement often arrives during the
+                // fdatasync. Only the messages at the front are taken, because inputs must keep their order.
+                self.take_arrived(&mut inputs);
+                let messages =
+                    inputs.iter().take_while(|input| matches!(input, LogInput::Send { .. })).count();
+                for message in inputs.drain(..messages) {
+                    self.take(message)?;
+                }
+                self.report_durable(!inputs.is_empty());
+            }
+        }
+    }
+
+    /// Appends the queued inputs to `inputs`, without waiting.
+    fn take_arrived(&self, inputs: &mut Vec<LogInput>) {
+        if !self.inputs.is_empty() {
+            let mut arrived = Vec::new();
+            self.inputs.take_all(&mut arrived, None);
+            inputs.append(&mut arrived);
         }
     }
 
@@ -166,8 +190,16 @@ impl LogWriter {
     }
 
     fn commit(&mut self) -> Result<(), WalError> {
+        if self.sync()? {
+            self.report_durable(!self.inputs.is_empty());
+        }
+        Ok(())
+    }
+
+    /// Makes the buffered writes durable. Returns false if there are none.
+    fn sync(&mut self) -> Result<bool, WalError> {
         if self.written.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         self.rewrites.on_write(self.wal.buffered_bytes() as u64);
         self.wal.write()?;
@@ -178,32 +210,41 @@ impl LogWriter {
         self.node.metrics.wal_syncs.fetch_add(1, Ordering::Relaxed);
         self.node.metrics.wal_sync_us.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
         self.node.metrics.wal_bytes.store(self.wal.metrics().written_bytes, Ordering::Relaxed);
-        let more_to_write = !self.inputs.is_empty();
-        let mut durable = Vec::with_capacity(self.written.len());
+        Ok(true)
+    }
+
+    /// Notifies the groups whose writes were just synced, and sends the messages that waited for them.
+    fn report_durable(&mut self, more_to_write: bool) {
+        let is_shared = self.written.len() > 1;
+        let notify = |(group, seq)| {
+            if let Some(handle) = self.node.groups.get(group) {
+                handle.durable(seq, more_to_write);
+            }
+        };
+        let mut later = Vec::new();
         let messages = cork();
         for group in self.written.drain(..) {
             let Some(Pending { written, outbox, .. }) = self.pending.get_mut(&group) else { continue };
             let Some(seq) = written.take() else { continue };
+            // When a follower is notified, it forwards the proposals that have queued during the write. If
+            // they precede its acknowledgement, they are in time for the leader's next batch. But if several
+            // groups have written, all messages go first: a busy group must not delay those of another.
+            match is_shared {
+                true => later.push((group, seq)),
+                false => notify((group, seq)),
+            }
             for (to, message) in outbox.durable(seq) {
                 self.node.peers.send_message(group, to, message);
             }
-            durable.push((group, seq));
         }
-        // Flush the messages before notifying the groups: other members wait for the messages, and a busy
-        // group's handler must not delay the messages of another group.
         drop(messages);
         let _cork = cork();
-        for (group, seq) in durable {
-            if let Some(handle) = self.node.groups.get(group) {
-                handle.durable(seq, more_to_write);
-            }
-        }
+        later.into_iter().for_each(notify);
         let before = std::mem::replace(&mut self.pinned_segments, self.node.disk_limits.pinned_segments());
         if self.wal.wants_next() || self.pinned_segments < before {
             let _ = self.prepare.try_send(());
             self.request_rewrites();
         }
-        Ok(())
     }
 
     /// Finds the groups that keep old segments from being reused, and asks them for their entries, so that

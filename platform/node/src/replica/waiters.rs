@@ -9,11 +9,35 @@
 //! collects their outcomes. The inbox wakes its task only once for all outcomes that arrive together.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+
+/// A table of requests by their numbers. The member chooses the numbers, so a client cannot cause collisions.
+pub type ByNumber<T> = HashMap<u64, T, BuildHasherDefault<NumberHasher>>;
+
+/// Multiplicative hashing, with 2^64 divided by the golden ratio.
+#[derive(Default)]
+pub struct NumberHasher(u64);
+
+impl Hasher for NumberHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    #[inline]
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// A request's number and its outcome, which is `None` if the member stops first.
 pub type Arrival<T> = (u64, Option<T>);
@@ -75,7 +99,7 @@ pub struct Waiters<T> {
     max: usize,
     closed: AtomicBool,
     /// The waiting requests, by number.
-    waiting: Mutex<HashMap<u64, (Sent, Client<T>)>>,
+    waiting: Mutex<ByNumber<(Sent, Client<T>)>>,
     /// The total number of bytes that the requests in `waiting` will count against the quota.
     bytes: AtomicU64,
 }
@@ -142,7 +166,7 @@ impl<T> Waiters<T> {
         self.remove(&mut self.waiting.lock(), number);
     }
 
-    fn remove(&self, waiting: &mut HashMap<u64, (Sent, Client<T>)>, number: u64) -> Option<Client<T>> {
+    fn remove(&self, waiting: &mut ByNumber<(Sent, Client<T>)>, number: u64) -> Option<Client<T>> {
         let (sent, client) = waiting.remove(&number)?;
         self.bytes.fetch_sub(sent.bytes, Ordering::Relaxed);
         Some(client)
@@ -176,33 +200,30 @@ impl<T> Waiters<T> {
     /// Like [`complete`](Self::complete), but calls `act` in between: after the sizes of the completed
     /// requests have been subtracted from [`bytes`](Self::bytes), and before any client is answered.
     pub fn complete_after(&self, values: impl IntoIterator<Item = (u64, T)>, act: impl FnOnce()) {
-        let mut ready = Vec::new();
+        let values = values.into_iter();
+        let expected = values.size_hint().1.unwrap_or(0);
+        let mut tasks = Vec::new();
+        // Usually there is only one inbox.
+        let mut deliveries: Vec<Delivery<T>> = Vec::new();
         let mut waiting = self.waiting.lock();
         for (number, value) in values {
-            if let Some(client) = self.remove(&mut waiting, number) {
-                ready.push((client, number, value));
+            match self.remove(&mut waiting, number) {
+                Some(Client::Task(sender)) => tasks.push((sender, value)),
+                Some(Client::Batched(inbox)) => {
+                    if !deliveries.last().is_some_and(|(last, _)| Arc::ptr_eq(last, &inbox)) {
+                        let capacity = if deliveries.is_empty() { expected } else { 0 };
+                        deliveries.push((inbox, Vec::with_capacity(capacity)));
+                    }
+                    deliveries.last_mut().expect("there is one for this inbox").1.push((number, Some(value)));
+                }
+                None => {}
             }
         }
         drop(waiting);
         act();
-        // Consecutive outcomes for the same inbox are delivered together. Usually there is only one inbox.
-        let mut batch: Option<Delivery<T>> = None;
-        for (client, number, value) in ready {
-            match client {
-                // An error means that the client has given up meanwhile.
-                Client::Task(sender) => drop(sender.send(value)),
-                Client::Batched(inbox) => match &mut batch {
-                    Some((current, arrivals)) if Arc::ptr_eq(current, &inbox) => {
-                        arrivals.push((number, Some(value)));
-                    }
-                    _ => {
-                        let before = batch.replace((inbox, vec![(number, Some(value))]));
-                        before.into_iter().for_each(|(inbox, mut arrivals)| inbox.put(&mut arrivals));
-                    }
-                },
-            }
-        }
-        batch.into_iter().for_each(|(inbox, mut arrivals)| inbox.put(&mut arrivals));
+        // An error means that the client has given up meanwhile.
+        tasks.into_iter().for_each(|(sender, value)| drop(sender.send(value)));
+        deliveries.into_iter().for_each(|(inbox, mut arrivals)| inbox.put(&mut arrivals));
     }
 }
 

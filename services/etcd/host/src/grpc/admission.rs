@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, HeaderName};
 use parking_lot::RwLockReadGuard;
 use quorate_api::ApiError;
 use quorate_api::convert::Answering;
@@ -31,6 +31,9 @@ use crate::keyspace::users::{Users, in_default_keyspace};
 use quorate_config::Config;
 use quorate_node::replica::conditions::Deadline;
 use quorate_node::replica::leadership::Leadership;
+
+static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// A duration longer than any client waits.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -231,7 +234,7 @@ impl Service {
         if !is_for_learners && self.group.replica.is_learner() {
             return Err(ApiError::NotSupportedForLearner);
         }
-        let requires_leader = headers.get("hasleader").is_some_and(|value| value == "true");
+        let requires_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");
         if requires_leader && self.group.replica.leadership.leader().is_none() {
             return Err(ApiError::NoLeader);
         }
@@ -397,7 +400,7 @@ impl<'s> Caller<'s> {
 /// Parses the header `grpc-timeout`: up to eight digits and a unit. Returns `None` if it is absent or
 /// malformed.
 fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let text = headers.get(&TIMEOUT)?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let amount: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;
     Some(match unit {
