@@ -158,6 +158,11 @@ impl<X> Peer<X> {
         commit
     }
 
+    /// Returns true if a heartbeat would tell the peer nothing new about the commit index.
+    pub fn has_been_told(&self, commit: Index) -> bool {
+        commit.min(self.matched) <= self.told_commit
+    }
+
     /// Records that the peer's log agrees up to `index`. Returns true if `matched` advanced.
     pub fn acknowledged(&mut self, index: Index) -> bool {
         let advanced = index > self.matched;

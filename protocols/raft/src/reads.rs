@@ -2,6 +2,10 @@
 //! of messages (dissertation §6.4.1). The mechanisms are shared with the other protocols:
 //! [`quorate_protocol::reads`] and [`quorate_protocol::lease`]. The following is specific to this protocol:
 //!
+//! * A follower's request carries the term that the follower had after the read began, so it proves as much
+//!   as the reply to a heartbeat. If the follower and the leader are a write quorum, as in a group of three,
+//!   no later leader was elected before the read began, and the leader answers at once. The request proves
+//!   nothing about other reads, which may have begun after it was sent.
 //! * [`Rules::lease_ticks`] shortens the lease by one tick, because nodes do not tick at the same instant. It
 //!   also subtracts the configured bound on clock drift. If clocks drift more than that, reads can be stale.
 //!   The simulator shows such reads with the plant `lease-without-drift-bound`, which leaves out the bound.
@@ -37,7 +41,11 @@ impl<R: Rules> Raft<R> {
     fn read_for(&mut self, read: (NodeId, u64), out: Out) {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
-        if knows_commit && leader.has_lease(&self.node, self.log.membership(), R::lease_ticks) {
+        let membership = self.log.membership();
+        // A follower that lacks the commit index can serve the read sooner if it gets a heartbeat.
+        let is_confirmed = leader.peers.get(&read.0).is_some_and(|peer| peer.has_been_told(self.node.commit))
+            && membership.has_write_quorum(|id| id == read.0 || id == self.node.id());
+        if knows_commit && (is_confirmed || leader.has_lease(&self.node, membership, R::lease_ticks)) {
             return self.node.answer_read(self.term, read, self.node.commit, out);
         }
         leader.queue_read(self.node.id(), read, out);
