@@ -6,27 +6,36 @@
 //! | step | lock on the `Store` | work |
 //! |---|---|---|
 //! | [`Store::begin_checkpoint`](crate::Store::begin_checkpoint) | exclusive | freezes the changes in memory, by moving a pointer |
-//! | [`Checkpoint::commit`] | none | writes them in one database transaction, with an fsync if `durable` is set |
+//! | [`Checkpoint::commit`] | none | writes them atomically, with an fsync if `durable` is set |
 //! | [`Store::finish_checkpoint`](crate::Store::finish_checkpoint) | exclusive | replaces the frozen changes and the handle for reading the file, by swapping two pointers |
 //!
 //! The last step returns the replaced values ([`Retired`]), to be freed after the lock is released.
+//!
+//! redb computes the checksums of pages when it commits. If a transaction exceeds half of its cache, it
+//! writes each page, reads it back, and writes it again. So a checkpoint consists of *slices*: transactions
+//! that fit the cache. Only the last is durable, so a crash keeps all of them or none.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use quorate_kv::{Meta, Record, Revision};
-use redb::{Durability, ReadableTable, WriteTransaction};
+use redb::{Durability, WriteTransaction};
 
-use crate::database::{self, Db, Reading};
+use crate::database::{self, Db};
 use crate::error::StorageError;
 use crate::layer::Layer;
 use crate::layout;
+use crate::state_file::{Saved, StateFile};
 use crate::tally::{Kind, Tally};
+
+/// The approximate number of bytes that the removal of a record makes redb write.
+const REMOVAL_BYTES: u64 = 256;
 
 /// A store's changes since the previous checkpoint, to be written to the checkpoint file.
 #[must_use = "a checkpoint that is not committed keeps its changes in memory only"]
 pub struct Checkpoint {
-    pub(crate) db: Arc<Db>,
+    pub(crate) file: Arc<StateFile>,
+    pub(crate) meta: Meta,
     pub(crate) layer: Arc<Layer>,
     /// The tally of the file before this checkpoint: the number of records and leases, and the sum of their
     /// checksums.
@@ -37,7 +46,8 @@ pub struct Checkpoint {
 #[must_use = "hand it to Store::finish_checkpoint"]
 pub struct Committed {
     pub(crate) layer: Arc<Layer>,
-    pub(crate) reading: Reading,
+    pub(crate) saved: Saved,
+    meta: Meta,
     durable: bool,
 }
 
@@ -45,12 +55,20 @@ pub struct Committed {
 /// for reading the file. Drop this value after the store's lock is released.
 pub struct Retired {
     pub(crate) _layer: Option<Arc<Layer>>,
-    pub(crate) _reading: Reading,
+    pub(crate) saved: Saved,
+    pub(crate) file: Arc<StateFile>,
+}
+
+impl Drop for Retired {
+    fn drop(&mut self) {
+        self.saved = Saved::default();
+        self.file.release();
+    }
 }
 
 impl Checkpoint {
     pub fn meta(&self) -> &Meta {
-        &self.layer.meta
+        &self.meta
     }
 
     /// Writes the checkpoint atomically. If `durable` is true, this checkpoint and all earlier ones survive a
@@ -60,54 +78,37 @@ impl Checkpoint {
     /// Fails on a disk error. The file then still holds the last durable checkpoint, but this process must
     /// exit.
     pub fn commit(self, durable: bool) -> Result<Committed, StorageError> {
-        self.write(durable).map_err(|error| self.db.failed("write", error))?;
-        let reading = self.db.reading()?;
-        Ok(Committed { layer: self.layer, reading, durable })
+        let db = self.file.db()?;
+        let is_copied = db.atomically(|| self.write(&db, durable))?;
+        Ok(Committed { saved: Saved::of(&db, is_copied)?, layer: self.layer, meta: self.meta, durable })
     }
 
-    fn write(&self, durable: bool) -> Result<(), redb::Error> {
-        self.db.portion.adapt(self.layer.bytes);
-        let mut txn = self.db.engine.begin_write()?;
+    /// Returns true if the new state is durable and small, so that redb need not stay open.
+    fn write(&self, db: &Db, durable: bool) -> Result<bool, redb::Error> {
+        db.file.adapt(self.layer.bytes);
+        // Pages may be half empty, and redb evicts them only roughly in order.
+        let slice_bytes = (self.file.options.cache_bytes as u64 / 16).max(128 << 10);
+        let mut tally = self.tally;
+        let mut removed = self.layer.removed.iter().copied();
+        let mut added = self.layer.range(layout::FIRST);
+        let mut txn = db.engine.begin_write()?;
+        while write_slice(&txn, slice_bytes, &mut removed, &mut added, &mut tally)? {
+            txn.set_durability(Durability::None)?;
+            txn.commit()?;
+            db.file.flush()?;
+            txn = db.engine.begin_write()?;
+        }
         txn.set_durability(if durable { Durability::Immediate } else { Durability::None })?;
         // redb's two-phase commit costs one more fsync. Without it, redb could mistake a damaged commit for
         // one interrupted by a crash and roll back to the previous one, although the log may no longer have
         // the entries in between.
         txn.set_two_phase_commit(durable);
-        let mut tally = self.tally;
-        self.write_records(&txn, &mut tally)?;
         self.write_leases(&txn, &mut tally)?;
-        database::put_metadata(&txn, &self.layer.meta, &tally)?;
+        database::put_metadata(&txn, &self.meta, &tally)?;
+        let is_copied = durable && self.file.options.is_small(&tally);
+        txn.set_quick_repair(is_copied);
         txn.commit()?;
-        Ok(())
-    }
-
-    fn write_records(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
-        let mut table = txn.open_table(database::RECORDS)?;
-        // First delete the removed key-value records, and any record that a new one replaces. A record is
-        // replaced only if an unfinished load of a snapshot was discarded: new records then reuse the
-        // revisions of the discarded records.
-        let last = table.last()?.map(|(key, _)| layout::revision(key.value()));
-        let is_stale = |(revision, record): &(&Revision, &Option<Record>)| {
-            record.is_none() || last.is_some_and(|last| **revision <= last)
-        };
-        for (revision, _) in self.layer.records.iter().filter(is_stale) {
-            let key = layout::key(*revision);
-            if let Some(value) = table.remove(key)? {
-                let bytes = 16 + value.value().len() as u64;
-                tally.remove(Kind::Record, key, layout::seal_of(value.value()), bytes);
-            }
-        }
-        // New records have the highest revisions, so redb can append them without searching.
-        let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;
-        let mut sealed = Vec::new();
-        for (revision, record) in &self.layer.records {
-            let Some(record) = record else { continue };
-            let key = layout::key(*revision);
-            layout::seal(&mut sealed, key, |out| layout::put_body(out, record));
-            cursor.insert_before(key, &sealed[..])?;
-            tally.add(Kind::Record, key, layout::seal_of(&sealed), layout::record_bytes(record));
-        }
-        Ok(cursor.close()?)
+        Ok(is_copied)
     }
 
     fn write_leases(&self, txn: &WriteTransaction, tally: &mut Tally) -> Result<(), redb::Error> {
@@ -134,9 +135,47 @@ impl Checkpoint {
     }
 }
 
+/// Writes about `slice_bytes` of changes. Returns true if more may be left.
+fn write_slice<'a>(
+    txn: &WriteTransaction,
+    slice_bytes: u64,
+    removed: impl Iterator<Item = Revision>,
+    added: impl Iterator<Item = (Revision, &'a Record)>,
+    tally: &mut Tally,
+) -> Result<bool, redb::Error> {
+    let mut table = txn.open_table(database::RECORDS)?;
+    let mut written = 0;
+    // Removals come first: after an unfinished load of a snapshot was discarded, new records reuse the
+    // revisions of the discarded records.
+    for key in removed.map(layout::key) {
+        if let Some(value) = table.remove(key)? {
+            tally.remove(Kind::Record, key, layout::seal_of(value.value()), 16 + value.value().len() as u64);
+        }
+        written += REMOVAL_BYTES;
+        if written >= slice_bytes {
+            return Ok(true);
+        }
+    }
+    // New records have the highest revisions, so redb can append them without searching.
+    let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;
+    let mut sealed = Vec::new();
+    for (revision, record) in added {
+        let key = layout::key(revision);
+        layout::seal(&mut sealed, key, |out| layout::put_body(out, record));
+        cursor.insert_before(key, &sealed[..])?;
+        tally.add(Kind::Record, key, layout::seal_of(&sealed), layout::record_bytes(record));
+        written += layout::record_bytes(record);
+        if written >= slice_bytes {
+            break;
+        }
+    }
+    cursor.close()?;
+    Ok(written >= slice_bytes)
+}
+
 impl Committed {
     pub fn meta(&self) -> &Meta {
-        &self.layer.meta
+        &self.meta
     }
 
     /// Returns true if the checkpoint survives a crash. Only then may the log below its applied index be

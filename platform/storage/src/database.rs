@@ -18,19 +18,22 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use quorate_kv::{LeaseId, Meta, Record, Revision};
+use redb::backends::FileBackend;
 use redb::{
-    Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
-    WriteTransaction,
+    BackendError, Builder, CompactionError, Database, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    StorageBackend, TableDefinition, WriteTransaction,
 };
 
 use crate::error::StorageError;
 use crate::layout;
-use crate::paced::{PacedFile, Portion};
+use crate::paced::{Access, Disk, PacedFile, lock};
 use crate::tally::{Kind, Tally};
 
 pub(crate) const RECORDS: TableDefinition<u128, &[u8]> = TableDefinition::new("records");
@@ -46,6 +49,7 @@ const TALLY: u128 = 3;
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The size of the page cache in bytes. It holds pages that were read, and pages that wait to be written.
+    /// It is meant for the inner pages of the tree, because the operating system caches the file too.
     pub cache_bytes: usize,
     /// If true, opening the file verifies the checksums of all pages and records, and that no record is
     /// missing. This costs two more passes over the file, but reports damage at once, not at a later read.
@@ -57,63 +61,79 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Options { cache_bytes: 32 << 20, verify: true, fatal: |error| panic!("{error}") }
+        Options { cache_bytes: 4 << 20, verify: true, fatal: |error| panic!("{error}") }
     }
 }
 
-#[derive(Debug)]
+impl Options {
+    /// Returns true if a state is kept in memory as a whole: up to 32 KiB by default.
+    pub(crate) fn is_small(&self, tally: &Tally) -> bool {
+        tally.in_use <= self.cache_bytes as u64 / 128
+    }
+}
+
 pub(crate) struct Db {
+    /// The state that new readers get while [`Db::atomically`] runs.
+    pinned: Mutex<Option<Arc<Reading>>>,
     pub(crate) engine: Database,
     pub(crate) path: PathBuf,
-    /// The number of bytes that are written between two syncs, if the backend is a file.
-    pub(crate) portion: Portion,
+    pub(crate) file: PacedFile,
+}
+
+/// Fences a file when it is dropped.
+struct FenceGuard<'a>(&'a PacedFile);
+
+impl Drop for FenceGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fence();
+    }
 }
 
 impl Db {
     /// Creates a file with an empty state. The path must not exist.
     pub(crate) fn create(path: &Path, options: &Options) -> Result<Db, StorageError> {
-        let file = crate::private::file().read(true).create_new(true).open(path);
-        let portion = Portion::default();
-        let file = paced(path, "create", file, &portion)?;
-        Ok(Db { portion, ..Db::with_backend(path, file, options)? })
-    }
-
-    /// Opens an existing file.
-    pub(crate) fn open(path: &Path, options: &Options) -> Result<Db, StorageError> {
-        let portion = Portion::default();
-        let file = paced(path, "open", File::options().read(true).write(true).open(path), &portion)?;
-        if file.len().map_err(|error| StorageError::io("open", path, error))? == 0 {
-            return Err(StorageError::damaged(path, "it is empty"));
-        }
-        let engine = builder(options)
-            .set_check_integrity_on_open(options.verify)
-            .create_with_backend(file)
-            .map_err(|error| StorageError::engine("open", path, error))?;
-        let db = Db { engine, path: path.to_owned(), portion };
-        db.check_format()?;
+        let disk = locked(path, "create", crate::private::file().read(true).create_new(true).open(path))?;
+        let db = Db::open(path, disk, Access::Write, &Options { verify: false, ..*options })?;
+        db.initialise()?;
         Ok(db)
     }
 
-    /// Opens a state on any kind of disk, or creates one if the disk is empty.
-    pub(crate) fn with_backend(
+    pub(crate) fn open(
         path: &Path,
-        backend: impl StorageBackend,
+        disk: Arc<Disk>,
+        access: Access,
         options: &Options,
     ) -> Result<Db, StorageError> {
-        let failed = |error| StorageError::engine("open", path, error);
-        let empty = backend.len().map_err(|error| StorageError::io("open", path, error))? == 0;
-        let engine = builder(options)
-            .set_check_integrity_on_open(options.verify && !empty)
-            .create_with_backend(backend)
-            .map_err(failed)?;
-        let db = Db { engine, path: path.to_owned(), portion: Portion::default() };
-        // Test for missing tables, not for an empty file: a crash may have come after redb set up a new file,
-        // but before the tables were created.
-        match db.is_blank()? {
-            true => db.initialise()?,
-            false => db.check_format()?,
+        let file = PacedFile::new(disk, access);
+        let engine = Builder::new()
+            .set_cache_size(options.cache_bytes)
+            .set_check_integrity_on_open(options.verify)
+            .create_with_backend(file.clone())
+            .map_err(|error| StorageError::engine("open", path, error))?;
+        Ok(Db { pinned: Mutex::default(), engine, path: path.to_owned(), file })
+    }
+
+    /// Runs several transactions, of which only the last may be durable, as if they were one. No reader sees
+    /// a state in between. After an error or a panic the file takes no more writes, because redb would make
+    /// such a state durable when it closes.
+    pub(crate) fn atomically<T>(
+        &self,
+        write: impl FnOnce() -> Result<T, redb::Error>,
+    ) -> Result<T, StorageError> {
+        let before = self.reading()?;
+        *lock(&self.pinned) = Some(before);
+        let guard = FenceGuard(&self.file);
+        let written = write().map_err(|error| self.failed("write", error))?;
+        std::mem::forget(guard);
+        *lock(&self.pinned) = None;
+        Ok(written)
+    }
+
+    pub(crate) fn compact(&mut self) -> Result<(), StorageError> {
+        match self.engine.compact() {
+            Ok(_) | Err(CompactionError::TransactionInProgress) => Ok(()),
+            Err(error) => Err(self.failed("shrink", error)),
         }
-        Ok(db)
     }
 
     /// Closes the database. Unlike a drop, this reports errors.
@@ -121,14 +141,14 @@ impl Db {
         self.engine.close().map_err(|error| StorageError::engine("close", &self.path, error))
     }
 
-    fn is_blank(&self) -> Result<bool, StorageError> {
+    pub(crate) fn is_blank(&self) -> Result<bool, StorageError> {
         let failed = |error: redb::Error| StorageError::engine("read", &self.path, error);
         let txn = self.engine.begin_read().map_err(|error| failed(error.into()))?;
         let mut tables = txn.list_tables().map_err(|error| failed(error.into()))?;
         Ok(tables.next().is_none())
     }
 
-    fn initialise(&self) -> Result<(), StorageError> {
+    pub(crate) fn initialise(&self) -> Result<(), StorageError> {
         let write = || -> Result<(), redb::Error> {
             let txn = self.engine.begin_write()?;
             txn.open_table(RECORDS)?;
@@ -140,7 +160,7 @@ impl Db {
         write().map_err(|error| StorageError::engine("write", &self.path, error))
     }
 
-    fn check_format(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_format(&self) -> Result<(), StorageError> {
         let bytes = self.item(FORMAT, "format")?;
         let found = bytes.get(..).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
         match found {
@@ -178,8 +198,13 @@ impl Db {
     }
 
     /// Returns a handle on the last committed state.
-    pub(crate) fn reading(&self) -> Result<Reading, StorageError> {
+    pub(crate) fn reading(&self) -> Result<Arc<Reading>, StorageError> {
+        let pinned = lock(&self.pinned);
+        if let Some(reading) = &*pinned {
+            return Ok(Arc::clone(reading));
+        }
         let txn = self.engine.begin_read().map_err(|error| self.failed("read", error))?;
+        drop(pinned);
         let open = || -> Result<_, redb::Error> {
             Ok((txn.open_table(RECORDS)?, txn.open_table(LEASES)?, txn.open_table(METADATA)?))
         };
@@ -190,18 +215,23 @@ impl Db {
             .map_err(|error| StorageError::damaged(&self.path, error))?;
         // If the backend is not a file, `path` does not exist. The bytes in use then stand in for the length.
         let total = fs::metadata(&self.path).map_or(tally.in_use, |metadata| metadata.len());
-        Ok(Reading { records, leases, meta, tally, total })
+        Ok(Arc::new(Reading { records, leases, meta, tally, total }))
     }
 }
 
-fn paced(
+/// Locks a file that has just been opened, if its file system has locks.
+pub(crate) fn locked(
     path: &Path,
     action: &'static str,
     file: io::Result<File>,
-    portion: &Portion,
-) -> Result<PacedFile, StorageError> {
+) -> Result<Arc<Disk>, StorageError> {
     let file = file.map_err(|error| StorageError::io(action, path, error))?;
-    PacedFile::new(file, portion.clone()).map_err(|error| StorageError::engine(action, path, error))
+    let file = FileBackend::new(file).map_err(|error| StorageError::engine(action, path, error))?;
+    match file.try_lock_range(Bound::Unbounded, Bound::Unbounded) {
+        Ok(false) => Err(StorageError::InUse { path: path.to_owned() }),
+        Err(BackendError::Io(error)) => Err(StorageError::io("lock", path, error)),
+        _ => Ok(Arc::new(Disk(Box::new(file)))),
+    }
 }
 
 thread_local! {
@@ -228,12 +258,6 @@ pub(crate) fn guarded<T>(
         let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("it does not say why");
         Err(StorageError::damaged(path, format!("the engine gave up on it: {text}")))
     })
-}
-
-fn builder(options: &Options) -> Builder {
-    let mut builder = Builder::new();
-    builder.set_cache_size(options.cache_bytes);
-    builder
 }
 
 fn put_item(txn: &WriteTransaction, name: u128, body: &[u8]) -> Result<(), redb::Error> {
@@ -289,6 +313,22 @@ impl Reading {
             let record = layout::take_record(key, value.value());
             Ok((revision, record.map_err(|_| StorageError::record(path, revision))?))
         }))
+    }
+
+    /// Visits all records in ascending order, without copying them.
+    pub(crate) fn each(
+        &self,
+        path: &Path,
+        mut visit: impl FnMut(Revision, layout::Fields),
+    ) -> Result<(), StorageError> {
+        let failed = |error: redb::StorageError| StorageError::engine("read", path, error);
+        for item in self.records.iter().map_err(failed)? {
+            let (key, value) = item.map_err(failed)?;
+            let revision = layout::revision(key.value());
+            let fields = layout::unseal(key.value(), value.value()).and_then(layout::fields);
+            visit(revision, fields.map_err(|_| StorageError::record(path, revision))?);
+        }
+        Ok(())
     }
 
     pub(crate) fn leases(&self, path: &Path) -> Result<Vec<(LeaseId, i64)>, StorageError> {

@@ -78,7 +78,7 @@ pub fn current(dir: &Path) -> Result<Option<u64>, StorageError> {
 }
 
 fn checksum(name: &str) -> String {
-    format!("{:08x}", crc32c::crc32c(name.as_bytes()))
+    format!("{:08x}", quorate_crc::crc32c(name.as_bytes()))
 }
 
 /// Returns all files that are named like a generation of the state's file. Each item has the generation's

@@ -91,12 +91,12 @@ impl Encoder {
         out.put_u8(kind);
         out.put_u32_le(u32::try_from(self.payload.len()).expect("a block is shorter than 4 GiB"));
         out.put_u32_le(self.sequence);
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&out), &self.payload);
+        let crc = quorate_crc::crc32c_append(quorate_crc::crc32c(&out), &self.payload);
         out.put_u32_le(crc);
         out.put_slice(&self.payload);
         self.payload.clear();
         self.sequence += 1;
-        self.chain = crc32c::crc32c_append(self.chain, &crc.to_le_bytes());
+        self.chain = quorate_crc::crc32c_append(self.chain, &crc.to_le_bytes());
         out.freeze()
     }
 
@@ -182,7 +182,7 @@ impl Decoder {
             return Err(ImageError::Checksum { sequence: self.sequence });
         }
         let Some(whole) = self.buffer.get(..HEADER_BYTES + len) else { return Ok(None) };
-        let actual = crc32c::crc32c_append(crc32c::crc32c(&whole[..12]), &whole[HEADER_BYTES..]);
+        let actual = quorate_crc::crc32c_append(quorate_crc::crc32c(&whole[..12]), &whole[HEADER_BYTES..]);
         if actual != crc {
             return Err(ImageError::Checksum { sequence: self.sequence });
         }
@@ -196,7 +196,7 @@ impl Decoder {
         whole.advance(HEADER_BYTES);
         let block = self.take(kind, whole)?;
         self.sequence += 1;
-        self.chain = crc32c::crc32c_append(self.chain, &crc.to_le_bytes());
+        self.chain = quorate_crc::crc32c_append(self.chain, &crc.to_le_bytes());
         Ok(Some(block))
     }
 

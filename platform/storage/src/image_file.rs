@@ -31,7 +31,7 @@ enum Stage {
 pub struct ImageReader {
     db: Arc<Db>,
     meta: Meta,
-    reading: database::Reading,
+    reading: Arc<database::Reading>,
     encoder: Encoder,
     stage: Stage,
     /// The counts and the checksum total of the records and leases read so far. They are compared with the
@@ -216,7 +216,7 @@ impl ImageWriter {
 
     fn write_records(&mut self, records: &[(Revision, Bytes)]) -> Result<(), StorageError> {
         for (_, body) in records {
-            layout::take_body(body.clone()).map_err(|error| self.faulty(error.into()))?;
+            layout::fields(body).map_err(|error| self.faulty(error.into()))?;
         }
         let mut tally = self.tally;
         self.transact(Durability::None, |txn| {
@@ -264,7 +264,8 @@ impl ImageWriter {
             let mut txn = db.engine.begin_write()?;
             txn.set_durability(durability)?;
             work(&txn)?;
-            Ok(txn.commit()?)
+            txn.commit()?;
+            Ok(db.file.flush()?)
         };
         run().map_err(|error| db.failed("write", error))
     }

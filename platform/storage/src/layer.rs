@@ -1,42 +1,65 @@
-//! A store's changes that are not in the checkpoint file yet.
+//! Records and leases in memory: a store's changes that are not in the checkpoint file yet, or the whole
+//! content of a small file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_kv::{LeaseId, Meta, Record, Revision};
+use quorate_kv::{LeaseId, Record, Revision};
 
 use crate::layout;
 
-/// Changes since a checkpoint, by key; the last change of a key wins.
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
-    /// Records added (`Some`) and removed (`None`).
-    pub(crate) records: BTreeMap<Revision, Option<Record>>,
+    /// The records added, ascending. One that was removed again leaves `None`, but never at the end.
+    added: Vec<(Revision, Option<Record>)>,
+    /// The revisions removed from older layers and the file. A record in `added` may reuse one of them.
+    pub(crate) removed: BTreeSet<Revision>,
     /// Leases added (`Some`) and removed (`None`), with their granted TTL in seconds.
     pub(crate) leases: BTreeMap<LeaseId, Option<i64>>,
-    /// The state's metadata for the checkpoint that saves this layer. It is set when the layer is frozen
-    /// (stops taking changes).
-    pub(crate) meta: Meta,
     /// The size of the key-value records added to this layer.
     pub(crate) bytes: u64,
 }
 
 impl Layer {
     pub(crate) fn insert(&mut self, revision: Revision, record: Record) {
+        assert!(self.last() < Some(revision), "records are inserted in ascending order");
         self.bytes += layout::record_bytes(&record);
-        if let Some(Some(before)) = self.records.insert(revision, Some(record)) {
-            self.bytes -= layout::record_bytes(&before);
+        self.added.push((revision, Some(record)));
+    }
+
+    /// Removes a record. If `below` is true, an older layer or the file may have the record too.
+    pub(crate) fn remove(&mut self, revision: Revision, below: bool) {
+        if below {
+            self.removed.insert(revision);
+        }
+        if let Some(record) = self.position(revision).and_then(|at| self.added[at].1.take()) {
+            self.bytes -= layout::record_bytes(&record);
+            while self.added.pop_if(|(_, record)| record.is_none()).is_some() {}
         }
     }
 
-    /// Removes a record. If `below` is true, an older layer or the file may have the record too, so the
-    /// removal is stored as `None`, which hides that copy.
-    pub(crate) fn remove(&mut self, revision: Revision, below: bool) {
-        let before = match below {
-            true => self.records.insert(revision, None),
-            false => self.records.remove(&revision),
-        };
-        if let Some(Some(before)) = before {
-            self.bytes -= layout::record_bytes(&before);
+    /// Returns `Some(None)` if the record is removed, and `None` if older layers decide.
+    pub(crate) fn get(&self, revision: Revision) -> Option<Option<&Record>> {
+        let added = self.position(revision).and_then(|at| self.added[at].1.as_ref());
+        (added.is_some() || self.removed.contains(&revision)).then_some(added)
+    }
+
+    pub(crate) fn last(&self) -> Option<Revision> {
+        self.added.last().map(|(revision, _)| *revision)
+    }
+
+    /// Returns the added records from `from` on, ascending.
+    pub(crate) fn range(&self, from: Revision) -> impl Iterator<Item = (Revision, &Record)> {
+        let first = self.added.partition_point(|(revision, _)| *revision < from);
+        self.added[first..].iter().filter_map(|(revision, record)| Some((*revision, record.as_ref()?)))
+    }
+
+    fn position(&self, revision: Revision) -> Option<usize> {
+        let (first, _) = self.added.first().filter(|(first, _)| *first <= revision)?;
+        // Most transactions write one record, so the distance usually is the position.
+        let guess = revision.main.abs_diff(first.main) as usize;
+        match self.added.get(guess) {
+            Some((found, _)) if *found == revision => Some(guess),
+            _ => self.added.binary_search_by_key(&revision, |(revision, _)| *revision).ok(),
         }
     }
 }

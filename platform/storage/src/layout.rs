@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quorate_kv::{Auth, Directory, KeyValue, LeaseId, Maintenance, Members, Meta, Record, Revision, User};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
@@ -29,6 +29,9 @@ pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 
 /// The size of a stored lease: its id, its checksum and its granted seconds.
 pub(crate) const LEASE_BYTES: u64 = 8 + 4 + 8;
+
+/// No revision is less than this one.
+pub(crate) const FIRST: Revision = Revision { main: i64::MIN, sub: i64::MIN };
 
 /// Returns the key of a revision. Keys sort in the same order as revisions.
 pub(crate) fn key(revision: Revision) -> u128 {
@@ -76,24 +79,43 @@ pub(crate) fn put_body(out: &mut Vec<u8>, record: &Record) {
     }
 }
 
-/// Decodes a record. Key and value are slices of `body`.
-pub(crate) fn take_body(body: Bytes) -> Result<Record, Malformed> {
-    let mut input = Reader::new(body.clone());
-    match input.u8()? {
-        PUT => {
-            let (create_revision, mod_revision) = (input.i64()?, input.i64()?);
-            let (version, lease) = (input.i64()?, input.i64()?);
-            let key = input.bytes()?;
-            let value = body.slice(body.len() - input.remaining()..);
-            Ok(Record::Put(KeyValue { key, create_revision, mod_revision, version, value, lease }))
+/// A body's fields, borrowed.
+pub(crate) struct Fields<'a> {
+    pub(crate) key: &'a [u8],
+    /// The create revision, mod revision, version and lease of a put.
+    pub(crate) numbers: Option<[i64; 4]>,
+    value: &'a [u8],
+}
+
+pub(crate) fn fields(body: &[u8]) -> Result<Fields<'_>, Malformed> {
+    const SHORT: Malformed = Malformed("end of input");
+    match body.split_first().ok_or(SHORT)? {
+        (&PUT, rest) => {
+            let (numbers, rest) = rest.split_first_chunk::<32>().ok_or(SHORT)?;
+            let (key_len, rest) = rest.split_first_chunk().ok_or(SHORT)?;
+            let (key, value) = rest.split_at_checked(u32::from_le_bytes(*key_len) as usize).ok_or(SHORT)?;
+            let numbers = std::array::from_fn(|at| i64::from_le_bytes(numbers.as_chunks().0[at]));
+            Ok(Fields { key, numbers: Some(numbers), value })
         }
-        TOMBSTONE => Ok(Record::Tombstone { key: body.slice(1..) }),
+        (&TOMBSTONE, key) => Ok(Fields { key, numbers: None, value: &[] }),
         _ => Err(Malformed("record: unknown kind")),
     }
 }
 
+/// Decodes a record. Key and value are slices of `body`.
+pub(crate) fn take_body(mut body: Bytes) -> Result<Record, Malformed> {
+    let Fields { key, numbers, value } = fields(&body)?;
+    let key = body.slice_ref(key);
+    let Some([create_revision, mod_revision, version, lease]) = numbers else {
+        return Ok(Record::Tombstone { key });
+    };
+    let value_at = body.len() - value.len();
+    body.advance(value_at);
+    Ok(Record::Put(KeyValue { key, create_revision, mod_revision, version, value: body, lease }))
+}
+
 fn checksum(key: u128, body: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&key.to_le_bytes()), body)
+    quorate_crc::crc32c_append(quorate_crc::crc32c(&key.to_le_bytes()), body)
 }
 
 /// Writes the stored value for `key` to `out` (cleared first): a checksum and the body that `fill` appends.

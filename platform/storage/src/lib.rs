@@ -13,10 +13,10 @@
 //! ```
 //!
 //! [`Store`] collects changes in memory (*pending*). A checkpoint freezes them (*frozen*, immutable but still
-//! readable), and writes them to redb, an embedded database. That takes one atomic redb transaction, which
-//! runs without the state machine's lock. The frozen changes are then dropped, and reads find them through a
-//! new *read handle*, a read-only view of the database. Reads never start a transaction, and never wait for
-//! one to commit.
+//! readable), and writes them to redb, an embedded database. That is atomic, and runs without the state
+//! machine's lock. The frozen changes are then dropped, and reads find them through a new *read handle*, a
+//! read-only view of the database. Reads never start a transaction, and never wait for one to commit. A small
+//! state has a copy in memory instead of a read handle, so that redb need not stay open.
 //!
 //! The state is in one file, `state-<n>.redb`, where n is the current [generation](generation). The file
 //! `CURRENT` holds its name.
@@ -51,6 +51,7 @@ mod layer;
 mod layout;
 mod paced;
 mod private;
+mod state_file;
 mod store;
 mod tally;
 

@@ -3,13 +3,13 @@
 //! The checkpoint file can exist in several versions, called generations. `Store` opens the current
 //! generation first, and only then deletes the others.
 
-use std::iter::Peekable;
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_kv::{LeaseId, Meta, Record, Revision, Size, Storage};
-use redb::backends::InMemoryBackend;
-use redb::{CompactionError, StorageBackend};
+use quorate_kv::{LeaseId, Meta, Record, Revision, Size, Storage, VisitHead};
+use redb::StorageBackend;
 
 use crate::checkpoint::{Checkpoint, Committed, Retired};
 use crate::database::{self, Db, Options, Reading};
@@ -17,6 +17,9 @@ use crate::error::StorageError;
 use crate::generation;
 use crate::image_file::{Image, ImageReader};
 use crate::layer::Layer;
+use crate::layout;
+use crate::paced::Disk;
+use crate::state_file::{Saved, StateFile};
 
 /// Holds records, leases and metadata. Recent changes are in memory, and take precedence over the file. See
 /// the crate's documentation.
@@ -24,19 +27,18 @@ pub struct Store {
     pending: Layer,
     /// The changes that an unfinished checkpoint has frozen.
     frozen: Option<Arc<Layer>>,
-    reading: Reading,
-    db: Arc<Db>,
+    saved: Saved,
+    file: Arc<StateFile>,
     meta: Meta,
     /// The greatest revision that may be in `frozen` or the checkpoint file; later revisions are in `pending`
     /// only.
     below: Option<Revision>,
-    options: Options,
 }
 
 /// A read-only view of the state as of one checkpoint, returned by [`Store::view`].
 pub struct View {
     db: Arc<Db>,
-    reading: Reading,
+    reading: Arc<Reading>,
 }
 
 impl View {
@@ -53,7 +55,7 @@ impl View {
         &self,
     ) -> Result<impl Iterator<Item = Result<(Revision, Record), StorageError>>, StorageError> {
         let revision = self.reading.meta.revision;
-        let all = self.reading.range(&self.db.path, Revision { main: i64::MIN, sub: i64::MIN })?;
+        let all = self.reading.range(&self.db.path, layout::FIRST)?;
         Ok(all.filter(move |item| item.as_ref().map_or(true, |(at, _)| at.main <= revision)))
     }
 
@@ -105,7 +107,8 @@ impl Store {
         if !path.try_exists().map_err(|error| StorageError::io("open", &path, error))? {
             return Err(StorageError::Missing { current: generation::current_path(dir), path });
         }
-        database::guarded(&path, || Store::over(Db::open(&path, options)?, options))
+        let disk = database::locked(&path, "open", File::options().read(true).write(true).open(&path))?;
+        Store::over(StateFile::new(&path, disk, options), false)
     }
 
     /// Handles a missing `CURRENT` file, which normally names the generation (version) of the state's file in
@@ -140,23 +143,20 @@ impl Store {
         backend: impl StorageBackend,
         options: &Options,
     ) -> Result<Store, StorageError> {
-        let path = Path::new(name);
-        database::guarded(path, || Store::over(Db::with_backend(path, backend, options)?, options))
+        Store::over(StateFile::new(Path::new(name), Arc::new(Disk(Box::new(backend))), options), true)
     }
 
-    fn over(db: Db, options: &Options) -> Result<Store, StorageError> {
-        let reading = db.reading()?;
-        if options.verify {
-            reading.verify(&db.path)?;
-        }
-        let below = reading.last(&db.path)?;
-        let meta = reading.meta.clone();
-        let (pending, db, options) = (Layer::default(), Arc::new(db), *options);
-        Ok(Store { pending, frozen: None, reading, db, meta, below, options })
+    fn over(file: StateFile, may_be_blank: bool) -> Result<Store, StorageError> {
+        let file = Arc::new(file);
+        database::guarded(&file.path, || {
+            let (saved, meta) = file.load(may_be_blank)?;
+            let below = saved.reading().map_or(Ok(saved.copy.last()), |reading| reading.last(&file.path))?;
+            Ok(Store { pending: Layer::default(), frozen: None, saved, file: Arc::clone(&file), meta, below })
+        })
     }
 
     pub fn path(&self) -> &Path {
-        &self.db.path
+        &self.file.path
     }
 
     /// Returns the size of the records added since the last `begin_checkpoint`. The host uses this size to
@@ -168,7 +168,7 @@ impl Store {
     /// Returns the size of the records that are not in the checkpoint file yet, including those being
     /// written.
     pub fn unsaved_bytes(&self) -> u64 {
-        self.layers().map(|layer| layer.bytes).sum()
+        self.pending.bytes + self.frozen.as_ref().map_or(0, |layer| layer.bytes)
     }
 
     /// Begins a checkpoint by freezing the changes made so far, so that they can be written to the file. They
@@ -178,14 +178,10 @@ impl Store {
     /// Panics if the previous checkpoint is not finished.
     pub fn begin_checkpoint(&mut self) -> Checkpoint {
         assert!(self.frozen.is_none(), "one checkpoint at a time: finish the one before");
-        let mut layer = std::mem::take(&mut self.pending);
-        layer.meta = self.meta.clone();
-        if let Some((last, _)) = layer.records.last_key_value() {
-            self.below = self.below.max(Some(*last));
-        }
-        let layer = Arc::new(layer);
+        let layer = Arc::new(std::mem::take(&mut self.pending));
+        self.below = self.below.max(layer.last());
         self.frozen = Some(Arc::clone(&layer));
-        Checkpoint { db: Arc::clone(&self.db), layer, tally: self.reading.tally }
+        Checkpoint { file: Arc::clone(&self.file), meta: self.meta.clone(), layer, tally: self.saved.tally }
     }
 
     /// Finishes a checkpoint that has been written to the file: its changes are read from the file from now
@@ -197,8 +193,8 @@ impl Store {
     pub fn finish_checkpoint(&mut self, done: Committed) -> Retired {
         let ours = self.frozen.as_ref().is_some_and(|layer| Arc::ptr_eq(layer, &done.layer));
         assert!(ours, "a checkpoint is finished on the store it was begun on, once");
-        let reading = std::mem::replace(&mut self.reading, done.reading);
-        Retired { _layer: self.frozen.take(), _reading: reading }
+        let saved = std::mem::replace(&mut self.saved, done.saved);
+        Retired { _layer: self.frozen.take(), saved, file: Arc::clone(&self.file) }
     }
 
     /// Begins, commits and finishes a checkpoint in one call, for callers that do not share the store through
@@ -216,22 +212,10 @@ impl Store {
     /// is in use. Does nothing while a checkpoint, an image or a view is open. A disk error is
     /// [fatal](Options::fatal).
     pub fn shrink(&mut self) {
-        let Some(db) = Arc::get_mut(&mut self.db) else { return };
-        let (options, reading) = (&self.options, &mut self.reading);
-        let mut shrink = || {
-            // redb can move pages only while the file has no readers. So point the read handle to an empty
-            // database in memory until the file is compacted.
-            let empty = Db::with_backend(&db.path, InMemoryBackend::new(), options)?;
-            *reading = empty.reading()?;
-            match db.engine.compact() {
-                Ok(_) | Err(CompactionError::TransactionInProgress) => {}
-                Err(error) => return Err(db.failed("shrink", error)),
-            }
-            *reading = db.reading()?;
-            Ok(())
-        };
-        let result = shrink();
-        self.or_fatal(result);
+        if self.frozen.is_none() {
+            let result = self.file.shrink(&mut self.saved);
+            self.or_fatal(result);
+        }
     }
 
     /// Returns a reader of the last committed checkpoint. The reader needs no lock, and sees no later
@@ -240,7 +224,7 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn image(&self) -> Result<ImageReader, StorageError> {
-        ImageReader::new(Arc::clone(&self.db))
+        ImageReader::new(self.file.db()?)
     }
 
     /// Returns a view of the state as of the last committed checkpoint. The view can be read repeatedly,
@@ -249,26 +233,68 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn view(&self) -> Result<View, StorageError> {
-        Ok(View { reading: self.db.reading()?, db: Arc::clone(&self.db) })
+        let db = self.file.db()?;
+        Ok(View { reading: db.reading()?, db })
     }
 
     fn or_fatal<T>(&self, result: Result<T, StorageError>) -> T {
-        result.unwrap_or_else(|error| (self.options.fatal)(error))
+        result.unwrap_or_else(|error| (self.file.options.fatal)(error))
     }
 
-    fn layers(&self) -> impl Iterator<Item = &Layer> {
-        std::iter::once(&self.pending).chain(self.frozen.as_deref())
+    /// Returns what is in memory, newest first.
+    fn layers(&self) -> impl DoubleEndedIterator<Item = &Layer> {
+        [Some(&self.pending), self.frozen.as_deref(), Some(&self.saved.copy)].into_iter().flatten()
+    }
+
+    /// Returns `Some(None)` if the record is removed, and `None` if the file decides.
+    fn in_memory(&self, revision: Revision) -> Option<Option<&Record>> {
+        self.layers().find_map(|layer| layer.get(revision))
+    }
+
+    /// Returns true if a record of the last checkpoint has been removed since.
+    fn is_removed(&self, revision: Revision) -> bool {
+        self.layers().any(|layer| layer.removed.contains(&revision))
+    }
+
+    /// Returns the records in memory from `from` on, ascending. They follow all that remain in the file.
+    fn range_in_memory(&self, from: Revision) -> impl Iterator<Item = (Revision, &Record)> {
+        let copied = self.saved.copy.range(from).filter(|(revision, _)| !self.is_removed(*revision));
+        let frozen = self.frozen.iter().flat_map(move |layer| layer.range(from));
+        let frozen = frozen.filter(|(revision, _)| !self.pending.removed.contains(revision));
+        copied.chain(frozen).chain(self.pending.range(from))
     }
 }
 
 impl Storage for Store {
     fn get(&self, revision: Revision) -> Option<Record> {
-        for layer in self.layers() {
-            if let Some(found) = layer.records.get(&revision) {
-                return found.clone();
+        match self.in_memory(revision) {
+            Some(found) => found.cloned(),
+            None => self.or_fatal(self.saved.reading()?.get(self.path(), revision)),
+        }
+    }
+
+    fn get_many(&self, revisions: &[Revision], visit: &mut dyn FnMut(usize, Record)) {
+        let mut at = 0;
+        // Records of consecutive transactions are probably adjacent, so one search finds them all.
+        for run in revisions.chunk_by(|one, next| one.main.abs_diff(next.main) <= 1) {
+            let end = at + run.len();
+            if run.len() > 2 {
+                self.scan(run[0], &mut |revision, record| {
+                    let is_wanted = revision == revisions[at];
+                    if is_wanted {
+                        visit(at, record);
+                        at += 1;
+                    }
+                    is_wanted && at < end
+                });
+            }
+            for revision in &revisions[at..end] {
+                if let Some(record) = self.get(*revision) {
+                    visit(at, record);
+                }
+                at += 1;
             }
         }
-        self.or_fatal(self.reading.get(&self.db.path, revision))
     }
 
     fn insert(&mut self, revision: Revision, record: Record) {
@@ -282,17 +308,30 @@ impl Storage for Store {
     }
 
     fn scan(&self, from: Revision, visit: &mut dyn FnMut(Revision, Record) -> bool) {
-        let frozen = self.frozen.as_deref();
-        let file = self.or_fatal(self.reading.range(&self.db.path, from));
-        let file = file.map(|item| self.or_fatal(item)).map(|(revision, record)| (revision, Some(record)));
-        let cloned = |(revision, record): (&Revision, &Option<Record>)| (*revision, record.clone());
-        let frozen = frozen.into_iter().flat_map(|layer| layer.records.range(from..)).map(cloned);
-        let pending = self.pending.records.range(from..).map(cloned);
-        for (revision, record) in overlay(pending, overlay(frozen, file)) {
-            if let Some(record) = record
-                && !visit(revision, record)
-            {
-                return;
+        if let Some(reading) = self.saved.reading().filter(|_| Some(from) <= self.below) {
+            for item in self.or_fatal(reading.range(self.path(), from)) {
+                let (revision, record) = self.or_fatal(item);
+                if !self.is_removed(revision) && !visit(revision, record) {
+                    return;
+                }
+            }
+        }
+        self.range_in_memory(from).all(|(revision, record)| visit(revision, record.clone()));
+    }
+
+    fn scan_heads(&self, visit: &mut VisitHead) {
+        if let Some(reading) = self.saved.reading() {
+            self.or_fatal(reading.each(self.path(), |revision, fields| {
+                if !self.is_removed(revision) {
+                    let head = fields.numbers.map(|[created, _, version, lease]| (created, version, lease));
+                    visit(revision, fields.key, head);
+                }
+            }));
+        }
+        for (revision, record) in self.range_in_memory(layout::FIRST) {
+            match record {
+                Record::Put(kv) => visit(revision, &kv.key, Some((kv.create_revision, kv.version, kv.lease))),
+                Record::Tombstone { key } => visit(revision, key, None),
             }
         }
     }
@@ -306,12 +345,10 @@ impl Storage for Store {
     }
 
     fn leases(&self) -> Vec<(LeaseId, i64)> {
-        let file = self.or_fatal(self.reading.leases(&self.db.path)).into_iter();
-        let file = file.map(|(id, ttl)| (id, Some(ttl)));
-        let frozen = self.frozen.iter().flat_map(|layer| layer.leases.iter().map(|(id, ttl)| (*id, *ttl)));
-        let pending = self.pending.leases.iter().map(|(id, ttl)| (*id, *ttl));
-        let all = overlay(pending, overlay(frozen, file));
-        all.filter_map(|(id, ttl)| Some((id, ttl?))).collect()
+        let file = self.saved.reading().into_iter().flat_map(|file| self.or_fatal(file.leases(self.path())));
+        let mut all: BTreeMap<_, _> = file.map(|(id, ttl)| (id, Some(ttl))).collect();
+        self.layers().rev().for_each(|layer| all.extend(&layer.leases));
+        all.into_iter().filter_map(|(id, ttl)| Some((id, ttl?))).collect()
     }
 
     fn meta(&self) -> Meta {
@@ -322,41 +359,20 @@ impl Storage for Store {
         self.meta.clone_from(meta);
     }
 
-    fn size(&self) -> Size {
-        Size { total: self.reading.total, in_use: self.reading.tally.in_use + self.unsaved_bytes() }
+    fn set_applied(&mut self, meta: &Meta) {
+        self.meta.applied_index = meta.applied_index;
+        self.meta.applied_ballot = meta.applied_ballot;
+        self.meta.revision = meta.revision;
     }
-}
 
-/// Merges two ascending sequences. If both have the same key, the item from `upper` wins.
-fn overlay<K: Ord, V>(
-    upper: impl Iterator<Item = (K, V)>,
-    lower: impl Iterator<Item = (K, V)>,
-) -> impl Iterator<Item = (K, V)> {
-    let (mut upper, mut lower): (Peekable<_>, Peekable<_>) = (upper.peekable(), lower.peekable());
-    std::iter::from_fn(move || match (upper.peek(), lower.peek()) {
-        (Some((above, _)), Some((below, _))) if above > below => lower.next(),
-        (Some((above, _)), Some((below, _))) => {
-            if above == below {
-                lower.next();
-            }
-            upper.next()
-        }
-        (Some(_), None) => upper.next(),
-        (None, _) => lower.next(),
-    })
+    fn size(&self) -> Size {
+        Size { total: self.saved.total, in_use: self.saved.tally.in_use + self.unsaved_bytes() }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_upper_sequence_counts() {
-        let upper = [(1, 'u'), (3, 'u'), (4, 'u'), (9, 'u')];
-        let lower = [(0, 'l'), (3, 'l'), (5, 'l')];
-        let all: Vec<_> = overlay(upper.into_iter(), lower.into_iter()).collect();
-        assert_eq!(all, [(0, 'l'), (1, 'u'), (3, 'u'), (4, 'u'), (5, 'l'), (9, 'u')]);
-    }
 
     /// These types cross threads: many threads read the store while another thread commits a checkpoint.
     #[test]

@@ -30,7 +30,7 @@ pub struct Schedule {
 
 impl Schedule {
     pub const DEFAULT: Schedule =
-        Schedule { max_pending_bytes: 8 << 20, max_age: Duration::from_secs(5), follows_compactions: true };
+        Schedule { max_pending_bytes: 4 << 20, max_age: Duration::from_secs(5), follows_compactions: true };
 }
 
 /// The interval between checks while the state changes.

@@ -94,7 +94,7 @@ impl World {
         let mut meta = self.model.meta.clone();
         meta.applied_index += 1;
         meta.revision = main;
-        self.both(|storage| storage.set_meta(&meta));
+        self.both(|storage| storage.set_applied(&meta));
     }
 
     fn apply(&mut self, values: &[Option<Vec<u8>>]) {
@@ -192,6 +192,18 @@ impl World {
     fn check(&self) {
         let store = self.store.as_ref().unwrap();
         assert_eq!(contents(store), self.model);
+        let heads = |storage: &dyn Storage| {
+            let mut all = Vec::new();
+            storage.scan_heads(&mut |revision, key, head| all.push((revision, key.to_vec(), head)));
+            all
+        };
+        assert_eq!(heads(store), heads(&self.model));
+        let firsts = Vec::from_iter((1..=self.model.meta.revision + 1).map(|main| rev(main, 0)));
+        for wanted in [firsts, self.model.records.keys().copied().collect()] {
+            let mut found = vec![None; wanted.len()];
+            store.get_many(&wanted, &mut |at, record| found[at] = Some(record));
+            assert_eq!(found, Vec::from_iter(wanted.iter().map(|revision| self.model.get(*revision))));
+        }
         // Check every revision that ever existed, including removed ones.
         for main in 2..=self.model.meta.revision {
             for revision in (0..4).map(|sub| rev(main, sub)) {

@@ -1,0 +1,153 @@
+//! A store's checkpoint file, on which redb is open only while it is needed.
+//!
+//! An open redb database takes about 100 KB, and opening and closing it take several fsyncs each. A member
+//! may have thousands of groups that hold almost nothing. So the content of a [small](Options::is_small) file
+//! is copied into memory, and redb is opened only for a checkpoint, an image or a view.
+//!
+//! redb is released only when all its commits are durable, and without the commit that it makes to close a
+//! file. That commit would save the state of the allocator, which a small checkpoint includes instead.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use quorate_kv::Meta;
+
+use crate::database::{self, Db, Options, Reading};
+use crate::error::StorageError;
+use crate::layer::Layer;
+use crate::layout;
+use crate::paced::{Access, Disk, lock};
+use crate::tally::Tally;
+
+/// A longer file is not expected to have a small content, so it gets no dry run.
+const MAX_DRY_RUN_BYTES: u64 = 2 << 20;
+
+/// redb's header is within the first sector.
+const HEADER_BYTES: usize = 512;
+
+pub(crate) struct StateFile {
+    pub(crate) path: PathBuf,
+    pub(crate) options: Options,
+    db: Mutex<Option<Arc<Db>>>,
+    disk: Arc<Disk>,
+}
+
+/// The records and leases of one checkpoint. Either `copy` or `file` has all of them.
+#[derive(Default)]
+pub(crate) struct Saved {
+    pub(crate) copy: Layer,
+    file: Option<(Arc<Reading>, Arc<Db>)>,
+    pub(crate) tally: Tally,
+    /// The file's length.
+    pub(crate) total: u64,
+}
+
+impl Saved {
+    /// Returns the last checkpoint of `db`, without a reference to `db` if `is_copied`.
+    pub(crate) fn of(db: &Arc<Db>, is_copied: bool) -> Result<Saved, StorageError> {
+        let reading = db.reading()?;
+        let mut saved = Saved { tally: reading.tally, total: reading.total, ..Saved::default() };
+        if !is_copied {
+            return Ok(Saved { file: Some((reading, Arc::clone(db))), ..saved });
+        }
+        reading.verify(&db.path)?;
+        for item in reading.range(&db.path, layout::FIRST)? {
+            let (revision, record) = item?;
+            saved.copy.insert(revision, record);
+        }
+        saved.copy.leases.extend(reading.leases(&db.path)?.into_iter().map(|(id, ttl)| (id, Some(ttl))));
+        Ok(saved)
+    }
+
+    pub(crate) fn reading(&self) -> Option<&Reading> {
+        self.file.as_ref().map(|(reading, _)| &**reading)
+    }
+}
+
+impl StateFile {
+    pub(crate) fn new(path: &Path, disk: Arc<Disk>, options: &Options) -> StateFile {
+        StateFile { path: path.to_owned(), options: *options, db: Mutex::default(), disk }
+    }
+
+    /// Reads the last checkpoint, and makes sure that it is durable. With `may_be_blank`, a disk without a
+    /// state gets an empty one.
+    pub(crate) fn load(&self, may_be_blank: bool) -> Result<(Saved, Meta), StorageError> {
+        let failed = |error| StorageError::io("open", &self.path, error);
+        let disk = &self.disk.0;
+        let len = disk.len().map_err(failed)?;
+        if len == 0 && !may_be_blank {
+            return Err(StorageError::damaged(&self.path, "it is empty"));
+        }
+        // If the dry run fails, the real one below reports the reason.
+        if len <= MAX_DRY_RUN_BYTES
+            && let Ok(Some(loaded)) = self.copy_if_small()
+        {
+            // The last process may have ended before its last sync, or because that sync failed. The header
+            // is then in the page cache only, possibly marked as clean.
+            let mut header = [0; HEADER_BYTES];
+            disk.read(0, &mut header).map_err(failed)?;
+            disk.write(0, &header).and_then(|()| disk.sync_data()).map_err(failed)?;
+            return Ok(loaded);
+        }
+        let db = self.open(Access::Write, self.options.verify && len > 0)?;
+        // Test for missing tables, not for an empty file: a crash may have come after redb set up a new file,
+        // but before the tables were created.
+        match may_be_blank && db.is_blank()? {
+            true => db.initialise()?,
+            false => db.check_format()?,
+        }
+        let reading = db.reading()?;
+        if self.options.verify {
+            reading.verify(&self.path)?;
+        }
+        Ok((Saved::of(lock(&self.db).insert(db), false)?, reading.meta.clone()))
+    }
+
+    /// Lets redb verify the file without changing it, and returns its content if that is small.
+    fn copy_if_small(&self) -> Result<Option<(Saved, Meta)>, StorageError> {
+        let db = self.open(Access::DryRun, true)?;
+        db.file.fence();
+        db.check_format()?;
+        let reading = db.reading()?;
+        match self.options.is_small(&reading.tally) {
+            true => Ok(Some((Saved::of(&db, true)?, reading.meta.clone()))),
+            false => Ok(None),
+        }
+    }
+
+    fn open(&self, access: Access, verify: bool) -> Result<Arc<Db>, StorageError> {
+        Db::open(&self.path, Arc::clone(&self.disk), access, &Options { verify, ..self.options })
+            .map(Arc::new)
+    }
+
+    /// Returns the database, which is opened if necessary.
+    pub(crate) fn db(&self) -> Result<Arc<Db>, StorageError> {
+        let mut slot = lock(&self.db);
+        let db = match slot.take() {
+            Some(db) => db,
+            None => database::guarded(&self.path, || self.open(Access::Write, false))?,
+        };
+        Ok(Arc::clone(slot.insert(db)))
+    }
+
+    /// Frees the database, unless it is in use.
+    pub(crate) fn release(&self) {
+        let mut slot = lock(&self.db);
+        if let Some(db) = slot.take_if(|db| Arc::get_mut(db).is_some()) {
+            db.file.fence();
+        }
+    }
+
+    /// Compacts the file, unless anything but `saved` uses it.
+    pub(crate) fn shrink(&self, saved: &mut Saved) -> Result<(), StorageError> {
+        // redb can move pages only while the file has no readers.
+        let is_copied = saved.file.take().is_none();
+        self.db()?;
+        if let Some(db) = lock(&self.db).as_mut().and_then(Arc::get_mut) {
+            db.compact()?;
+        }
+        *saved = Saved::of(&self.db()?, is_copied)?;
+        self.release();
+        Ok(())
+    }
+}
