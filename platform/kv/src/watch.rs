@@ -1,6 +1,6 @@
 //! Watches: distributes changes to watchers.
 //!
-//! One thread of the host owns the [`Hub`]. The thread passes in clients' requests and, in order, the changes
+//! One task of the host owns the [`Hub`]. The task passes in clients' requests and, in order, the changes
 //! of applied commands ([`Hub::publish`]). It also calls [`Hub::catch_up`] to read history for lagging
 //! watchers. Responses are collected in an outbox. The host drains the outbox and writes the responses to the
 //! streams. Source: `docs/etcd/reference.md`, Watch.
@@ -22,6 +22,11 @@
 //! 5. *resumable*: a watcher that starts at a revision receives all changes from that revision on;
 //! 6. *bookmarkable*: a progress message with revision R is sent only after all changes up to R.
 //!
+//! # Cost
+//!
+//! A change is matched once for each distinct range. Watchers that get the same events share one message, so
+//! the host can encode it once ([`Hub::drain_shared`]).
+//!
 //! # Bounds
 //!
 //! A stream has a capacity in messages and in bytes. When either is reached, the stream's watchers start to
@@ -40,6 +45,7 @@
 //! history is read.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::record::{Event, KeyValue, Record};
@@ -51,6 +57,7 @@ mod catch_up;
 mod check;
 mod interest;
 mod message;
+mod response;
 mod size;
 mod stream;
 
@@ -59,6 +66,7 @@ pub use message::{
 };
 
 use interest::Interests;
+use response::Response;
 use stream::{Status, Stream, Watcher};
 
 /// Distributes changes to watchers. A watcher is *synced* if it is up to date, and *lagging* if it must still
@@ -78,7 +86,7 @@ pub struct Hub {
     /// The lagging watchers that are not blocked by a full stream, in the order in which they are served.
     queue: BTreeMap<u64, WatcherKey>,
     tickets: u64,
-    outbox: VecDeque<(StreamId, WatchMessage)>,
+    outbox: VecDeque<(WatcherKey, Arc<WatchMessage>)>,
 }
 
 impl Hub {
@@ -127,13 +135,21 @@ impl Hub {
             for (id, watcher) in closed.watchers {
                 self.forget(WatcherKey { stream, id }, &watcher);
             }
-            self.outbox.retain(|(to, _)| *to != stream);
+            self.outbox.retain(|(to, _)| to.stream != stream);
         }
     }
 
     /// Takes all messages from the outbox, in order. They remain *outstanding*, and count against the
     /// capacity of their stream, until the host calls [`Hub::delivered`].
     pub fn drain(&mut self) -> impl Iterator<Item = (StreamId, WatchMessage)> {
+        self.drain_shared().map(|(to, message)| {
+            (to.stream, WatchMessage { watch_id: to.id, ..Arc::unwrap_or_clone(message) })
+        })
+    }
+
+    /// Like [`Hub::drain`], but does not copy the messages that several watchers share. The watch id to send
+    /// is the one in the key, not the one in the message.
+    pub fn drain_shared(&mut self) -> impl Iterator<Item = (WatcherKey, Arc<WatchMessage>)> {
         self.outbox.drain(..)
     }
 
@@ -278,41 +294,13 @@ impl Hub {
             self.jump(revision - 1);
         }
         self.published = revision;
-        for (who, events) in self.interested(revision, events, state) {
+        for (who, response) in self.responses(revision, events, state) {
             if self.is_full(who.stream) {
                 self.fall_behind(who, revision);
             } else {
-                self.send_events(who, revision, events);
+                self.send_events(who, &response);
             }
         }
-    }
-
-    /// Given the events of one revision, returns those that each up-to-date watcher has subscribed to.
-    fn interested<S: Storage>(
-        &self,
-        revision: i64,
-        events: &[Event],
-        state: &State<S>,
-    ) -> BTreeMap<WatcherKey, Vec<WatchEvent>> {
-        let mut responses: BTreeMap<WatcherKey, Vec<WatchEvent>> = BTreeMap::new();
-        let mut found = Vec::new();
-        for event in events {
-            found.clear();
-            self.interests.watchers(event.record.key(), &mut found);
-            let mut previous = None;
-            for who in &found {
-                let Some(watcher) = self.watcher(*who) else { continue };
-                if watcher.status == Status::Synced && watcher.next <= revision && watcher.wants(event) {
-                    let previous = if watcher.prev_kv {
-                        previous.get_or_insert_with(|| before(state, event)).clone()
-                    } else {
-                        None
-                    };
-                    responses.entry(*who).or_default().push((event.clone(), previous));
-                }
-            }
-        }
-        responses
     }
 
     /// Announces that the state has advanced to `revision` without its changes being published, as when a
@@ -395,27 +383,21 @@ impl Hub {
         self.send(who.stream, message);
     }
 
-    /// Queues a response for a watcher, possibly as a series of fragments.
-    fn send_events(&mut self, who: WatcherKey, revision: i64, events: Vec<WatchEvent>) {
-        let Some(watcher) = self.watcher_mut(who) else { return };
+    fn send_events(&mut self, who: WatcherKey, response: &Response) {
+        let Some(on) = self.streams.get_mut(&who.stream) else { return };
+        let Some(watcher) = on.watchers.get_mut(&who.id) else { return };
         watcher.quiet = false;
-        let most = if watcher.fragment { self.options.fragment_bytes } else { usize::MAX };
-        let mut parts = size::split(events, most).into_iter().peekable();
-        while let Some(events) = parts.next() {
-            let fragment = parts.peek().is_some();
-            let watch_id = who.id;
-            self.send(
-                who.stream,
-                WatchMessage { watch_id, revision, fragment, events, ..WatchMessage::default() },
-            );
+        for (message, bytes) in response.iter() {
+            on.sent(*bytes);
+            self.outbox.push_back((who, Arc::clone(message)));
         }
     }
 
+    /// Queues a message without events.
     fn send(&mut self, stream: StreamId, message: WatchMessage) {
         if let Some(on) = self.streams.get_mut(&stream) {
-            let bytes = message.events.iter().map(size::of_event).sum::<usize>() + size::MESSAGE_OVERHEAD;
-            on.sent(bytes);
-            self.outbox.push_back((stream, message));
+            on.sent(size::MESSAGE_OVERHEAD);
+            self.outbox.push_back((WatcherKey { stream, id: message.watch_id }, Arc::new(message)));
         }
     }
 }

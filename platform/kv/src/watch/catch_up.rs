@@ -1,22 +1,29 @@
 //! Reads history for lagging watchers.
 //!
 //! Lagging watchers are served in turn, one batch each. If a watcher's range has few keys, the changes of
-//! these keys are looked up in the index, for that watcher alone. Otherwise a range of revisions is scanned.
-//! That scan also serves the other queued watchers, except those that lag further behind. So when hundreds of
-//! watchers reconnect and need about the same revisions, those revisions are read only once.
+//! these keys are looked up in the index, for that watcher and for its successors in the queue that need the
+//! same. Otherwise a range of revisions is scanned. That scan also serves the other queued watchers, except
+//! those that lag further behind. So when hundreds of watchers reconnect and need about the same revisions,
+//! those revisions are read only once. Watchers that need the same messages share one batch.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::interest::Interests;
+use super::response::Response;
+use super::stream::{View, Watcher};
 use super::{Hub, Status, StreamId, WatchEvent, WatcherKey, before, size};
 use crate::record::{Event, Record, Revision};
 use crate::span::Span;
 use crate::state::{RevisionRange, State};
 use crate::storage::Storage;
 
-/// The events that one scan of history collects for one watcher.
-#[derive(Default)]
+/// The events that one scan of history collects for watchers that need the same messages.
 struct Batch {
+    watchers: Vec<WatcherKey>,
+    /// The first revision that they need.
+    from: i64,
+    view: View,
     events: Vec<WatchEvent>,
     bytes: usize,
     /// The revision (`Revision::main`) at which the batch reached its size limit, or `None` if the batch
@@ -28,7 +35,9 @@ struct Batch {
 struct Round<'h, S> {
     hub: &'h Hub,
     state: &'h State<S>,
+    /// The batches and their ranges, both by the batch's first watcher.
     batches: BTreeMap<WatcherKey, Batch>,
+    interests: Interests,
     open: usize,
     read: usize,
 }
@@ -70,15 +79,21 @@ impl Hub {
         }
         let stretch = RevisionRange { from, to, max_revisions: self.options.batch_revisions.max(1) };
         let (next, batches, read) = self.gather(first, stretch, state);
-        for (who, batch) in batches {
-            self.finish(who, batch, next, who == first);
+        let mut served = BTreeMap::new();
+        for (id, batch) in batches {
+            let next = batch.from.max(batch.closed.map_or(next, |last| last + 1));
+            let response = self.response((next - 1).min(self.published), batch.events, batch.view);
+            served.extend(batch.watchers.into_iter().map(|who| (who, (response.clone(), next, id == first))));
+        }
+        for (who, (response, next, is_first)) in served {
+            self.finish(who, &response, next, is_first);
         }
         Some(read)
     }
 
     /// Reads the revisions in `stretch` for the first watcher in the queue of lagging watchers. If this needs
     /// a full scan rather than index lookups, the scan also serves other queued watchers. Returns the first
-    /// unread revision, each watcher's batch of events, and the number of records read.
+    /// unread revision, the batches of events, and the number of records read.
     fn gather<S: Storage>(
         &self,
         first: WatcherKey,
@@ -86,84 +101,92 @@ impl Hub {
         state: &State<S>,
     ) -> (i64, BTreeMap<WatcherKey, Batch>, usize) {
         let range = self.watcher(first).map(|watcher| &watcher.range);
-        let mut round = Round::new(self, state, [first]);
+        let needs = |who| self.watcher(who).map(Watcher::needs);
+        let alike = self.queue.values().take_while(|who| needs(**who) == needs(first)).count();
+        let mut round = Round::new(self, state, self.fellows(alike, stretch.from));
         let narrow = range.and_then(|range| {
             state
                 .walk_narrow(Span::from(range), stretch, &mut |revision, record| round.read(revision, record))
         });
         let next = narrow.unwrap_or_else(|| {
-            round = Round::new(self, state, self.fellows(first, stretch.from));
+            round = Round::new(self, state, self.fellows(self.queue.len(), stretch.from));
             state.walk(stretch, &mut |revision, record| round.read(revision, record))
         });
         (next, round.batches, round.read)
     }
 
-    /// Returns the watchers that share a scan from revision `from`. These are `first`, and every other queued
-    /// watcher that needs no earlier revision and has room in its stream.
-    fn fellows(&self, first: WatcherKey, from: i64) -> Vec<WatcherKey> {
+    /// Returns the watchers that share a scan from revision `from`. They are those of the first `count` in
+    /// the queue that need no earlier revision and have room in their stream.
+    fn fellows(&self, count: usize, from: i64) -> Vec<WatcherKey> {
         let mut fellows = Vec::new();
         let mut room: BTreeMap<StreamId, usize> = BTreeMap::new();
-        for who in self.queue.values() {
+        for who in self.queue.values().take(count) {
             let (Some(stream), Some(watcher)) = (self.streams.get(&who.stream), self.watcher(*who)) else {
                 continue;
             };
             let left = room.entry(who.stream).or_insert_with(|| stream.room());
-            if *who == first || (*left > 0 && watcher.next >= from) {
-                *left = left.saturating_sub(1);
+            if *left > 0 && watcher.next >= from {
+                *left -= 1;
                 fellows.push(*who);
             }
         }
         fellows
     }
 
-    /// Sends a watcher its batch of past events, which comes from a scan of history that ended before
-    /// revision `next`. Marks the watcher as synced (no longer lagging) if it has caught up. `first` is true
-    /// for the watcher at the head of the queue, which is requeued if it still lags.
-    fn finish(&mut self, who: WatcherKey, batch: Batch, next: i64, first: bool) {
-        let published = self.published;
+    /// Sends a watcher its past events before revision `next`, and marks it as synced if it has caught up.
+    /// `is_first` is true for the batch at the head of the queue, which is requeued if it still lags.
+    fn finish(&mut self, who: WatcherKey, response: &Response, next: i64, is_first: bool) {
         let Some(watcher) = self.watcher_mut(who) else { return };
-        watcher.next = watcher.next.max(batch.closed.map_or(next, |last| last + 1));
-        let reached = watcher.next - 1;
+        watcher.next = next;
         let status = watcher.status;
-        if !batch.events.is_empty() {
-            self.send_events(who, reached.min(published), batch.events);
+        if !response.is_empty() {
+            self.send_events(who, response);
         }
-        if reached >= published {
+        if next > self.published {
             if let Status::Queued(ticket) = status {
                 self.queue.remove(&ticket);
             }
             if let Some(watcher) = self.watcher_mut(who) {
                 watcher.status = Status::Synced;
             }
-        } else if first || self.is_full(who.stream) {
+        } else if is_first || self.is_full(who.stream) {
             self.lag(who);
         }
     }
 }
 
 impl<'h, S: Storage> Round<'h, S> {
-    fn new(hub: &'h Hub, state: &'h State<S>, who: impl IntoIterator<Item = WatcherKey>) -> Self {
-        let batches: BTreeMap<_, _> = who.into_iter().map(|who| (who, Batch::default())).collect();
-        Round { hub, state, open: batches.len(), batches, read: 0 }
+    fn new(hub: &'h Hub, state: &'h State<S>, watchers: Vec<WatcherKey>) -> Self {
+        let mut firsts = BTreeMap::new();
+        let mut batches = BTreeMap::new();
+        let mut interests = Interests::default();
+        for who in watchers {
+            let Some(watcher) = hub.watcher(who) else { continue };
+            let first = *firsts.entry(watcher.needs()).or_insert(who);
+            let batch = batches.entry(first).or_insert_with(|| {
+                interests.add(&watcher.range, first);
+                let Watcher { next: from, view, .. } = *watcher;
+                Batch { watchers: Vec::new(), from, view, events: Vec::new(), bytes: 0, closed: None }
+            });
+            batch.watchers.push(who);
+        }
+        Round { hub, state, open: batches.len(), batches, interests, read: 0 }
     }
 
-    /// Adds a record to the batch of each watcher that wants it. Returns false once every batch has reached
-    /// its size limit.
+    /// Adds a record to each batch that wants it. Returns false once every batch has reached its size limit.
     fn read(&mut self, revision: Revision, record: Record) -> bool {
         self.read += 1;
         let mut found = Vec::new();
-        self.hub.interests.watchers(record.key(), &mut found);
+        self.interests.each_range(record.key(), &mut |firsts| found.push(firsts));
         let event = Event { revision, record };
         let mut previous = None;
-        for who in found {
-            let (Some(batch), Some(watcher)) = (self.batches.get_mut(&who), self.hub.watcher(who)) else {
-                continue;
-            };
+        for first in found.into_iter().flatten() {
+            let Some(batch) = self.batches.get_mut(first) else { continue };
             let past = batch.closed.is_some_and(|last| last < revision.main);
-            if past || revision.main < watcher.next || !watcher.wants(&event) {
+            if past || revision.main < batch.from || !batch.view.wants(&event) {
                 continue;
             }
-            let previous = match watcher.prev_kv {
+            let previous = match batch.view.prev_kv {
                 true => previous.get_or_insert_with(|| before(self.state, &event)).clone(),
                 false => None,
             };

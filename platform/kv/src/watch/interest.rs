@@ -8,7 +8,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::cmp::Ordering;
 use core::mem;
@@ -116,12 +115,12 @@ impl Interests {
         self.single.values().map(BTreeSet::len).sum::<usize>() + below(&self.ranges)
     }
 
-    /// Adds all watchers of `key` to `found`, each once.
-    pub fn watchers(&self, key: &[u8], found: &mut Vec<WatcherKey>) {
+    /// Calls `visit` with the watchers of each distinct range that contains `key`.
+    pub fn each_range<'a>(&'a self, key: &[u8], visit: &mut dyn FnMut(&'a BTreeSet<WatcherKey>)) {
         if let Some(watchers) = self.single.get(key) {
-            found.extend(watchers);
+            visit(watchers);
         }
-        around(&self.ranges, key, found);
+        around(&self.ranges, key, visit);
     }
 }
 
@@ -215,17 +214,17 @@ fn join(left: Tree, right: Tree) -> Tree {
     }
 }
 
-fn around(tree: &Tree, key: &[u8], found: &mut Vec<WatcherKey>) {
+fn around<'a>(tree: &'a Tree, key: &[u8], visit: &mut dyn FnMut(&'a BTreeSet<WatcherKey>)) {
     let Some(node) = tree else { return };
     if !node.furthest.is_after(key) {
         return;
     }
-    around(&node.left, key, found);
+    around(&node.left, key, visit);
     if *node.bounds.start <= *key {
         if node.bounds.end.is_after(key) {
-            found.extend(&node.watchers);
+            visit(&node.watchers);
         }
-        around(&node.right, key, found);
+        around(&node.right, key, visit);
     }
 }
 
@@ -234,6 +233,7 @@ mod tests {
     use super::*;
     use crate::watch::StreamId;
     use alloc::vec;
+    use alloc::vec::Vec;
     use proptest::prelude::*;
 
     fn check(tree: &Tree) -> usize {
@@ -275,8 +275,8 @@ mod tests {
                 check(&interests.ranges);
             }
             for key in probes {
-                let mut found = Vec::new();
-                interests.watchers(&key, &mut found);
+                let mut found: Vec<WatcherKey> = Vec::new();
+                interests.each_range(&key, &mut |watchers| found.extend(watchers));
                 found.sort_unstable();
                 let expected: Vec<_> =
                     twin.iter().filter(|(_, range)| range.contains(&key)).map(|(who, _)| *who).collect();

@@ -18,21 +18,23 @@ pub fn of_event((event, previous): &WatchEvent) -> usize {
     nested(kind + nested(kv) + previous.as_ref().map_or(0, |kv| nested(of_key_value(kv))))
 }
 
-/// Splits events so that each part is below `most` bytes, or has a single event.
-pub fn split(events: Vec<WatchEvent>, most: usize) -> Vec<Vec<WatchEvent>> {
+/// Splits events so that each part is below `most` bytes, or has a single event. Returns each with its size.
+pub fn split(events: Vec<WatchEvent>, most: usize) -> Vec<(Vec<WatchEvent>, usize)> {
     let mut parts = Vec::new();
     let mut part = Vec::new();
     let mut bytes = MESSAGE_OVERHEAD;
     for event in events {
         let more = of_event(&event);
         if !part.is_empty() && bytes.saturating_add(more) >= most {
-            parts.push(core::mem::take(&mut part));
+            parts.push((core::mem::take(&mut part), bytes));
             bytes = MESSAGE_OVERHEAD;
         }
         bytes += more;
         part.push(event);
     }
-    parts.push(part);
+    if !part.is_empty() {
+        parts.push((part, bytes));
+    }
     parts
 }
 

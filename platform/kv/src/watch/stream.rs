@@ -20,19 +20,35 @@ pub enum Status {
     Dead,
 }
 
+/// The options that determine which messages a watcher gets for the changes in its range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct View {
+    pub prev_kv: bool,
+    pub fragment: bool,
+    no_put: bool,
+    no_delete: bool,
+}
+
+impl View {
+    /// Returns true if the filters accept the event.
+    pub fn wants(self, event: &Event) -> bool {
+        match event.record {
+            Record::Put(_) => !self.no_put,
+            Record::Tombstone { .. } => !self.no_delete,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Watcher {
     pub range: KeyRange,
     /// The first revision that the watcher still needs. It is not advanced while the status is `Synced`.
     pub next: i64,
     pub status: Status,
-    pub prev_kv: bool,
+    pub view: View,
     pub progress_notify: bool,
-    pub fragment: bool,
     /// True if the watcher was sent no events since progress notifications were last due.
     pub quiet: bool,
-    no_put: bool,
-    no_delete: bool,
 }
 
 impl Watcher {
@@ -42,18 +58,25 @@ impl Watcher {
             range: compact(&request.range),
             next,
             status: Status::Synced,
-            prev_kv: request.prev_kv,
+            view: View {
+                prev_kv: request.prev_kv,
+                fragment: request.fragment,
+                no_put: request.no_put,
+                no_delete: request.no_delete,
+            },
             progress_notify: request.progress_notify,
-            fragment: request.fragment,
             quiet: true,
-            no_put: request.no_put,
-            no_delete: request.no_delete,
         }
     }
 
     /// Creates a watcher with [`Status::Dead`].
     pub fn dead() -> Self {
         Watcher { status: Status::Dead, ..Watcher::new(WatchCreate::default(), i64::MAX) }
+    }
+
+    /// Returns a value that is equal for lagging watchers that need the same messages.
+    pub fn needs(&self) -> (i64, View, &[u8], &[u8]) {
+        (self.next, self.view, &self.range.key, &self.range.end)
     }
 
     pub fn is_dead(&self) -> bool {
@@ -64,14 +87,6 @@ impl Watcher {
     /// been published to watchers. Returns false for a watcher that starts after `revision + 1`.
     pub fn has_reached(&self, revision: i64) -> bool {
         self.status == Status::Synced && self.next <= revision + 1
-    }
-
-    /// Returns true if the watcher's filters accept the event.
-    pub fn wants(&self, event: &Event) -> bool {
-        match event.record {
-            Record::Put(_) => !self.no_put,
-            Record::Tombstone { .. } => !self.no_delete,
-        }
     }
 }
 

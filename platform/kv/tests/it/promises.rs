@@ -247,6 +247,29 @@ impl World {
     }
 }
 
+/// Twelve watchers with two sets of options need two messages, for current changes and for past ones.
+#[test]
+fn watchers_that_get_the_same_events_share_a_message() {
+    for (end, start_revision) in [("", 0), ("", 2), ("z", 0), ("z", 2)] {
+        let mut world = World::new();
+        world.write(&[(0, Some(3)), (2, Some(3)), (3, Some(3)), (4, Some(3))]);
+        world.publish(1);
+        for stream in 0..12 {
+            let range = crate::common::keys("a", end);
+            let request =
+                WatchCreate { range, start_revision, prev_kv: stream < 6, ..WatchCreate::default() };
+            world.open(StreamId(stream), 3);
+            world.step(&Step::Create(stream, request));
+        }
+        world.write(&[(0, None)]);
+        world.hub.publish(3, &world.unpublished[0].1, &world.state);
+        world.hub.catch_up(&world.state, 100);
+        let sent: Vec<_> = world.hub.drain_shared().collect();
+        let distinct: BTreeSet<_> = sent.iter().map(|(_, message)| std::sync::Arc::as_ptr(message)).collect();
+        assert_eq!((sent.len(), distinct.len()), (12, 2), "up to {end:?}, from {start_revision}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
 
@@ -255,6 +278,18 @@ proptest! {
         let mut world = World::new();
         for step in &steps {
             world.step(step);
+        }
+        world.settle();
+    }
+
+    #[test]
+    fn the_guarantees_hold_for_equal_watchers(steps in steps()) {
+        let mut world = World::new();
+        for step in &steps {
+            world.step(step);
+            if let Step::Create(_, request) = step {
+                (0..3).for_each(|stream| world.step(&Step::Create(stream, request.clone())));
+            }
         }
         world.settle();
     }

@@ -4,16 +4,17 @@
 //! [`kv_server`](crate::proto::etcdserverpb::kv_server), with a short definition of each method. tonic's own
 //! generator is not used: it writes a client and a server for each method, so tonic's generic code is
 //! compiled once per method. Here all unary methods share one instantiation of that code, with the codec
-//! [`Untyped`]. Streamed responses keep their concrete message types, so that sending an event needs no
+//! [`Untyped`]. Streamed responses keep their concrete message types, so that sending one needs no
 //! allocation.
 
 use std::pin::Pin;
+use std::sync::mpsc;
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use tonic::body::Body;
 use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::codegen::tokio_stream::Stream;
+use tonic::codegen::tokio_stream::{Stream, empty};
 use tonic::server::Grpc;
 use tonic::{Code, Response, Status};
 pub(crate) use tonic::{Request, Streaming};
@@ -124,6 +125,27 @@ impl Call {
     {
         let (mut grpc, service) = (self.grpc(ProstCodec::default()), once(handler));
         Box::pin(async move { reword(grpc.streaming(service, self.request).await) })
+    }
+
+    /// Serves a service whose only method is that of `Q`. The handler returns the whole body: the encoded
+    /// messages, and trailers with the status. tonic's encoder would copy each message.
+    pub fn bidirectional_encoded<Q: Rpc<Bidirectional>, F>(
+        self,
+        handler: impl FnOnce(Request<Streaming<Q>>) -> F + Send + 'static,
+    ) -> ResponseFuture
+    where
+        F: Future<Output = Result<Body, Status>> + Send + 'static,
+    {
+        if self.request.uri().path() != Q::PATH {
+            return self.unknown();
+        }
+        let (sender, body) = mpsc::sync_channel(1);
+        let response = self.bidirectional(|request| async move {
+            let encoded = handler(request).await?;
+            let _ = sender.send(encoded);
+            Ok(Response::new(empty()))
+        });
+        Box::pin(async move { response.await.map(|refusal| body.try_recv().unwrap_or(refusal)) })
     }
 
     fn grpc<C: Codec>(&self, codec: C) -> Grpc<C> {

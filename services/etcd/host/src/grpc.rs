@@ -54,7 +54,7 @@ type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
 const SERVICES: &[Route<Service>] = &[
     (pb::kv_server::NAME, pb::kv_server::dispatch),
-    (pb::watch_server::NAME, pb::watch_server::dispatch),
+    (pb::watch_server::NAME, watch::dispatch),
     (pb::lease_server::NAME, pb::lease_server::dispatch),
     (pb::cluster_server::NAME, pb::cluster_server::dispatch),
     (pb::maintenance_server::NAME, pb::maintenance_server::dispatch),

@@ -82,7 +82,7 @@ pub struct KeyspaceReplica {
     /// Clients that wait for their transactions across keyspaces.
     transactions: Waiters<TxnResult>,
     pub watches: Sender<WatchInput>,
-    /// The number of open watch streams. While it is 0, the watch thread gets no events.
+    /// The number of open watch streams. While it is 0, the watch task gets no events.
     pub watch_streams: AtomicUsize,
     /// The number of watchers on those streams.
     pub watchers: AtomicI64,

@@ -61,7 +61,7 @@ fn start() -> Server {
     let router = KeyspaceRouter::new(node.first());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (closer, open) = open();
-    let workers = Arc::new(Workers::new(router.clone()));
+    let workers = runtime.block_on(async { Arc::new(Workers::new(router.clone())) });
     Server { runtime, router, workers, open, _closer: closer, _node: Mutex::new(node), _directory: directory }
 }
 

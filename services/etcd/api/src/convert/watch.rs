@@ -5,10 +5,12 @@
 //! deletion; the deleted key-value pair is in `prev_kv`, if the watcher has asked for it.
 
 use bytes::Bytes;
-use quorate_kv::{Event, KeyRange, KeyValue, Record};
+use quorate_kv::{CancelReason, Event, KeyRange, KeyValue, Record, WatchMessage};
 
-use crate::proto::etcdserverpb::WatchCreateRequest;
+use super::Answering;
+use crate::ApiError;
 use crate::proto::etcdserverpb::watch_create_request::FilterType;
+use crate::proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::proto::mvccpb;
 use mvccpb::event::EventType;
 
@@ -42,6 +44,27 @@ pub fn range(request: &mut WatchCreateRequest) -> KeyRange {
 pub fn filters(request: &WatchCreateRequest) -> Filters {
     let has = |kind: FilterType| request.filters.contains(&(kind as i32));
     Filters { no_put: has(FilterType::Noput), no_delete: has(FilterType::Nodelete) }
+}
+
+/// Converts a message for the watcher `watch_id`.
+pub fn response(answering: Answering, watch_id: i64, message: &WatchMessage) -> WatchResponse {
+    let cancel_reason = match &message.cancel_reason {
+        None => String::new(),
+        Some(CancelReason::DuplicateId) => DUPLICATE_ID.to_owned(),
+        Some(CancelReason::EmptyRange) => EMPTY_RANGE.to_owned(),
+        Some(CancelReason::Compacted) => ApiError::Compacted.text().to_owned(),
+        Some(CancelReason::Host(text)) => text.clone(),
+    };
+    WatchResponse {
+        header: Some(answering.header(message.revision)),
+        watch_id,
+        created: message.created,
+        canceled: message.canceled,
+        compact_revision: message.compact_revision,
+        cancel_reason,
+        fragment: message.fragment,
+        events: message.events.iter().map(|(change, previous)| event(change, previous.clone())).collect(),
+    }
 }
 
 /// Converts an event. `prev_kv` is the key's previous key-value pair, if the watcher has asked for it. One

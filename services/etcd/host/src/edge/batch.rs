@@ -7,7 +7,7 @@
 //! | step | cost for a whole batch |
 //! |---|---|
 //! | replicate writes | one run of the consensus core |
-//! | confirm that reads are linearizable | one round of heartbeats |
+//! | confirm that reads are linearizable | one round trip to other members |
 //! | receive the outcomes | one wakeup of the thread |
 //! | read the state | one acquisition of the lock for every [`SLICE`] reads |
 //!
@@ -17,18 +17,19 @@
 //! # Invariants
 //!
 //! 1. Each call is answered once, unless its client has cancelled it.
-//! 2. A read is confirmed by a round of heartbeats that begins after the read has arrived.
+//! 2. A read is confirmed by a quorum, with messages that are sent after the read has arrived.
 //! 3. A read that takes long does not delay other calls: it gets a task of its own.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use http::{Extensions, HeaderMap};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+pub use quorate_egress::Rope;
+use quorate_egress::encode;
 use quorate_keyspace::LockWait;
 use quorate_keyspace::request::peek_origin;
 use quorate_kv::{Command, Op, Principal, Range, State};
@@ -49,7 +50,7 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::requests::Proposed;
 use crate::metrics::rpcs::Rpc;
 use quorate_node::replica::conditions::{Deadline, Waited};
-use quorate_node::replica::waiters::{Arrival, Inbox};
+use quorate_node::replica::waiters::{Arrival, ByNumber, Inbox};
 
 /// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
 pub const PREFIX_BYTES: usize = 5;
@@ -114,12 +115,12 @@ pub struct Batch<R: Reply> {
     proposals: Vec<Bytes>,
     /// Linearizable reads for which the next call of `run` will ask the leader to confirm its commit index.
     unconfirmed: Vec<(Call<R>, Read)>,
-    /// Reads to be answered by the next call of `run`.
-    ready: Vec<(Call<R>, Read)>,
+    /// Reads that need no confirmation, to be answered by the next call of `run`.
+    serializable: Vec<(Call<R>, Read)>,
     /// Writes in progress, by proposal number.
-    writing: HashMap<u64, Call<R>>,
+    writing: ByNumber<Call<R>>,
     /// Reads that wait for the leader to confirm its commit index, keyed by the number of that request.
-    confirming: HashMap<u64, Vec<(Call<R>, Read)>>,
+    confirming: ByNumber<Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,
     /// Counts the reads that run in tasks of their own: each holds a clone of this `Arc`.
@@ -143,9 +144,9 @@ impl<R: Reply> Batch<R> {
             group,
             proposals: Vec::new(),
             unconfirmed: Vec::new(),
-            ready: Vec::new(),
-            writing: HashMap::new(),
-            confirming: HashMap::new(),
+            serializable: Vec::new(),
+            writing: ByNumber::default(),
+            confirming: ByNumber::default(),
             reads: 0,
             apart: Arc::new(()),
             proposed: Arc::new(Inbox::new(Arc::clone(outcomes))),
@@ -224,7 +225,7 @@ impl<R: Reply> Batch<R> {
         }
         self.reads += 1;
         match read.is_serializable() {
-            true => self.ready.push((call, read)),
+            true => self.serializable.push((call, read)),
             false => self.unconfirmed.push((call, read)),
         }
     }
@@ -245,13 +246,15 @@ impl<R: Reply> Batch<R> {
             self.confirm();
         }
         self.answer_writes();
-        self.take_confirmations();
-        self.answer_reads();
+        self.answer_confirmed();
+        let serializable = std::mem::take(&mut self.serializable);
+        self.answer_reads(serializable);
     }
 
     /// Requests one confirmation of the leader's commit index for all new linearizable reads.
     fn confirm(&mut self) {
-        let reads = std::mem::take(&mut self.unconfirmed);
+        let next = Vec::with_capacity(self.unconfirmed.len());
+        let reads = std::mem::replace(&mut self.unconfirmed, next);
         match self.group.replica.reads.register_batched(0, &self.confirmed) {
             Some(number) => {
                 self.confirming.insert(number, reads);
@@ -273,16 +276,17 @@ impl<R: Reply> Batch<R> {
             self.group.node.metrics.pending.dec();
             let waited = outcome.map_or(Waited::Stopped, Waited::Done);
             let applied = self.group.proposal_result(waited, deadline).map_err(Status::from);
-            reply.send(applied.and_then(|applied| written(answering, applied)).map(|answer| encode(&answer)));
+            reply.send(applied.and_then(|applied| written(answering, applied)).map(encode));
         }
     }
 
-    fn take_confirmations(&mut self) {
-        self.confirmed.take_all(&mut self.confirmed_now);
-        for (number, outcome) in self.confirmed_now.drain(..) {
-            let Some(mut reads) = self.confirming.remove(&number) else { continue };
+    fn answer_confirmed(&mut self) {
+        let mut confirmed = std::mem::take(&mut self.confirmed_now);
+        self.confirmed.take_all(&mut confirmed);
+        for (number, outcome) in confirmed.drain(..) {
+            let Some(reads) = self.confirming.remove(&number) else { continue };
             if outcome == Some(true) {
-                self.ready.append(&mut reads);
+                self.answer_reads(reads);
                 continue;
             }
             let waited = outcome.map_or(Waited::Stopped, Waited::Done);
@@ -293,13 +297,13 @@ impl<R: Reply> Batch<R> {
                 }
             }
         }
+        self.confirmed_now = confirmed;
     }
 
-    fn answer_reads(&mut self) {
-        let mut ready = std::mem::take(&mut self.ready);
+    fn answer_reads(&mut self, ready: Vec<(Call<R>, Read)>) {
         self.reads -= ready.len();
         let mut answers = Vec::with_capacity(ready.len().min(SLICE));
-        let mut reads = ready.drain(..);
+        let mut reads = ready.into_iter();
         while reads.len() > 0 {
             let state = self.group.state.read();
             for (mut call, read) in reads.by_ref().take(SLICE) {
@@ -319,11 +323,9 @@ impl<R: Reply> Batch<R> {
             }
             drop(state);
             for (reply, answer) in answers.drain(..) {
-                reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
+                reply.send(answer.map(encode).map_err(Status::from));
             }
         }
-        drop(reads);
-        self.ready = ready;
     }
 
     /// Drops the calls whose deadline has passed, and those that their clients have cancelled.
@@ -372,7 +374,7 @@ impl<R: Reply> Drop for Batch<R> {
             self.group.replica.reads.forget(number);
             self.unconfirmed.extend(reads);
         }
-        for (call, _) in self.unconfirmed.drain(..).chain(self.ready.drain(..)) {
+        for (call, _) in self.unconfirmed.drain(..).chain(self.serializable.drain(..)) {
             call.reply.send(Err(ApiError::Stopped.into()));
         }
     }
@@ -408,7 +410,7 @@ async fn answer_apart<R: Reply>(
         }
         if Instant::now() >= call.deadline.at {
             let expired = group.read_result(Waited::Expired, call.deadline);
-            return call.reply.send(expired.map(|()| Bytes::new()).map_err(Status::from));
+            return call.reply.send(expired.map(|()| Rope::default()).map_err(Status::from));
         }
         tokio::time::sleep(CONGESTION_CHECK_INTERVAL).await;
     }
@@ -416,23 +418,15 @@ async fn answer_apart<R: Reply>(
         true => read.answer(&call.principal, &group, &group.state.read()),
         false => read.answer_unlocked(&call.principal, &group, wait, call.deadline).await,
     };
-    call.reply.send(answer.map(|answer| encode(&answer)).map_err(Status::from));
+    call.reply.send(answer.map(encode).map_err(Status::from));
 }
 
 /// Encodes a message with its gRPC prefix.
-fn encode(answer: &KvResponse) -> Bytes {
-    fn framed(message: &impl Message) -> Bytes {
-        let length = message.encoded_len();
-        let mut out = BytesMut::with_capacity(PREFIX_BYTES + length);
-        out.put_u8(0);
-        out.put_u32(length as u32);
-        message.encode(&mut out).expect("the buffer grows");
-        out.freeze()
-    }
+fn encode(answer: KvResponse) -> Rope {
     match answer {
-        KvResponse::Range(message) => framed(message),
-        KvResponse::Put(message) => framed(message),
-        KvResponse::DeleteRange(message) => framed(message),
-        KvResponse::Txn(message) => framed(message),
+        KvResponse::Range(message) => encode::range(message),
+        KvResponse::Put(message) => encode::whole(&message).into(),
+        KvResponse::DeleteRange(message) => encode::whole(&message).into(),
+        KvResponse::Txn(message) => encode::whole(&message).into(),
     }
 }

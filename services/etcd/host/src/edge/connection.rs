@@ -26,7 +26,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use h2::{Ping, PingPong, RecvStream};
-use http::Request;
+use http::{HeaderName, Request};
+use quorate_egress::Corked;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
@@ -39,6 +40,8 @@ use crate::grpc::connection::mark;
 use crate::keyspace::KeyspaceReplica;
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;
+
+static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Flow control windows of a connection and of one stream, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
@@ -78,7 +81,9 @@ impl Connection {
         mut socket: impl AsyncRead + AsyncWrite + Unpin,
         mut open: DrainGuard,
     ) -> Result<(), h2::Error> {
-        let result = self.serve_calls(&mut socket, &mut open).await;
+        let corked = Corked::new(&mut socket);
+        // If a write fails, the client has gone.
+        let result = corked.drive(self.serve_calls(&corked, &mut open)).await.unwrap_or(Ok(()));
         // Discard what the client still sends. Closing a socket with unread bytes resets the connection, and
         // the client may then lose the last answers.
         let mut rest = [0; 1024];
@@ -214,7 +219,7 @@ fn context(request: &Request<RecvStream>) -> CallContext<'_> {
 /// gRPC services.
 fn batched_method(request: &Request<RecvStream>) -> Option<Method> {
     let method = Method::of(request.uri().path())?;
-    let is_plain = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
+    let is_plain = request.headers().get(&ENCODING).is_none_or(|encoding| encoding == "identity");
     (is_plain && request.method() == http::Method::POST).then_some(method)
 }
 

@@ -10,8 +10,9 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http_body::Frame;
+use quorate_egress::Rope;
 use tonic::{Code, Status};
 
 use super::reply::Reply;
@@ -84,12 +85,12 @@ impl<R: Reply> Reply for CountedReply<R> {
         self.reply.is_congested()
     }
 
-    fn send(self, answer: Result<Bytes, Status>) {
+    fn send(self, answer: Result<Rope, Status>) {
         let CountedReply { reply, mut ending } = self;
         match &answer {
             Ok(message) => {
                 ending.code = Code::Ok;
-                ending.rpc.sent.add(1, message.len());
+                ending.rpc.sent.add(1, message.remaining());
             }
             Err(status) => ending.code = status.code(),
         }

@@ -6,13 +6,14 @@
 //! client keeps reading.
 
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::body::Body;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use h2::{Reason, RecvStream, SendStream};
 use http::{Request, Response};
 use http_body::{Body as _, Frame};
+use quorate_egress::{Pump, Rope};
 use tower::Service;
 
 use super::http::App;
@@ -21,6 +22,9 @@ use super::reply::{Outgoing, StreamReply, Unread};
 /// Small chunks of a request body are joined up to this size. Otherwise each message in a stream of lease
 /// keep-alives would be a chunk of its own.
 const JOINED_BYTES: usize = 16 << 10;
+
+/// The pieces of a response that are ready are sent together, up to about this size.
+const GATHERED_BYTES: usize = 64 << 10;
 
 /// A request's body.
 struct Incoming {
@@ -86,8 +90,14 @@ impl http_body::Body for Incoming {
 }
 
 /// Serves a request. `first` is the part of its body that was already read. If the client cancels, the
-/// service's work is dropped.
-pub async fn forward(mut app: App, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
+/// service's work is dropped. The response's body is sent by `pump` if there is one, or else by this task.
+pub async fn forward(
+    mut app: App,
+    request: Request<RecvStream>,
+    first: Bytes,
+    reply: StreamReply,
+    pump: Option<Pump>,
+) {
     let StreamReply { mut respond, unread } = reply;
     let request = request.map(|stream| Body::new(Incoming { first, stream, has_ended: false }));
     let response = tokio::select! {
@@ -97,52 +107,62 @@ pub async fn forward(mut app: App, request: Request<RecvStream>, first: Bytes, r
         },
         _ = std::future::poll_fn(|cx| respond.poll_reset(cx)) => return,
     };
-    let (head, body) = response.into_parts();
+    let (head, mut body) = response.into_parts();
     let is_complete = body.is_end_stream();
     // Errors mean that the client has gone.
-    if let Ok(stream) = respond.send_response(Response::from_parts(head, ()), is_complete)
+    if let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), is_complete)
         && !is_complete
     {
-        let _ = send_body(stream, body, &unread).await;
+        let send = std::future::poll_fn(move |cx| poll_send(&mut stream, &mut body, &unread, cx).map(drop));
+        match pump {
+            Some(pump) => pump.add(Box::pin(send)),
+            None => send.await,
+        }
     }
 }
 
-async fn send_body(
-    mut stream: SendStream<Outgoing>,
-    mut body: Body,
+/// Sends what is ready of a response's body. Returns `Ready` once the call has ended or is cancelled.
+fn poll_send(
+    stream: &mut SendStream<Outgoing>,
+    body: &mut Body,
     unread: &Unread,
-) -> Result<(), h2::Error> {
-    loop {
-        let frame = std::future::poll_fn(|cx| {
-            // Poll the body for its next frame only once the client's flow control window has room.
-            stream.reserve_capacity(1);
-            while stream.capacity() == 0 {
-                match ready!(stream.poll_capacity(cx)) {
-                    Some(Ok(_)) => {}
-                    Some(Err(error)) => return Poll::Ready(Err(error)),
-                    None => return Poll::Ready(Ok(None)),
-                }
-            }
-            if let Poll::Ready(reason) = stream.poll_reset(cx) {
-                return Poll::Ready(reason.map(|_| None));
-            }
-            Pin::new(&mut body).poll_frame(cx).map(|frame| Ok(Some(frame)))
-        });
-        match frame.await? {
-            // The client has cancelled the call.
-            None => return Ok(()),
-            Some(None) => return stream.send_data(Outgoing::new(Bytes::new(), unread), true),
-            Some(Some(Ok(frame))) => match frame.into_data() {
-                Ok(data) => stream.send_data(Outgoing::new(data, unread), false)?,
-                Err(frame) => {
-                    let trailers = frame.into_trailers().unwrap_or_default();
-                    return stream.send_trailers(trailers);
-                }
-            },
-            Some(Some(Err(_))) => {
-                stream.send_reset(Reason::INTERNAL_ERROR);
-                return Ok(());
-            }
+    cx: &mut Context<'_>,
+) -> Poll<Result<(), h2::Error>> {
+    // Withdraw the waker. Reserving capacity would wake it, and a pump yields to the connections as soon as
+    // two of its futures have woken themselves.
+    if stream.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready() {
+        return Poll::Ready(Ok(()));
+    }
+    // Poll the body only once the client's flow control window has room.
+    stream.reserve_capacity(1);
+    while stream.capacity() == 0 {
+        if ready!(stream.poll_capacity(cx)).transpose()?.is_none() {
+            return Poll::Ready(Ok(()));
         }
     }
+    let mut data = Rope::default();
+    let end = loop {
+        if data.remaining() >= GATHERED_BYTES {
+            // Other streams get their turn first.
+            cx.waker().wake_by_ref();
+            break Poll::Pending;
+        }
+        match Pin::new(&mut *body).poll_frame(cx) {
+            Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
+                data.push(frame.into_data().unwrap_or_default())
+            }
+            end => break end,
+        }
+    };
+    let is_last = matches!(end, Poll::Ready(None));
+    if is_last || data.has_remaining() {
+        stream.send_data(Outgoing::new(data, unread), is_last)?;
+    }
+    let Poll::Ready(end) = end else { return stream.poll_reset(cx).map_ok(drop) };
+    match end {
+        Some(Ok(frame)) => stream.send_trailers(frame.into_trailers().unwrap_or_default())?,
+        Some(Err(_)) => stream.send_reset(Reason::INTERNAL_ERROR),
+        None => {}
+    }
+    Poll::Ready(Ok(()))
 }

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Waker};
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Response, header};
+use quorate_egress::Rope;
 use tonic::Status;
 
 /// The channel on which a call is answered.
@@ -18,7 +19,7 @@ pub trait Reply: Send + 'static {
     fn is_congested(&self) -> bool;
 
     /// Answers the call. A successful answer must already include the gRPC message prefix.
-    fn send(self, answer: Result<Bytes, Status>);
+    fn send(self, answer: Result<Rope, Status>);
 }
 
 /// A connection's read requests are delayed while more than this many bytes of answers are waiting for the
@@ -32,14 +33,14 @@ pub struct Unread(Arc<AtomicUsize>);
 /// A part of an answer. It counts as unread until the HTTP/2 library has written it.
 #[derive(Debug)]
 pub struct Outgoing {
-    data: Bytes,
+    data: Rope,
     counted: usize,
     unread: Unread,
 }
 
 impl Outgoing {
-    pub fn new(data: Bytes, unread: &Unread) -> Self {
-        let counted = data.len();
+    pub fn new(data: Rope, unread: &Unread) -> Self {
+        let counted = data.remaining();
         unread.0.fetch_add(counted, Ordering::Relaxed);
         Outgoing { data, counted, unread: unread.clone() }
     }
@@ -53,11 +54,11 @@ impl Drop for Outgoing {
 
 impl Buf for Outgoing {
     fn remaining(&self) -> usize {
-        self.data.len()
+        self.data.remaining()
     }
 
     fn chunk(&self) -> &[u8] {
-        &self.data
+        self.data.chunk()
     }
 
     fn advance(&mut self, count: usize) {
@@ -79,7 +80,7 @@ static TRAILERS: LazyLock<HeaderMap> =
     LazyLock::new(|| HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]));
 
 impl StreamReply {
-    fn succeed(&mut self, message: Bytes) -> Result<(), h2::Error> {
+    fn succeed(&mut self, message: Rope) -> Result<(), h2::Error> {
         let mut response = Response::new(());
         *response.headers_mut() = HEADERS.clone();
         let mut stream = self.respond.send_response(response, false)?;
@@ -97,7 +98,7 @@ impl Reply for StreamReply {
         self.unread.0.load(Ordering::Relaxed) > MAX_UNREAD_BYTES
     }
 
-    fn send(mut self, answer: Result<Bytes, Status>) {
+    fn send(mut self, answer: Result<Rope, Status>) {
         // An error means that the client has gone.
         let _ = match answer {
             Ok(message) => self.succeed(message),

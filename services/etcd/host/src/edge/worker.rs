@@ -9,6 +9,9 @@ use h2::RecvStream;
 use http::Request;
 use parking_lot::Mutex;
 use quorate_api::limits::max_receive_bytes;
+use quorate_api::proto::etcdserverpb::WatchRequest;
+use quorate_api::rpc::Rpc;
+use quorate_egress::Pump;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -43,12 +46,15 @@ pub struct Worker {
     relay: App,
     /// The runtime in which the gRPC services run.
     services: Handle,
+    pump: Pump,
 }
 
 /// The workers of an edge thread, one for each keyspace.
 pub struct Workers {
     router: KeyspaceRouter,
     by_group: Mutex<HashMap<GroupId, Arc<Worker>>>,
+    /// Sends the responses of the thread's watch streams.
+    pump: Pump,
 }
 
 /// A connection that has sent HTTP/2's preface.
@@ -92,8 +98,9 @@ async fn forget_deleted(workers: Arc<Workers>) {
 }
 
 impl Workers {
+    /// Must be called within the runtime of the edge thread.
     pub fn new(router: KeyspaceRouter) -> Self {
-        Workers { router, by_group: Mutex::default() }
+        Workers { router, by_group: Mutex::default(), pump: Pump::start() }
     }
 
     /// Returns this edge thread's `Worker` for a keyspace.
@@ -102,7 +109,7 @@ impl Workers {
         let worker = workers.entry(group.replica.id).or_insert_with(|| {
             let (app, relay) =
                 (self.router.app(group, PortKind::Clients), self.router.relays().calls.clone());
-            let worker = Arc::new(Worker::new(group, app, relay));
+            let worker = Arc::new(Worker::new(group, app, relay, self.pump.clone()));
             tokio::spawn(run_batch(Arc::downgrade(&worker), Arc::clone(&worker.work)));
             worker
         });
@@ -111,7 +118,7 @@ impl Workers {
 }
 
 impl Worker {
-    fn new(group: &Arc<KeyspaceReplica>, app: App, relay: App) -> Self {
+    fn new(group: &Arc<KeyspaceReplica>, app: App, relay: App, pump: Pump) -> Self {
         let work = Arc::new(Notify::new());
         let config = &group.node.config;
         Worker {
@@ -125,6 +132,7 @@ impl Worker {
             app,
             relay,
             services: group.node.runtime.clone(),
+            pump,
         }
     }
 
@@ -140,12 +148,13 @@ impl Worker {
 
     /// Relays a request to another member, in a task of its own.
     pub fn spawn_relay(&self, request: Request<RecvStream>, reply: StreamReply) {
-        self.services.spawn(forward(self.relay.clone(), request, Bytes::new(), reply));
+        self.services.spawn(forward(self.relay.clone(), request, Bytes::new(), reply, None));
     }
 
     /// Forwards a request to the gRPC services, in a task of its own.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
-        self.services.spawn(forward(self.app.clone(), request, first, reply));
+        let pump = (request.uri().path() == WatchRequest::PATH).then(|| self.pump.clone());
+        self.services.spawn(forward(self.app.clone(), request, first, reply, pump));
     }
 }
 

@@ -5,10 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_api::ApiError;
-use quorate_api::proto::etcdserverpb;
-use quorate_api::proto::mvccpb::KeyValue;
+use quorate_api::proto::etcdserverpb::{self, WatchResponse};
+use quorate_api::proto::mvccpb::event::EventType;
+use quorate_api::proto::mvccpb::{Event, KeyValue};
 use quorate_api::proto::v3electionpb as pb;
-use quorate_kv::{Event, KeyRange, Op, Put, Record, Txn, WatchCreate, WatchMessage};
+use quorate_kv::{KeyRange, Op, Put, Txn, WatchCreate};
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -68,7 +69,7 @@ impl Caller<'_> {
     ) -> Result<Option<(i64, KeyValue)>, ApiError> {
         let mut stream = self.watch(waiters.clone(), revision);
         while let Some(message) = next(&mut stream, answers).await? {
-            let put = message.events.into_iter().find_map(|(event, _)| put_of(event));
+            let put = message.events.into_iter().find_map(put_of);
             if let Some(kv) = put {
                 return Ok(Some((kv.mod_revision, kv)));
             }
@@ -80,9 +81,10 @@ impl Caller<'_> {
     async fn follow(&self, key: &bytes::Bytes, revision: i64, answers: &Answers) -> Result<(), ApiError> {
         let mut stream = self.watch(single(key), revision);
         while let Some(message) = next(&mut stream, answers).await? {
-            for (event, _) in message.events {
+            let revision = message.header.unwrap_or_default().revision;
+            for event in message.events {
                 let Some(kv) = put_of(event) else { return Ok(()) };
-                if !self.answer(answers, message.revision, kv).await? {
+                if !self.answer(answers, revision, kv).await? {
                     return Ok(());
                 }
             }
@@ -108,7 +110,7 @@ impl Caller<'_> {
 }
 
 /// Returns the next watch message; `None` if the watch has ended or the client has gone.
-async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<WatchMessage>, ApiError> {
+async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<WatchResponse>, ApiError> {
     tokio::select! {
         message = stream.next() => match message {
             Some(message) => Ok(Some(message).filter(|message| !message.canceled)),
@@ -119,10 +121,7 @@ async fn next(stream: &mut WatchStream, answers: &Answers) -> Result<Option<Watc
 }
 
 fn put_of(event: Event) -> Option<KeyValue> {
-    match event.record {
-        Record::Put(kv) => Some(kv.into()),
-        Record::Tombstone { .. } => None,
-    }
+    event.kv.filter(|_| event.r#type == EventType::Put as i32)
 }
 
 fn response(header: etcdserverpb::ResponseHeader, kv: KeyValue) -> pb::LeaderResponse {

@@ -1,21 +1,27 @@
 //! The Watch service. A client can create many watchers on one stream.
 
-use std::future::Future;
+use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
+use http::HeaderMap;
+use http_body::Frame;
 use quorate_api::ApiError;
-use quorate_api::convert::watch::{DUPLICATE_ID, EMPTY_RANGE, event, filters, range};
+use quorate_api::convert::watch::{filters, range};
 use quorate_api::limits::in_etcds_words;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
-use quorate_kv::{CancelReason, KeyRange, StreamId, WatchCreate, WatchMessage};
-use tokio::time::timeout;
+use quorate_api::rpc::{Call, ResponseFuture};
+use quorate_egress::feed::{self, Delivery};
+use quorate_kv::{KeyRange, StreamId, WatchCreate};
+use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tokio_stream::{Stream, StreamExt};
-use tonic::{Request, Response, Status, Streaming, async_trait};
+use tonic::body::Body;
+use tonic::{Request, Status, Streaming};
 
 use super::admission::Service;
 use super::credentials::StreamCredentials;
@@ -23,12 +29,16 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::inputs::WatchInput;
 use crate::keyspace::users::Users;
 use crate::keyspace::watch_stream::WatchStream;
+use crate::keyspace::watches::STREAM_CAPACITY;
 
 /// A watch stream's requests are not read while its client has more than this many messages unread.
-const MAX_UNREAD: usize = 4096;
+const MAX_UNREAD: usize = 2 * STREAM_CAPACITY;
 
 /// How often a watch stream checks whether it must end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// All streams count their intervals from this time, so that one wake-up serves them all.
+static FIRST_CHECK: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// How long the server holds back the response headers while it waits for a stream's first request. The limit
 /// avoids a deadlock with a client that waits for the headers before it sends any request.
@@ -51,76 +61,96 @@ impl Admitted {
 }
 
 /// The responses of one watch stream. Dropping this value ends the stream's watchers.
-pub struct Responses {
+struct Responses {
     /// The first response, if the handler has already awaited it before sending the response headers.
-    first: Option<Result<pb::WatchResponse, Status>>,
+    first: Option<Result<Delivery, Status>>,
+    /// The second piece of the current message.
+    tail: Option<Bytes>,
+    heads: BytesMut,
     stream: WatchStream,
-    unread: Arc<AtomicU64>,
     admitted: Admitted,
     /// Receives the error with which the stream must end.
     end: tokio::sync::oneshot::Receiver<Status>,
     ended: bool,
 }
 
-impl Stream for Responses {
-    type Item = Result<pb::WatchResponse, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+impl Responses {
+    /// Returns the next message, or the error that ends the stream.
+    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Result<Delivery, Status>> {
         if let Some(first) = self.first.take() {
-            return Poll::Ready(Some(first));
+            return Poll::Ready(first);
+        }
+        let Poll::Ready(Some((watch_id, response))) = self.stream.poll_next(context) else {
+            let status = ready!(Pin::new(&mut self.end).poll(context));
+            return Poll::Ready(Err(status.unwrap_or_else(|_| ApiError::Stopped.status())));
+        };
+        Poll::Ready(if self.admitted.is_revoked(&self.stream.group) {
+            Err(ApiError::KeyspaceClosed.status())
+        } else if response.size() > i32::MAX as usize {
+            Err(Status::out_of_range("the events of a revision exceed 2 GiB: watch with `fragment`"))
+        } else {
+            Ok((watch_id, response))
+        })
+    }
+}
+
+impl http_body::Body for Responses {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if let Some(tail) = self.tail.take() {
+            return Poll::Ready(Some(Ok(Frame::data(tail))));
         }
         if self.ended {
             return Poll::Ready(None);
         }
-        if let Poll::Ready(Some(message)) = self.stream.poll_next(context) {
-            if self.admitted.is_revoked(&self.stream.group) {
-                self.ended = true;
-                return Poll::Ready(Some(Err(ApiError::KeyspaceClosed.status())));
+        let frame = match ready!(self.poll_message(context)) {
+            Ok((watch_id, response)) => {
+                let (head, tail) = response.pieces(watch_id, &mut self.heads);
+                self.tail = tail;
+                Frame::data(head)
             }
-            self.unread.store(self.stream.unread() as u64, Ordering::Relaxed);
-            return Poll::Ready(Some(Ok(response(&self.stream.group, message))));
-        }
-        match Pin::new(&mut self.end).poll(context) {
-            Poll::Ready(Ok(status)) => {
+            Err(status) => {
                 self.ended = true;
-                Poll::Ready(Some(Err(status)))
+                let mut trailers = HeaderMap::new();
+                // This cannot fail, because the text is percent-encoded.
+                let _ = status.add_header(&mut trailers);
+                Frame::trailers(trailers)
             }
-            _ => Poll::Pending,
-        }
+        };
+        Poll::Ready(Some(Ok(frame)))
     }
 }
 
-#[async_trait]
-impl pb::watch_server::Watch for Service {
-    type WatchStream = Responses;
+pub fn dispatch(service: Arc<Service>, call: Call) -> ResponseFuture {
+    call.bidirectional_encoded(|request| watch(service, request))
+}
 
-    async fn watch(
-        &self,
-        request: Request<Streaming<pb::WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        let credentials = StreamCredentials::of(&request);
-        let (caller, mut requests) = self.admit_stream(request)?;
-        let first_request = timeout(FIRST_REQUEST_TIMEOUT, requests.next()).await.ok().flatten();
-        let creates_watcher = matches!(&first_request, Some(Ok(request)) if is_create(request));
-        let requests = tokio_stream::iter(first_request).chain(requests);
-        let (ender, end) = tokio::sync::oneshot::channel();
-        let unread = Arc::new(AtomicU64::new(0));
-        let group = Arc::clone(caller.as_node());
-        let stream = WatchStream::open(&group);
-        let id = stream.id;
-        let client =
-            Client { credentials, requires_leader: caller.requires_leader(), admitted: Admitted::default() };
-        let admitted = client.admitted.clone();
-        let mut responses =
-            Responses { first: None, stream, unread: Arc::clone(&unread), admitted, end, ended: false };
-        tokio::spawn(serve_requests(group, client, id, requests, unread, ender));
-        // The headers are sent on return, so await the first response before that. etcd sends both together,
-        // so a client may take the headers as proof that its watcher exists and will see its next write.
-        if creates_watcher {
-            responses.first = responses.next().await;
-        }
-        Ok(Response::new(responses))
+async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchRequest>>) -> Result<Body, Status> {
+    let credentials = StreamCredentials::of(&request);
+    let (caller, mut requests) = service.admit_stream(request)?;
+    let first_request = timeout(FIRST_REQUEST_TIMEOUT, requests.next()).await.ok().flatten();
+    let creates_watcher = matches!(&first_request, Some(Ok(request)) if is_create(request));
+    let requests = tokio_stream::iter(first_request).chain(requests);
+    let (ender, end) = tokio::sync::oneshot::channel();
+    let group = Arc::clone(caller.as_node());
+    let stream = WatchStream::open(&group);
+    let admitted = Admitted::default();
+    let client =
+        Client { credentials, requires_leader: caller.requires_leader(), admitted: admitted.clone() };
+    tokio::spawn(serve_requests(group, client, stream.id, requests, stream.messages.clone(), ender));
+    let mut responses =
+        Responses { first: None, tail: None, heads: BytesMut::new(), stream, admitted, end, ended: false };
+    // The headers are sent on return, so await the first response before that. etcd sends both together, so
+    // a client may take the headers as proof that its watcher exists and will see its next write.
+    if creates_watcher {
+        responses.first = Some(std::future::poll_fn(|context| responses.poll_message(context)).await);
     }
+    Ok(Body::new(responses))
 }
 
 fn is_create(request: &pb::WatchRequest) -> bool {
@@ -154,16 +184,17 @@ async fn serve_requests(
     client: Client,
     stream: StreamId,
     mut requests: impl Stream<Item = Result<pb::WatchRequest, Status>> + Unpin,
-    unread: Arc<AtomicU64>,
+    messages: feed::Receiver,
     mut ender: tokio::sync::oneshot::Sender<Status>,
 ) {
     let no_leader_timeout = Duration::from_millis(3 * group.node.config.election_timeout_ms);
-    let mut had_leader = tokio::time::Instant::now();
-    let mut check = tokio::time::interval(CHECK_INTERVAL);
+    let mut had_leader = Instant::now();
+    let mut check = tokio::time::interval_at(*FIRST_CHECK, CHECK_INTERVAL);
+    check.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut half_closed = false;
     let mut draining = std::pin::pin!(group.replica.shutdown.draining());
     loop {
-        let takes_more = !half_closed && unread.load(Ordering::Relaxed) < MAX_UNREAD as u64;
+        let takes_more = !half_closed && messages.unread() < MAX_UNREAD;
         tokio::select! {
             // The client has gone.
             () = ender.closed() => return,
@@ -186,7 +217,7 @@ async fn serve_requests(
                     return;
                 }
                 if group.replica.leadership.leader().is_some() {
-                    had_leader = tokio::time::Instant::now();
+                    had_leader = Instant::now();
                 }
                 if client.requires_leader && had_leader.elapsed() > no_leader_timeout {
                     let _ = ender.send(ApiError::NoLeader.status());
@@ -229,27 +260,5 @@ fn create(mut request: pb::WatchCreateRequest) -> WatchCreate {
         prev_kv: request.prev_kv,
         watch_id: request.watch_id,
         fragment: request.fragment,
-    }
-}
-
-fn response(group: &KeyspaceReplica, message: WatchMessage) -> pb::WatchResponse {
-    pb::WatchResponse {
-        header: Some(group.answering().header(message.revision)),
-        watch_id: message.watch_id,
-        created: message.created,
-        canceled: message.canceled,
-        compact_revision: message.compact_revision,
-        cancel_reason: message.cancel_reason.map_or(String::new(), reason),
-        fragment: message.fragment,
-        events: message.events.into_iter().map(|(change, previous)| event(&change, previous)).collect(),
-    }
-}
-
-fn reason(reason: CancelReason) -> String {
-    match reason {
-        CancelReason::DuplicateId => DUPLICATE_ID.to_owned(),
-        CancelReason::EmptyRange => EMPTY_RANGE.to_owned(),
-        CancelReason::Compacted => ApiError::Compacted.text().to_owned(),
-        CancelReason::Host(text) => text,
     }
 }

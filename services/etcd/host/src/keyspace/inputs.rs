@@ -1,7 +1,7 @@
-//! The inputs of the watch thread.
+//! The inputs of the watch task.
 
-use quorate_kv::{Event, StreamId, WatchCreate, WatchMessage};
-use tokio::sync::mpsc::UnboundedSender;
+use quorate_egress::feed;
+use quorate_kv::{Event, StreamId, WatchCreate};
 
 pub enum WatchInput {
     /// Events by revision, in order.
@@ -9,7 +9,7 @@ pub enum WatchInput {
     /// The whole state was replaced, and is now at this revision.
     Jump(i64),
     /// A watch stream begins; its messages are to be sent on this channel.
-    Open(StreamId, UnboundedSender<WatchMessage>),
+    Open(StreamId, feed::Sender),
     Close(StreamId),
     Create(StreamId, WatchCreate),
     /// Refuse a watch request, with this reason.
@@ -18,7 +18,6 @@ pub enum WatchInput {
     Cancel(StreamId, i64),
     /// A client asks for a progress notification.
     Progress(StreamId),
-    /// A client has taken a message from this watch stream's channel.
-    Delivered(StreamId),
-    Stop,
+    /// A client has taken this many messages from this watch stream's channel.
+    Delivered(StreamId, usize),
 }

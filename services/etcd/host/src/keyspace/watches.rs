@@ -1,19 +1,19 @@
-//! The watch thread: sends events to watchers, so that the thread that applies entries does not have to.
+//! The watch task: sends events to watchers, so that the thread that applies entries does not have to.
 //!
-//! The thread owns the [`Hub`], which decides which events go to which watcher. A single queue brings it the
+//! The task owns the [`Hub`], which decides which events go to which watcher. A single queue brings it the
 //! events and the clients' requests to create a watcher, cancel one, or report progress. So a progress
-//! notification never overtakes the events that it covers. While no watch stream is open, the thread gets no
+//! notification never overtakes the events that it covers. While no watch stream is open, the task gets no
 //! events. When the next stream opens, the hub skips ahead to the state's current revision. Watchers that
 //! have fallen behind are served from the state's history, in batches, with the state's read lock released in
 //! between.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use quorate_kv::{CancelReason, Hub, HubOptions, StreamId, WatchMessage};
-use tokio::sync::mpsc::UnboundedSender;
+use quorate_egress::feed;
+use quorate_kv::{CancelReason, Event, Hub, HubOptions, StreamId};
 
 use super::KeyspaceReplica;
 use super::inputs::WatchInput;
@@ -21,7 +21,15 @@ use quorate_node::mailbox::Receiver;
 
 /// The maximum number of outstanding messages per stream. Beyond it, the stream's watchers
 /// fall behind and are served from history.
-const STREAM_CAPACITY: usize = 1024;
+pub const STREAM_CAPACITY: usize = 8192;
+
+/// If the task is this many revisions behind the state, it drops their events, and the watchers are served
+/// from history. That bounds its queue.
+const MAX_BACKLOG_REVISIONS: i64 = 32_768;
+
+/// After this time, the task takes no further input. It releases the state's read lock, sends what it has,
+/// and yields its thread to other tasks.
+const TURN: Duration = Duration::from_millis(2);
 
 /// The approximate number of key changes that are read from history for lagging watchers before the state's
 /// read lock is released.
@@ -30,49 +38,47 @@ const CATCH_UP_RECORDS: usize = 4096;
 pub struct Watches {
     group: Arc<KeyspaceReplica>,
     inputs: Receiver<WatchInput>,
+    /// The inputs that earlier turns have left over.
+    backlog: VecDeque<WatchInput>,
     hub: Hub,
-    streams: BTreeMap<StreamId, UnboundedSender<WatchMessage>>,
+    streams: BTreeMap<StreamId, feed::Sender>,
     next_progress: Instant,
 }
 
 impl Watches {
-    /// Creates the state of the watch thread. Its `Hub` starts at the store's current revision.
+    /// Creates the state of the watch task. Its `Hub` starts at the store's current revision.
     pub fn new(group: Arc<KeyspaceReplica>, inputs: Receiver<WatchInput>) -> Self {
         let hub = Hub::new(group.state.read().revision(), HubOptions::default());
         let next_progress = Instant::now() + group.node.config.watch_progress_notify_interval;
-        Watches { group, inputs, hub, streams: BTreeMap::new(), next_progress }
+        Watches { group, inputs, backlog: VecDeque::new(), hub, streams: BTreeMap::new(), next_progress }
     }
 
-    /// Runs the watch thread until told to stop.
-    pub fn run(mut self) {
+    /// Runs one turn. Returns the time at which the next one is due, even without input.
+    pub fn turn(&mut self) -> Option<Instant> {
+        let start = Instant::now();
         let mut inputs = Vec::new();
-        loop {
-            let wake_at = match self.streams.is_empty() {
-                true => None,
-                // Do not wait for input while a watcher is behind: it must be served from history.
-                false if self.hub.has_lagging() => Some(Instant::now()),
-                false => Some(self.next_progress),
-            };
-            self.inputs.take_all(&mut inputs, wake_at);
-            for input in inputs.drain(..) {
-                if !self.take(input) {
-                    return;
-                }
+        self.inputs.take_ready(&mut inputs);
+        self.backlog.extend(inputs);
+        while let Some(input) = self.backlog.pop_front() {
+            self.take(input);
+            if start.elapsed() >= TURN {
+                break;
             }
-            self.catch_up();
-            self.tick_progress();
-            self.send();
-            self.group.watchers.store(self.hub.watchers() as i64, Ordering::Relaxed);
-            self.group.lagging_watchers.store(self.hub.lagging() as i64, Ordering::Relaxed);
         }
+        self.catch_up();
+        self.tick_progress();
+        feed::distribute(&mut self.hub, &self.streams, self.group.answering());
+        self.group.watchers.store(self.hub.watchers() as i64, Ordering::Relaxed);
+        self.group.lagging_watchers.store(self.hub.lagging() as i64, Ordering::Relaxed);
+        if self.hub.has_lagging() || !self.backlog.is_empty() {
+            return Some(start);
+        }
+        (!self.streams.is_empty()).then_some(self.next_progress)
     }
 
-    fn take(&mut self, input: WatchInput) -> bool {
+    fn take(&mut self, input: WatchInput) {
         match input {
-            WatchInput::Events(batches) => {
-                let state = self.group.state.read();
-                batches.iter().for_each(|(revision, events)| self.hub.publish(*revision, events, &state));
-            }
+            WatchInput::Events(revisions) => self.publish(revisions),
             WatchInput::Jump(revision) => self.hub.jump(revision),
             WatchInput::Open(stream, sender) => {
                 // The watch hub got no events while no watch stream was open, so move it to the current
@@ -83,7 +89,10 @@ impl Watches {
                 self.hub.open(stream, STREAM_CAPACITY);
                 self.streams.insert(stream, sender);
             }
-            WatchInput::Close(stream) => self.close(stream),
+            WatchInput::Close(stream) => {
+                self.hub.close(stream);
+                self.streams.remove(&stream);
+            }
             WatchInput::Create(stream, request) => {
                 let compacted = self.group.state.read().compact_revision();
                 self.hub.create(stream, request, compacted);
@@ -96,15 +105,27 @@ impl Watches {
                 self.catch_up();
                 self.hub.progress(stream);
             }
-            WatchInput::Delivered(stream) => self.hub.delivered(stream, 1),
-            WatchInput::Stop => return false,
+            WatchInput::Delivered(stream, count) => self.hub.delivered(stream, count),
         }
-        true
     }
 
-    fn close(&mut self, stream: StreamId) {
-        self.hub.close(stream);
-        self.streams.remove(&stream);
+    /// Publishes revisions for at most the time of a turn, and puts the others back.
+    fn publish(&mut self, revisions: Vec<(i64, Vec<Event>)>) {
+        let state = self.group.state.read();
+        if let Some(&(last, _)) = revisions.last()
+            && state.revision() - last > MAX_BACKLOG_REVISIONS
+        {
+            return self.hub.jump(last);
+        }
+        // The wait for the lock does not count, or a turn might publish only one revision.
+        let start = Instant::now();
+        let mut revisions = revisions.into_iter();
+        while let Some((revision, events)) = revisions.next() {
+            self.hub.publish(revision, &events, &state);
+            if start.elapsed() >= TURN && revisions.len() > 0 {
+                return self.backlog.push_front(WatchInput::Events(revisions.collect()));
+            }
+        }
     }
 
     fn catch_up(&mut self) {
@@ -118,15 +139,5 @@ impl Watches {
             self.next_progress = Instant::now() + self.group.node.config.watch_progress_notify_interval;
             self.hub.tick_progress();
         }
-    }
-
-    fn send(&mut self) {
-        let mut gone = Vec::new();
-        for (stream, message) in self.hub.drain() {
-            if self.streams.get(&stream).is_some_and(|sender| sender.send(message).is_err()) {
-                gone.push(stream);
-            }
-        }
-        gone.into_iter().for_each(|stream| self.close(stream));
     }
 }

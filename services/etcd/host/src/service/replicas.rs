@@ -1,13 +1,12 @@
-//! Creates the state machine, the watch thread and the background workers for a keyspace's replica.
+//! Creates the state machine, the watch task and the background workers for a keyspace's replica.
 
 use std::sync::Arc;
 
 use quorate_node::Cluster;
 use quorate_node::cluster::{Hosted, Job, NewReplica};
-use quorate_node::mailbox::mailbox;
+use quorate_node::mailbox::mailbox_for;
 use quorate_storage::StorageError;
 
-use crate::keyspace::inputs::WatchInput;
 use crate::keyspace::shared::Shared;
 use crate::keyspace::watches::Watches;
 use crate::keyspace::{KeyspaceReplica, Scope, compaction, leases, quota};
@@ -29,7 +28,8 @@ pub fn start(
         default,
         quota_bytes: settings.quota_bytes,
     });
-    let (watches, watch_inputs) = mailbox();
+    let task = replica.node.pools.apply.task();
+    let (watches, watch_inputs) = mailbox_for(&task);
     let state = replica.files.restore(store)?;
     let keyspace = Arc::new(KeyspaceReplica::new(cluster, shared, replica, state, scope, watches));
     let own = || Arc::clone(&keyspace);
@@ -41,17 +41,16 @@ pub fn start(
         let started = own();
         Box::new(move || started.shared.keyspaces.insert(&name, Arc::clone(&started)))
     };
-    let watches = Watches::new(own(), watch_inputs);
-    let stopped = own();
+    let mut watches = Watches::new(own(), watch_inputs);
+    task.start(move || watches.turn());
     Ok(Hosted {
-        threads: vec![("watch", Box::new(move || watches.run()))],
+        tasks: vec![task],
         workers: vec![
             ("lease-expiry", Box::pin(leases::run_expiry(own()))),
             ("compaction", Box::pin(compaction::run(own()))),
             ("quota", Box::pin(quota::run(own()))),
         ],
         on_start,
-        on_stop: Box::new(move || stopped.watches.send(WatchInput::Stop)),
         ..Hosted::new(&keyspace)
     })
 }

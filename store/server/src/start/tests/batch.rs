@@ -16,7 +16,7 @@ use tower::Service;
 
 use super::{config, free_ports, wait_until};
 use crate::start::running::Node;
-use quorate_etcd_host::edge::batch::{Batch, CallContext, Method, PREFIX_BYTES, Reply};
+use quorate_etcd_host::edge::batch::{Batch, CallContext, Method, PREFIX_BYTES, Reply, Rope};
 use quorate_etcd_host::grpc;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
 
@@ -41,8 +41,8 @@ impl Reply for Reported {
         self.congested.load(Ordering::SeqCst)
     }
 
-    fn send(self, answer: CallResult) {
-        self.answers.send((self.number, answer)).expect("the test waits");
+    fn send(self, answer: Result<Rope, Status>) {
+        self.answers.send((self.number, answer.map(Bytes::from))).expect("the test waits");
     }
 }
 
