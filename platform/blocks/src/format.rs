@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crc32c::{crc32c, crc32c_append};
+use quorate_crc::{crc32c, crc32c_append};
 
 pub type Key = [u8; 24];
 

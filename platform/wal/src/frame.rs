@@ -151,7 +151,7 @@ pub fn padding(bytes: u64) -> Bytes {
 }
 
 pub fn payload_checksum(parts: &[Bytes]) -> u32 {
-    parts.iter().fold(0, |sum, part| crc32c::crc32c_append(sum, part))
+    parts.iter().fold(0, |sum, part| quorate_crc::crc32c_append(sum, part))
 }
 
 fn generation(place: FrameAddress) -> u32 {
@@ -164,7 +164,7 @@ fn checksum(bytes: &[u8; HEADER_BYTES], place: FrameAddress) -> u32 {
     all[4..12].copy_from_slice(&place.segment.to_le_bytes());
     all[12..20].copy_from_slice(&place.offset.to_le_bytes());
     all[20..].copy_from_slice(&bytes[4..]);
-    crc32c::crc32c(&all)
+    quorate_crc::crc32c(&all)
 }
 
 #[cfg(test)]

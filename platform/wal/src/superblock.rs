@@ -48,9 +48,9 @@ impl Identity {
     /// Returns the salt that is mixed into every frame's checksum, so that another member's segment is never
     /// valid.
     pub(crate) fn salt(&self) -> u32 {
-        let sum = crc32c::crc32c(&self.cluster.to_le_bytes());
-        let sum = crc32c::crc32c_append(sum, &self.node.to_le_bytes());
-        crc32c::crc32c_append(sum, self.protocol.as_bytes())
+        let sum = quorate_crc::crc32c(&self.cluster.to_le_bytes());
+        let sum = quorate_crc::crc32c_append(sum, &self.node.to_le_bytes());
+        quorate_crc::crc32c_append(sum, self.protocol.as_bytes())
     }
 
     /// Refuses a log in `dir` whose identity is not `wanted`.
@@ -116,7 +116,7 @@ impl Copy {
 }
 
 fn checksum(bytes: &[u8; BYTES]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &bytes[16..])
+    quorate_crc::crc32c_append(quorate_crc::crc32c(&bytes[..12]), &bytes[16..])
 }
 
 /// The superblock of an open log.

@@ -113,14 +113,14 @@ pub fn encode_segments(kind: Kind, mut segments: Vec<Bytes>) -> Result<Vec<Bytes
         let len = u32::try_from(len).unwrap_or(u32::MAX);
         return Err(FrameError::TooLarge { len, max: MAX_PAYLOAD_BYTES as u32 });
     }
-    let crc = segments.iter().fold(0, |crc, segment| crc32c::crc32c_append(crc, segment));
+    let crc = segments.iter().fold(0, |crc, segment| quorate_crc::crc32c_append(crc, segment));
     let mut header = BytesMut::with_capacity(HEADER_BYTES);
     header.put_slice(&MAGIC);
     header.put_u8(kind as u8);
     header.put_u8(0);
     header.put_u32_le(len as u32);
     header.put_u32_le(crc);
-    header.put_u32_le(crc32c::crc32c(&header));
+    header.put_u32_le(quorate_crc::crc32c(&header));
     segments.insert(0, header.freeze());
     Ok(segments)
 }
@@ -139,7 +139,7 @@ impl Header {
         if magic != MAGIC {
             return Err(FrameError::Magic(magic));
         }
-        if crc32c::crc32c(&bytes[..12]) != word(12) {
+        if quorate_crc::crc32c(&bytes[..12]) != word(12) {
             return Err(FrameError::HeaderChecksum);
         }
         let (kind, flags, len) = (bytes[2], bytes[3], word(4));
@@ -217,7 +217,7 @@ impl FrameDecoder {
         }
         self.header = None;
         let payload = self.buffer.split_to(header.len).freeze();
-        if crc32c::crc32c(&payload) != header.crc {
+        if quorate_crc::crc32c(&payload) != header.crc {
             return Err(FrameError::PayloadChecksum);
         }
         Ok(Some(Frame { kind: header.kind, payload }))

@@ -70,7 +70,7 @@ fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
         let message = format!("the batch has {} bytes, but max.message.bytes allows {limit}", batch.len());
         return Err(Refusal::new(Code::MESSAGE_TOO_LARGE, message));
     }
-    if crc32c::crc32c(&batch[CHECKSUM_AT.end..]).to_be_bytes() != batch[CHECKSUM_AT] {
+    if quorate_crc::crc32c(&batch[CHECKSUM_AT.end..]).to_be_bytes() != batch[CHECKSUM_AT] {
         return Err(Refusal::new(Code::CORRUPT_MESSAGE, "the batch fails its checksum"));
     }
     match header.attributes {

@@ -70,7 +70,7 @@ impl Name {
     }
 
     fn first_sum(self) -> u32 {
-        crc32c::crc32c(&self.0.to_be_bytes())
+        quorate_crc::crc32c(&self.0.to_be_bytes())
     }
 }
 
@@ -152,7 +152,7 @@ impl Reader {
         let mut part = vec![0; self.left.min(PART_BYTES) as usize];
         self.file.read_exact(&mut part).map_err(failed(&self.path))?;
         self.left -= part.len() as u64;
-        self.sum = crc32c::crc32c_append(self.sum, &part);
+        self.sum = quorate_crc::crc32c_append(self.sum, &part);
         if self.left == 0 {
             let mut stored = [0; SUM_BYTES as usize];
             self.file.read_exact(&mut stored).map_err(failed(&self.path))?;
@@ -252,7 +252,7 @@ fn write(
     let mut sum = name.first_sum();
     let mut written = 0;
     fill(&mut |part| {
-        sum = crc32c::crc32c_append(sum, part);
+        sum = quorate_crc::crc32c_append(sum, part);
         written += part.len() as u64;
         file.write_all(part).map_err(failed(path))
     })?;
