@@ -274,9 +274,6 @@ DOCUMENTED = {
     "API/API_Object, API/API_ObjectVersion: a listing names the algorithm and the type of a checksum": [
         only_ours("^ListObject", "/(Contents|Version)/Checksum(Algorithm|Type)", f"{SUM}|CRC64NVME|FULL_OBJECT|COMPOSITE"),
     ],
-    "API/API_Object: the ETag of a copy is the MD5 of its bytes": [
-        Case("^CopyObject .*#from-Complete.*#in-place", "/ETag", r'"\w{32}"', r'"\w{32}-\d"', diverges=True),
-    ],
     "userguide/lifecycle-expire-general-considerations: the expiry in an answer is that of the current version": [
         only_theirs(f"{READ}.*VersionId.*#noncurrent", "x-amz-expiration"),
     ],
@@ -284,18 +281,11 @@ DOCUMENTED = {
 
 # Quorate's answer follows from a rule in Amazon's documentation, which does not mention the very case.
 INFERRED = {
-    "API/API_Error: MalformedXML is for a body against the schema, in which a status is Enabled or Suspended": [
-        # The description of MinIO's code would fit, too. LocalStack's test_bucket_versioning_crud records Quorate's.
-        answers("^PutBucketVersioning .*#odd-status", "400 MalformedXML", "400 IllegalVersioningConfigurationException"),
-    ],
-    "API/ErrorResponses: InvalidArgument is for an argument that is not valid; recorded in versity/versitygw/issues/1734": [
-        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
-    ],
     "API/API_UploadPartCopy: a source that is unfit for a range is an InvalidRequest; LocalStack, test_upload_part_copy_range": [
         answers("CopySourceRange=.*#empty", "400 InvalidRequest", "416 InvalidRange"),
     ],
     "API/API_GetObject: a part is a range, and ranges follow RFC 9110, in which none is empty and a 416 names the size": [
-        # Only the first is recorded, in apache/arrow-rs-object-store/issues/846.
+        # The first is recorded in apache/arrow-rs-object-store/issues/846, the second in aws/aws-sdk-net/pull/4477.
         answers(f"{READ}.*Range=bytes=-.*#empty", "200", "206"),
         answers(f"{READ}.*PartNumber=1.*#empty", "200", "206"),
         only_ours(READ, "content-range", r"bytes \*/\d+", "416"),
@@ -304,6 +294,8 @@ INFERRED = {
         only_ours(f"{READ}.*PartNumber=1 ChecksumMode.*#from-PutObject", f"x-amz-checksum-{SUM}"),
     ],
     "userguide/object-lock-overview, userguide/mpuoverview: an object gets the default when the completion creates it": [
+        # But userguide/UsingMetadata dates an object from the beginning of its upload. With the default of that time, an
+        # upload could escape a stricter one.
         Case(f"{READ}.*#default-changed", "x-amz-object-lock-(mode|retain.*)", ".*", PRESENT, diverges=True),
     ],
     "API/RESTCommonResponseHeaders: Vary is not among them, so MinIO's Accept-Encoding has no basis": [
@@ -314,14 +306,20 @@ INFERRED = {
 
 # The documentation does not support Quorate's answer, but others have seen Amazon give it.
 RECORDED = {
+    "LocalStack, test_bucket_versioning_crud: an unknown status is malformed; by API/API_Error, both codes would fit": [
+        answers("^PutBucketVersioning .*#odd-status", "400 MalformedXML", "400 IllegalVersioningConfigurationException"),
+    ],
+    "versity/versitygw/issues/1734: a retention that ends in the past is an invalid argument": [
+        answers("ObjectLockMode=.*#past-retention", "400 InvalidArgument", "400 InvalidRequest"),
+    ],
     "LocalStack, test_list_parts_pagination: the last page has a marker": [
         Case("^ListParts ", "/NextPartNumberMarker", "[12]", "0"),
     ],
     "LocalStack, test_bucket_lifecycle_configuration_object_expiry_versioned: a read of a version is told no expiry": [
         only_theirs(f"{READ}.*VersionId(?!.*#noncurrent)", "x-amz-expiration"),
     ],
-    "versity/versitygw/issues/1814: a listing names the region; the report shows only a success": [
-        only_ours("^ListObjects", "x-amz-bucket-region", "us-east-1", "200|40[03]"),
+    "versity/versitygw/issues/1814: a listing names the region": [
+        only_ours("^ListObjects", "x-amz-bucket-region", "us-east-1", "200"),
     ],
 }
 
@@ -334,6 +332,9 @@ UNDOCUMENTED = {
 
 # Here it is Quorate that differs from Amazon.
 DEVIATIONS = {
+    "release 0.3 has promised that a copy within a bucket moves no data and keeps its ETag; by API/API_Object it is an MD5": [
+        Case("^CopyObject .*#from-Complete", "/ETag", r'"\w{32}-\d"', r'"\w{32}"', diverges=True),
+    ],
     "renames of folders and transactions are extensions": [
         only_ours("^RenameObject ", "x-quorate-renamed", "1"),
         answers("^Transaction ", "200", "400 BadRequest"),

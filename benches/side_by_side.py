@@ -27,9 +27,9 @@ WARMUP_CALLS = 1000
 
 # A short round that began right after a checkpoint of quorate would leave its last writes unsaved, and so be too cheap.
 # Its warm-up therefore fills a varying share of the next checkpoint. etcd saves ten times a second, and needs none of that.
-CHECKPOINT_BYTES = 8 << 20
+CHECKPOINT_BYTES = 4 << 20
 CHECKPOINT_SHARES = 0.5, 0.1, 0.9, 0.3, 0.7
-BYTES_PER_CALL = {"put": 300, "mix": 60, "kubernetes update": 2200}
+BYTES_PER_CALL = {"put": 320, "mix": 64, "kubernetes update": 2200}
 
 OPERATIONS = {
     "put": "put",
@@ -120,8 +120,11 @@ class Store(Etcd):
         for process in self.processes.values():
             pathlib.Path(f"/proc/{process.pid}/clear_refs").write_text("5")
 
+    def memory_mb(self, field: str) -> float:
+        return max(counter(process, "status", field) for process in self.processes.values()) * 1024 / 1e6
+
     def peak_mb(self) -> float:
-        return max(counter(process, "status", "VmHWM") for process in self.processes.values()) * 1024 / 1e6
+        return self.memory_mb("VmHWM")
 
 
 @contextlib.contextmanager

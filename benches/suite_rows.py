@@ -74,10 +74,12 @@ ROWS = {
         *calls("range-64", "linearizable reads per second, 64 clients", 5),
         *calls("range-1000", "linearizable reads per second, 1,000 clients", 5, is_in_readme=True),
         Row("memory.peak", "memory of a member under load, MB", 0.33, is_in_readme=True),
+        Row("memory.anonymous", "… right afterwards, without mapped files, MB"),
     ],
     "updates": calls("update", "Kubernetes' updates per second, 256 clients", 5, is_in_readme=True),
     "watches": [
-        *rate("events", "events per second to 1,000 watchers", 5, is_in_readme=True),
+        Row("events.rate", "events per second to 1,000 watchers", 5, is_in_readme=True),
+        Row("events.cpu", "the servers' processor time for an event, µs"),
         Row("delay.p99", "p99 of an event's delay at half of etcd's peak, ms", 0.25),
         Row("delay.p50", "… p50, ms"),
     ],

@@ -91,7 +91,7 @@ def puts_and_reads(run: Run) -> None:
         for side, store in run.turns(stores):
             store.reset_peak()
             store.bench("mix", clients=1000, key_space=keys, total=keys // 5, puts=50)
-            run.record(side, "memory", peak=store.peak_mb())
+            run.record(side, "memory", peak=store.peak_mb(), anonymous=store.memory_mb("RssAnon"))
         for store in stores:
             store.compact()
         for load in "put", "range":

@@ -146,6 +146,8 @@ def locations_come_back(it: Setting) -> None:
         it.undo.callback(it.remove_bucket, name)
         same(other.get_bucket_location(Bucket=name)["LocationConstraint"], location)
         same(other.head_bucket(Bucket=name)["BucketRegion"], region)
+        answers = [it.signed("GET", f"/{name}"), it.unsigned("HEAD", f"/{name}"), it.signed("GET", f"/{name}?max-keys=-1")]
+        same([answer.headers.get("x-amz-bucket-region") for answer in answers], [region, region, None])
 
 
 def mfa_delete_comes_back(it: Setting) -> None:

@@ -253,11 +253,11 @@ def default_checksum_of_parts(it: Setting) -> None:
         assert b"".join(it.get("k", PartNumber=number, ChecksumMode="ENABLED") for number in [1, 2]) == data
 
 
-def a_copy_of_parts_has_an_md5(it: Setting) -> None:
-    upload(it, "k", [b"data"])
+def a_copy_of_parts_keeps_its_etag(it: Setting) -> None:
+    done = upload(it, "k", [b"data"])[2]
     for key in ["copy", "k"]:
         copy = it.s3.copy_object(**it.at(key), CopySource=it.at("k"), MetadataDirective="REPLACE")["CopyObjectResult"]
-        same((copy["ETag"].strip('"'), copy["ChecksumType"]), (hashlib.md5(b"data").hexdigest(), "FULL_OBJECT"))
+        same(copy["ETag"], done["ETag"])
         same(it.get(key), b"data")
 
 
@@ -283,6 +283,6 @@ CHECKS: list[Check] = [
     elements_of_object_errors,
     listings_name_class_and_checksum,
     default_checksum_of_parts,
-    a_copy_of_parts_has_an_md5,
+    a_copy_of_parts_keeps_its_etag,
     ranges_beyond_a_source,
 ]

@@ -53,6 +53,7 @@ use crate::node::groups::GroupId;
 use crate::node::peers::registry::PeerAddresses;
 use crate::node::pools::Task;
 use crate::node::shutdown::Shutdown;
+use checkpoint::Progress;
 use cluster_view::ClusterView;
 pub use error::RequestError;
 use handles::{AnyMachine, AnyOrderer};
@@ -118,6 +119,7 @@ pub struct Replica {
     pub files_lock: Mutex<()>,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
+    checkpointed: Mutex<Progress>,
     pub checkpointer: Task,
     /// Generates ticks, unless this is the first group: see [`clock`].
     ticker: Task,
@@ -154,6 +156,7 @@ impl Replica {
             files_lock: Mutex::new(()),
             unsaved: Unsaved::default(),
             unsaved_log: UnsavedLog::default(),
+            checkpointed: Mutex::new(Progress::of_meta(meta)),
             checkpointer: node.pools.checkpoint.task(),
             ticker: node.pools.consensus.task(),
         }

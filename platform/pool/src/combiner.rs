@@ -85,17 +85,24 @@ impl<W: Work> Combiner<W> {
         self.task.wake();
     }
 
-    /// Returns once all inputs queued so far have been processed. This waits for a thread that is running the
-    /// value, but never for the pool, whose workers may all be waiting for the caller.
-    pub fn flush(&self) {
-        if !self.run_batch(self.value.lock()) {
+    /// Processes the queue and then `inputs`, which no other thread can take. This waits for a thread that is
+    /// running the value, but never for the pool, whose workers may all be waiting for the caller.
+    pub fn run_blocking(&self, inputs: impl IntoIterator<Item = W::Input>) {
+        let value = self.value.lock();
+        self.enqueue(inputs);
+        if !self.run_batch(value) {
             self.task.wake();
         }
     }
 
+    /// Returns true if any thread is running the value, which may be the calling one.
+    pub fn is_running(&self) -> bool {
+        self.value.is_locked()
+    }
+
     /// Waits until no thread runs the value or will do so. The input that ends it must have been queued.
     pub fn join(&self) {
-        self.flush();
+        self.run_blocking(None);
         self.task.stop();
     }
 
@@ -150,13 +157,27 @@ mod tests {
     fn an_ended_value_is_not_run_again() {
         let (report, reported) = mpsc::channel();
         let sum = Sum { total: 0, count: 0, last: vec![0; 1], report, expected: 1 };
-        // The pool has no worker, so this also shows that `flush` needs none.
+        // The pool has no worker, so this also shows that `join` needs none.
         let combiner = Combiner::new(sum, &pool(0, 0));
         combiner.defer((0, 1));
-        combiner.flush();
+        combiner.join();
         assert_eq!(reported.try_recv(), Ok((1, 1)));
         (2..=3).for_each(|n| combiner.submit((0, n)));
         assert_eq!(combiner.value.lock().work.count, 1);
+    }
+
+    #[test]
+    fn a_blocking_input_is_queued_only_while_its_caller_runs_the_value() {
+        let (report, reported) = mpsc::channel();
+        let sum = Sum { total: 0, count: 0, last: vec![0; 1], report, expected: 2 };
+        let combiner = Combiner::new(sum, &pool(0, 0));
+        combiner.defer((0, 1));
+        combiner.run_blocking(std::iter::once_with(|| {
+            assert!(combiner.is_running());
+            (0, 2)
+        }));
+        assert_eq!(reported.try_recv(), Ok((2, 3)));
+        assert!(!combiner.is_running());
     }
 
     #[test]

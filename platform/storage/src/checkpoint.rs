@@ -25,7 +25,7 @@ use crate::database::{self, Db};
 use crate::error::StorageError;
 use crate::layer::Layer;
 use crate::layout;
-use crate::state_file::{Saved, StateFile};
+use crate::state_file::{ReleaseGuard, Saved, StateFile};
 use crate::tally::{Kind, Tally};
 
 /// The approximate number of bytes that the removal of a record makes redb write.
@@ -55,15 +55,8 @@ pub struct Committed {
 /// for reading the file. Drop this value after the store's lock is released.
 pub struct Retired {
     pub(crate) _layer: Option<Arc<Layer>>,
-    pub(crate) saved: Saved,
-    pub(crate) file: Arc<StateFile>,
-}
-
-impl Drop for Retired {
-    fn drop(&mut self) {
-        self.saved = Saved::default();
-        self.file.release();
-    }
+    pub(crate) _saved: Saved,
+    pub(crate) _release: ReleaseGuard,
 }
 
 impl Checkpoint {

@@ -16,6 +16,7 @@ use crate::error::StorageError;
 use crate::generation;
 use crate::image::{Block, Decoder, Encoder, ImageError};
 use crate::layout;
+use crate::state_file::ReleaseGuard;
 use crate::tally::{Kind, Tally};
 
 /// The next part of the image to send.
@@ -37,14 +38,15 @@ pub struct ImageReader {
     /// The counts and the checksum total of the records and leases read so far. They are compared with the
     /// stored tally before the image's last block is sent.
     seen: Tally,
+    _release: ReleaseGuard,
 }
 
 impl ImageReader {
-    pub(crate) fn new(db: Arc<Db>) -> Result<ImageReader, StorageError> {
+    pub(crate) fn new(db: Arc<Db>, release: ReleaseGuard) -> Result<ImageReader, StorageError> {
         let reading = db.reading()?;
         let meta = reading.meta.clone();
         let (encoder, seen) = (Encoder::default(), Tally::default());
-        Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, seen })
+        Ok(ImageReader { db, meta, reading, encoder, stage: Stage::Begin, seen, _release: release })
     }
 
     /// Returns the image's metadata, including its applied index.

@@ -8,7 +8,7 @@
 //! file. That commit would save the state of the allocator, which a small checkpoint includes instead.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use quorate_kv::Meta;
 
@@ -30,6 +30,17 @@ pub(crate) struct StateFile {
     pub(crate) options: Options,
     db: Mutex<Option<Arc<Db>>>,
     disk: Arc<Disk>,
+}
+
+/// Calls [`StateFile::release`] when it is dropped. It must be declared after the fields that use redb.
+pub(crate) struct ReleaseGuard(pub(crate) Weak<StateFile>);
+
+impl Drop for ReleaseGuard {
+    fn drop(&mut self) {
+        if let Some(file) = self.0.upgrade() {
+            file.release();
+        }
+    }
 }
 
 /// The records and leases of one checkpoint. Either `copy` or `file` has all of them.
@@ -123,11 +134,19 @@ impl StateFile {
     /// Returns the database, which is opened if necessary.
     pub(crate) fn db(&self) -> Result<Arc<Db>, StorageError> {
         let mut slot = lock(&self.db);
-        let db = match slot.take() {
-            Some(db) => db,
-            None => database::guarded(&self.path, || self.open(Access::Write, false))?,
-        };
+        let db = slot.take().map_or_else(|| self.reopen(), Ok)?;
         Ok(Arc::clone(slot.insert(db)))
+    }
+
+    fn reopen(&self) -> Result<Arc<Db>, StorageError> {
+        database::guarded(&self.path, || {
+            // redb trusts the saved state of its allocator, and would overwrite pages in use if that has been
+            // damaged in the meantime. A dry run verifies it without the fsyncs of a repair.
+            if self.options.verify {
+                self.open(Access::DryRun, true)?.file.fence();
+            }
+            self.open(Access::Write, false)
+        })
     }
 
     /// Frees the database, unless it is in use.
@@ -140,13 +159,17 @@ impl StateFile {
 
     /// Compacts the file, unless anything but `saved` uses it.
     pub(crate) fn shrink(&self, saved: &mut Saved) -> Result<(), StorageError> {
+        // The lock keeps other threads from releasing redb, which may have commits that are not durable.
+        let mut slot = lock(&self.db);
+        let db = slot.take().map_or_else(|| self.reopen(), Ok)?;
+        let db = slot.insert(db);
         // redb can move pages only while the file has no readers.
         let is_copied = saved.file.take().is_none();
-        self.db()?;
-        if let Some(db) = lock(&self.db).as_mut().and_then(Arc::get_mut) {
+        if let Some(db) = Arc::get_mut(db) {
             db.compact()?;
         }
-        *saved = Saved::of(&self.db()?, is_copied)?;
+        *saved = Saved::of(db, is_copied)?;
+        drop(slot);
         self.release();
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::image_file::{Image, ImageReader};
 use crate::layer::Layer;
 use crate::layout;
 use crate::paced::Disk;
-use crate::state_file::{Saved, StateFile};
+use crate::state_file::{ReleaseGuard, Saved, StateFile};
 
 /// Holds records, leases and metadata. Recent changes are in memory, and take precedence over the file. See
 /// the crate's documentation.
@@ -39,6 +39,7 @@ pub struct Store {
 pub struct View {
     db: Arc<Db>,
     reading: Arc<Reading>,
+    _release: ReleaseGuard,
 }
 
 impl View {
@@ -194,7 +195,7 @@ impl Store {
         let ours = self.frozen.as_ref().is_some_and(|layer| Arc::ptr_eq(layer, &done.layer));
         assert!(ours, "a checkpoint is finished on the store it was begun on, once");
         let saved = std::mem::replace(&mut self.saved, done.saved);
-        Retired { _layer: self.frozen.take(), saved, file: Arc::clone(&self.file) }
+        Retired { _layer: self.frozen.take(), _saved: saved, _release: self.release_guard() }
     }
 
     /// Begins, commits and finishes a checkpoint in one call, for callers that do not share the store through
@@ -224,7 +225,7 @@ impl Store {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn image(&self) -> Result<ImageReader, StorageError> {
-        ImageReader::new(self.file.db()?)
+        ImageReader::new(self.file.db()?, self.release_guard())
     }
 
     /// Returns a view of the state as of the last committed checkpoint. The view can be read repeatedly,
@@ -234,7 +235,11 @@ impl Store {
     /// Fails if the file cannot be read.
     pub fn view(&self) -> Result<View, StorageError> {
         let db = self.file.db()?;
-        Ok(View { reading: db.reading()?, db })
+        Ok(View { reading: db.reading()?, db, _release: self.release_guard() })
+    }
+
+    fn release_guard(&self) -> ReleaseGuard {
+        ReleaseGuard(Arc::downgrade(&self.file))
     }
 
     fn or_fatal<T>(&self, result: Result<T, StorageError>) -> T {

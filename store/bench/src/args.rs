@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 
 use super::kubernetes::Kubernetes;
@@ -85,8 +86,8 @@ pub(super) struct Common {
     /// Calls per second in all; latency counts from when each is due
     #[arg(long, conflicts_with = "pause_ms", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     pub(super) rate: Option<u32>,
-    /// Number of warm-up calls to make before measuring
-    #[arg(long, default_value_t = 1_000)]
+    /// Number of warm-up calls; with --rate, the default is 0
+    #[arg(long, default_value_t = 1_000, default_value_if("rate", ArgPredicate::IsPresent, "0"))]
     pub(super) warmup: u64,
     /// Milliseconds that a connection waits after an answer before it sends more calls
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=10_000))]
@@ -203,6 +204,12 @@ mod tests {
     }
 
     #[test]
+    fn a_rate_has_no_warm_up_by_default() {
+        let lines = ["bench put", "bench put --rate 1", "bench put --rate 1 --warmup 5"];
+        assert_eq!(lines.map(|line| parse(line).expect(line).common().warmup), [1_000, 0, 5]);
+    }
+
+    #[test]
     fn bad_arguments_are_refused_by_name() {
         for (line, word) in [
             ("bench", "subcommand"),
@@ -222,6 +229,7 @@ mod tests {
             ("bench put --total 5 --duration 1", "--duration"),
             ("bench put --pause-ms 1 --rate 1", "--rate"),
             ("bench kubernetes update --prefix /", "--prefix"),
+            ("bench kubernetes update --prefix /registry/pods/test", "--prefix"),
             ("bench kubernetes update --key-bytes 8", "--key-bytes"),
             ("bench kubernetes update --value-bytes 7", "--value-bytes"),
             ("bench kubernetes update --key-space 10000001", "--key-space"),

@@ -5,6 +5,10 @@
 //! same. Otherwise a range of revisions is scanned. That scan also serves the other queued watchers, except
 //! those that lag further behind. So when hundreds of watchers reconnect and need about the same revisions,
 //! those revisions are read only once. Watchers that need the same messages share one batch.
+//!
+//! The host encodes each batch separately, so their total size is bounded. A scan ends with the revision in
+//! which they reach a stream's capacity in bytes. Batches that take them beyond twice that are dropped, and
+//! their watchers stay in the queue.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -38,6 +42,10 @@ struct Round<'h, S> {
     /// The batches and their ranges, both by the batch's first watcher.
     batches: BTreeMap<WatcherKey, Batch>,
     interests: Interests,
+    /// The batch at the head of the queue, which is never dropped.
+    head: Option<WatcherKey>,
+    /// The total size of the batches.
+    bytes: usize,
     open: usize,
     read: usize,
 }
@@ -160,6 +168,7 @@ impl<'h, S: Storage> Round<'h, S> {
         let mut firsts = BTreeMap::new();
         let mut batches = BTreeMap::new();
         let mut interests = Interests::default();
+        let head = watchers.first().copied();
         for who in watchers {
             let Some(watcher) = hub.watcher(who) else { continue };
             let first = *firsts.entry(watcher.needs()).or_insert(who);
@@ -170,12 +179,13 @@ impl<'h, S: Storage> Round<'h, S> {
             });
             batch.watchers.push(who);
         }
-        Round { hub, state, open: batches.len(), batches, interests, read: 0 }
+        Round { hub, state, open: batches.len(), batches, interests, head, bytes: 0, read: 0 }
     }
 
-    /// Adds a record to each batch that wants it. Returns false once every batch has reached its size limit.
+    /// Adds a record to each batch that wants it. Returns false if the scan should end with this revision.
     fn read(&mut self, revision: Revision, record: Record) -> bool {
         self.read += 1;
+        let max_bytes = self.hub.options.stream_bytes.max(self.hub.options.batch_bytes);
         let mut found = Vec::new();
         self.interests.each_range(record.key(), &mut |firsts| found.push(firsts));
         let event = Event { revision, record };
@@ -191,13 +201,21 @@ impl<'h, S: Storage> Round<'h, S> {
                 false => None,
             };
             let event = (event.clone(), previous);
-            batch.bytes += size::of_event(&event);
+            let bytes = size::of_event(&event);
+            if (self.bytes + bytes) / 2 > max_bytes && self.head != Some(*first) {
+                self.bytes -= batch.bytes;
+                self.open -= usize::from(batch.closed.is_none());
+                self.batches.remove(first);
+                continue;
+            }
+            self.bytes += bytes;
+            batch.bytes += bytes;
             batch.events.push(event);
             if batch.bytes >= self.hub.options.batch_bytes && batch.closed.is_none() {
                 batch.closed = Some(revision.main);
                 self.open -= 1;
             }
         }
-        self.open > 0
+        self.open > 0 && self.bytes < max_bytes
     }
 }

@@ -177,3 +177,29 @@ fn catching_up_reads_a_batch_at_a_time() {
     let (read, _) = reads(&state, || while hub.catch_up(&state, 1) {});
     assert!(read < 1100, "{read} records for the other 989");
 }
+
+/// Watchers of different ranges share no batch, so the host encodes their events once for each of them.
+#[test]
+fn many_lagging_watchers_do_not_overfill_their_stream() {
+    let state = thousand();
+    let options = HubOptions { stream_bytes: 2000, batch_bytes: 1200, ..HubOptions::default() };
+    let mut hub = Hub::new(state.revision(), options);
+    hub.open(StreamId(1), 1000);
+    for id in 0..100 {
+        let range = keys("k", &format!("l{id}"));
+        hub.create(StreamId(1), WatchCreate { range, start_revision: 982, ..WatchCreate::default() }, -1);
+    }
+    let mut received: Vec<Vec<i64>> = vec![Vec::new(); 100];
+    for _ in 0..2000 {
+        hub.catch_up(&state, usize::MAX);
+        let mut value_bytes = 0;
+        for (_, message) in hub.drain() {
+            value_bytes += 100 * message.events.len();
+            let revisions = message.events.iter().map(|(event, _)| event.revision.main);
+            received[message.watch_id as usize].extend(revisions);
+        }
+        assert!(value_bytes <= 3 * 2000, "{value_bytes} bytes are outstanding");
+        hub.delivered(StreamId(1), usize::MAX);
+    }
+    assert!(received.into_iter().all(|revisions| revisions.into_iter().eq(982..=1001)));
+}

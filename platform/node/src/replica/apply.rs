@@ -145,11 +145,14 @@ impl<H: KindHost> AnyMachine for Running<H> {
             }
             // The caller waits for these, so they must not depend on a free worker.
             ApplyInput::Install(..) | ApplyInput::Checkpoint(_) => {
-                self.applier.enqueue([Queued::Any(input)]);
-                self.applier.flush();
+                self.applier.run_blocking([Queued::Any(input)])
             }
             _ => self.applier.submit(Queued::Any(input)),
         }
+    }
+
+    fn is_running(&self) -> bool {
+        self.applier.is_running()
     }
 
     fn join(&self) {

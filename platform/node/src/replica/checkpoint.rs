@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_kv::{Size, State, Storage};
+use quorate_kv::{Meta, Size, State, Storage};
 use quorate_protocol::Index;
 use quorate_storage::{StorageError, Store};
 
@@ -53,14 +53,18 @@ const MIN_UNUSED_BYTES: u64 = 8 << 20;
 /// The progress that a checkpoint saves: the last entry applied, and the last compaction whose removals are
 /// complete.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Progress {
+pub(super) struct Progress {
     applied: u64,
     compacted: i64,
 }
 
 impl Progress {
     fn of(store: &State<Store>) -> Progress {
-        Progress { applied: store.meta().applied_index, compacted: store.meta().finished_compaction }
+        Progress::of_meta(store.meta())
+    }
+
+    pub(super) fn of_meta(meta: &Meta) -> Progress {
+        Progress { applied: meta.applied_index, compacted: meta.finished_compaction }
     }
 }
 
@@ -147,6 +151,12 @@ fn shrink_if_nearly_empty(replica: &Replica, machine: &Arc<dyn AnyMachine>) {
     }
 }
 
+/// Returns true if the state has changed since its last checkpoint.
+pub fn has_unsaved_changes(replica: &Replica) -> bool {
+    let saved = *replica.checkpointed.lock();
+    replica.machine().is_some_and(|machine| machine.read(Progress::of) != saved)
+}
+
 /// Writes everything applied so far to the checkpoint file, durably. Returns the index of the last entry that
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
@@ -161,6 +171,7 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let mut held_up = locked.elapsed();
     let applied = checkpoint.meta().applied_index;
     let committed = checkpoint.commit(true)?;
+    *replica.checkpointed.lock() = Progress::of_meta(committed.meta());
     let retired = machine.write(false, |store| {
         let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));
         held_up +=

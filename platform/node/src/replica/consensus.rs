@@ -78,7 +78,7 @@ pub struct Driver<C: Core> {
     outputs: Vec<Output<C::Message>>,
     ticks: Ticks,
     /// The log index of a requested rebuild, which makes this replica the only voter. The rebuild is
-    /// postponed until no log write is in progress.
+    /// postponed until no log write is in progress and the machine is idle.
     rebuild: Option<Index>,
 }
 
@@ -122,7 +122,7 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Stop => return false,
             }
         }
-        if let Some(index) = self.rebuild.take_if(|_| !self.orderer.is_writing())
+        if let Some(index) = self.take_due_rebuild()
             && self.orderer.needs_rebuild(index)
             && !self.rebuild(index)
         {
@@ -234,6 +234,11 @@ impl<C: Core> Driver<C> {
             self.step(Input::Shed);
         }
         self.replica.node.log.send(LogInput::Rewrite { group: self.replica.id, entries });
+    }
+
+    fn take_due_rebuild(&mut self) -> Option<Index> {
+        // A rebuild waits for the machine, which may be what has called the orderer.
+        self.rebuild.take_if(|_| !self.orderer.is_writing() && !self.machine.is_running())
     }
 
     /// Makes this replica the only voter, and waits until its state is durable. Returns false if the replica

@@ -63,6 +63,12 @@ impl<C: Core> ConsensusHandle<C> {
         }
     }
 
+    fn run_blocking(&self, input: ConsensusInput<C::Message>) {
+        if let Some(core) = self.core.upgrade() {
+            core.run_blocking([input]);
+        }
+    }
+
     /// Queues an input, and runs the core unless `will_run` is set. That flag means that a log write or a
     /// read is in progress, and that its completion will run the core anyway.
     fn submit_unless(&self, will_run: &AtomicBool, input: Input<C::Message>) {
@@ -159,7 +165,10 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
             return Err(io::Error::other("a snapshot came without its image"));
         }
         accept()?;
-        self.core.submit(ConsensusInput::WithImage(Event::Receive { from, message }.into(), Box::new(image)));
+        let input = ConsensusInput::WithImage(Event::Receive { from, message }.into(), Box::new(image));
+        // Installing waits for the machine. Another thread may have called the orderer from inside the
+        // machine, and would wait for itself.
+        self.core.run_blocking(input);
         Ok(())
     }
 

@@ -57,6 +57,9 @@ pub enum ApplyInput {
 pub trait AnyMachine: Send + Sync {
     fn submit(&self, input: ApplyInput);
 
+    /// Returns true if any thread is running the machine, which may be the calling one.
+    fn is_running(&self) -> bool;
+
     /// Waits until the machine has processed [`ApplyInput::Stop`], which must have been submitted.
     fn join(&self);
 

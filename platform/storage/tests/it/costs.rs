@@ -79,6 +79,22 @@ fn a_small_store_opens_with_one_sync_and_its_file_does_not_grow() {
     assert!(restarted.bytes() == disk.bytes());
 }
 
+/// If redb stayed open, it would write to the file when the store is dropped.
+#[test]
+fn a_small_store_releases_redb_after_a_view_or_an_image() {
+    for is_view in [true, false] {
+        let (mut store, calls) = observed(&Disk::default(), &options());
+        store.checkpoint(true).unwrap();
+        match is_view {
+            true => drop(store.view().unwrap()),
+            false => drop(store.image().unwrap()),
+        }
+        calls.try_iter().for_each(drop);
+        drop(store);
+        assert_eq!(calls.try_iter().count(), 0, "{is_view}");
+    }
+}
+
 #[test]
 fn a_small_store_keeps_its_file_locked() {
     let dir = tempfile::tempdir().unwrap();

@@ -128,6 +128,30 @@ fn a_truncated_or_extended_file_is_detected_or_complete() {
     }
 }
 
+/// A small store opens redb anew for each checkpoint, which must not build on a damaged page.
+#[test]
+fn damage_to_an_idle_small_store_is_detected_before_a_write() {
+    let open = |disk: &Disk| Store::with_backend("disk", disk.clone(), &options());
+    let disk = Disk::default();
+    let mut store = open(&disk).unwrap();
+    fill(&mut store, 2, 10);
+    store.checkpoint(true).unwrap();
+    let good = disk.bytes();
+    let mut detected = 0;
+    for page in (PAGE..good.len()).step_by(PAGE).filter(|page| good[*page] != 0) {
+        let disk = Disk::with_bytes(good.clone());
+        let mut store = open(&disk).unwrap();
+        disk.write(page as u64 + 60, &[good[page + 60] ^ 1]).unwrap();
+        let damaged = disk.bytes();
+        if open(&Disk::with_bytes(damaged.clone())).is_err() {
+            assert!(store.checkpoint(true).is_err_and(|error| error.is_damage()), "{page}");
+            assert!(disk.bytes() == damaged, "{page}");
+            detected += 1;
+        }
+    }
+    assert!(detected > 3, "{detected}");
+}
+
 /// Damages the files of a store on a real file system, including the file `CURRENT`.
 #[test]
 fn damage_of_real_files_is_detected() {

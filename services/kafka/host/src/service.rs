@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_commit::InDoubt;
 use quorate_config::{Config, Url};
-use quorate_kv::GroupKind;
+use quorate_kv::{Directory, GroupKind};
 use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
@@ -18,6 +18,7 @@ use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
 use quorate_streams::{Address, Error, Options, ShardKind, Streams};
 use quorate_volumes::Owner;
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::frontend::{self, KafkaFrontend};
@@ -69,6 +70,7 @@ impl ServiceBuilder for KafkaBuilder {
             kafka,
             allowances,
             usage: Arc::default(),
+            has_shards: watch::Sender::new(false),
             tasks: Mutex::default(),
         })
     }
@@ -80,6 +82,7 @@ pub struct KafkaService {
     kafka: Arc<quorate_kafka::Service>,
     allowances: Arc<Allowances>,
     usage: Arc<Mutex<Usage>>,
+    has_shards: watch::Sender<bool>,
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
@@ -92,6 +95,18 @@ impl KafkaService {
             all.extend(doubts.into_iter().flatten().map(|doubt| (entry.id, doubt)));
         }
         all
+    }
+
+    /// Delays a worker until the shards exist, so that it never wakes a member without topics.
+    fn after_shards(&self, (name, task): Worker) -> Worker {
+        let mut has_shards = self.has_shards.subscribe();
+        let delayed = async move {
+            let exist = has_shards.wait_for(|exist| *exist).await.is_ok();
+            if exist {
+                task.await;
+            }
+        };
+        (name, Box::pin(delayed))
     }
 }
 
@@ -113,6 +128,7 @@ impl Service for KafkaService {
         let plan = space::run(Arc::clone(&self.cluster), self.streams.clone(), Arc::clone(&self.allowances));
         let planning: Worker = ("topic-space", Box::pin(plan));
         let workers = self.streams.workers().into_iter().chain([announcement, measurement, planning]);
+        let workers = workers.map(|worker| self.after_shards(worker));
         self.tasks.lock().extend(workers.map(|worker| node.spawn_when_ready(&node.runtime, worker)));
         let streams = self.streams.clone();
         self.cluster.rpc.serve::<ShardCalls, _>(&node.runtime, move |request| {
@@ -149,6 +165,12 @@ impl Service for KafkaService {
         let shard = Arc::new(ShardReplica::new(&self.cluster, new.replica, state));
         let hosted = Hosted::new(&shard);
         Ok(Hosted { on_stop: Box::new(move || shard.stop()), ..hosted })
+    }
+
+    fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {
+        if self.streams.has_shards() {
+            self.has_shards.send_replace(true);
+        }
     }
 
     fn owner(&self, name: &str, group: GroupId) -> Option<Box<dyn Owner>> {

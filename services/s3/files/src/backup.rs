@@ -15,6 +15,10 @@ use crate::object::{Object, Summary, Versioning};
 /// keys are restored. So it does not stand in the way of a restore, and a restore does not replace it.
 pub const MASTER_KEY_DOCUMENT: &str = "master-key";
 
+/// The document that names a bucket's region. Clients set it unasked when they create a bucket, so a restore
+/// treats it like [`MASTER_KEY_DOCUMENT`].
+pub const LOCATION_DOCUMENT: &str = "location";
+
 /// An item in the backup of a bucket. Multipart uploads in progress are not saved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Saved {

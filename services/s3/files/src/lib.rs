@@ -33,7 +33,7 @@ mod object;
 mod query;
 pub mod system;
 
-pub use backup::{Import, Imported, MASTER_KEY_DOCUMENT, Saved};
+pub use backup::{Import, Imported, LOCATION_DOCUMENT, MASTER_KEY_DOCUMENT, Saved};
 pub use command::{
     Candidate, Changed, Command, Completion, Condition, Delete, NewObject, Operation, Outcome, Proposal,
     Token,

@@ -52,7 +52,7 @@ pub use rights::Rights;
 pub const POLICY: &str = "policy";
 pub const CORS: &str = "cors";
 pub const TAGS: &str = "tags";
-pub const LOCATION: &str = "location";
+pub const LOCATION: &str = quorate_files::LOCATION_DOCUMENT;
 pub const MFA_DELETE: &str = "mfa-delete";
 
 pub struct Gate {

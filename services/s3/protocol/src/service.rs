@@ -225,17 +225,14 @@ impl Context<'_> {
         if self.exchange.served().operation == "HeadBucket" {
             response.headers_mut().insert("content-type", HeaderValue::from_static("application/xml"));
         }
-        // SDKs find a bucket's region with a request that has no signature, so a denial names it, too.
-        if matches!(self.exchange.served().operation, "HeadBucket" | "ListObjects" | "ListObjectsV2")
-            && response.status() != StatusCode::NOT_FOUND
-        {
-            let region = match response.status() {
-                StatusCode::OK | StatusCode::FORBIDDEN => self.service.gate.region(bucket).await,
-                _ => None,
-            };
-            response
-                .headers_mut()
-                .insert("x-amz-bucket-region", region.unwrap_or(HeaderValue::from_static(REGION)));
+        // SDKs find a bucket's region with a HeadBucket that has no signature, so its denial names it, too.
+        let operation = self.exchange.served().operation;
+        if matches!(
+            (operation, response.status().as_u16()),
+            ("HeadBucket", 200 | 403) | ("ListObjects" | "ListObjectsV2", 200)
+        ) {
+            let region = self.service.gate.region(bucket).await.unwrap_or(HeaderValue::from_static(REGION));
+            response.headers_mut().insert("x-amz-bucket-region", region);
         }
         Ok(response)
     }

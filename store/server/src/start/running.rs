@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use quorate_node::groups::FIRST_GROUP;
 use quorate_node::log_input::LogInput;
 use quorate_node::ports::ClientPorts;
 use quorate_node::replica::Replica;
-use quorate_node::replica::checkpoint::checkpoint;
+use quorate_node::replica::checkpoint::{checkpoint, has_unsaved_changes};
 use quorate_node::stop_signal::StopReason;
 use quorate_node::threads::map_concurrently;
 use quorate_node::volumes::RunningVolumes;
@@ -78,11 +79,12 @@ impl Node {
         &self.node.config.advertise_client_urls
     }
 
-    /// Waits until the member serves clients. Returns false after `timeout`.
+    /// Waits until the member serves clients, and has read all states but those of caches. Returns false
+    /// after `timeout`.
     pub fn wait_ready(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            if self.node.readiness.is_set() {
+            if self.node.readiness.is_set() && self.node.unread_replicas.load(Ordering::Relaxed) == 0 {
                 return true;
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -236,6 +238,7 @@ impl Node {
         let replicas: Vec<&Replica> = groups.iter().map(|group| &*group.replica).collect();
         map_concurrently(&replicas, |replica| {
             if !replica.node.stop_signal.has_failed()
+                && has_unsaved_changes(replica)
                 && let Err(error) = checkpoint(replica)
             {
                 tracing::warn!("the last checkpoint failed; the log is replayed at the next start: {error}");

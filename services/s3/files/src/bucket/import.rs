@@ -20,13 +20,16 @@ use quorate_volumes::{Blob, BlobId};
 use super::change::{Change, View};
 use super::keys;
 use super::versions::check_key;
-use crate::backup::{Import, Imported, MASTER_KEY_DOCUMENT, Saved};
+use crate::backup::{Import, Imported, LOCATION_DOCUMENT, MASTER_KEY_DOCUMENT, Saved};
 use crate::command::Command;
 use crate::error::Error;
 use crate::object::{Attributes, Content, Object, Summary, Versioning};
 
 /// How many mappings from a backup's blobs to their new copies one command removes when a restore finishes.
 const SECTION: usize = 1000;
+
+/// The documents that a bucket may have before a restore, and then keeps.
+const KEPT: [&str; 2] = [LOCATION_DOCUMENT, MASTER_KEY_DOCUMENT];
 
 struct Restore {
     /// See [`Saved::Settings`]. This field is encoded first, so that a write of an object can read it without
@@ -111,9 +114,10 @@ impl Change<'_> {
 
     fn is_blank(&self) -> bool {
         let tables = [keys::LIFECYCLE[0], keys::LATEST, keys::NONCURRENT, keys::UPLOAD];
+        let kept = KEPT.map(keys::document);
         self.settings.versioning == Versioning::Off
             && !tables.iter().any(|table| self.has_any(&[*table]))
-            && self.keys(&[keys::DOCUMENT], 2).iter().all(|key| *key == keys::document(MASTER_KEY_DOCUMENT))
+            && self.keys(&[keys::DOCUMENT], kept.len() + 1).iter().all(|key| kept.contains(key))
     }
 
     fn add_item(&mut self, item: Saved, restore: &mut Restore) -> Result<(), Error> {
@@ -125,7 +129,7 @@ impl Change<'_> {
             }
             Saved::Lifecycle(rules) => self.put(keys::LIFECYCLE.into(), &rules),
             Saved::Document { name, .. }
-                if name == MASTER_KEY_DOCUMENT && self.value(&keys::document(&name)).is_some() => {}
+                if KEPT.contains(&name.as_str()) && self.value(&keys::document(&name)).is_some() => {}
             Saved::Document { name, text } => self.put(keys::document(&name), &text),
             Saved::Version { key, mut object, is_current } => {
                 check_key(key.as_bytes())?;

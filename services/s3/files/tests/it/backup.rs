@@ -182,7 +182,8 @@ fn a_restore_keeps_the_master_key_that_the_new_cluster_has_chosen() {
     };
     assert_eq!(restore_over(&[]), Ok(Answer::Document(Some("saved".into()))));
     assert_eq!(restore_over(&[MASTER_KEY_DOCUMENT]), Ok(Answer::Document(Some("new".into()))));
-    assert_eq!(restore_over(&[MASTER_KEY_DOCUMENT, "policy"]), Err(Error::BucketExists));
+    assert_eq!(restore_over(&["location"]), restore_over(&[]));
+    assert_eq!(restore_over(&["location", MASTER_KEY_DOCUMENT, "policy"]), Err(Error::BucketExists));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! A copy within a bucket shares the blobs of its source, and takes one command whatever its size. Blobs
 //! belong to their bucket, so a copy to another bucket reads the bytes and stores them again. The bytes are
 //! also read and stored again if the copy creates a part of a multipart upload, changes the checksum
-//! algorithm or the encryption, or involves a customer's key, or if the source's ETag is that of its parts.
+//! algorithm or the encryption, or involves a customer's key.
 //!
 //! A copy replaces its destination only after all bytes of the source have been stored. If an object is
 //! copied to itself, the command also checks that neither the object nor its tags have changed since they
@@ -125,12 +125,6 @@ impl Plan {
 /// Returns true if a copy within a bucket is encrypted as its source is, and so can have the same content.
 fn can_share(source: &Attributes, copy: &Attributes) -> bool {
     Mode::of(source) == Mode::of(copy) && !is_by_customer(source)
-}
-
-/// Returns true if the source must be read, because the ETag of a copy is the MD5 of its bytes. A source that
-/// is too large for S3's CopyObject keeps its ETag.
-fn needs_md5(Found { object, .. }: &Found) -> bool {
-    matches!(object.content, Content::Parts { .. }) && object.summary.size <= MAX_PUT_BYTES
 }
 
 /// Returns an object that has the content of `source`, and the attributes that belong to that content.
@@ -287,7 +281,7 @@ impl Call<'_> {
         let from = (&*at.bucket, &*at.key);
         let mut destination = self.destination_of_copy(&rights, &key, &condition, from, &mut source).await?;
         let old = &source.object.attributes;
-        let is_shared = is_same_bucket && can_share(old, &destination.attributes) && !needs_md5(&source);
+        let is_shared = is_same_bucket && can_share(old, &destination.attributes);
         // As in S3, encryption counts as a change, even if it is only the bucket's default.
         let is_plain = cipher.is_none() && destination.cipher.is_none();
         if is_same_key && is_plain && at.version_id.is_none() && !self.has_change()? {

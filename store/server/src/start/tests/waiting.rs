@@ -8,11 +8,12 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::Raw;
 use quorate_kv::{AuthChange, Command, Principal, Put, Storage};
 
-use super::{config, free_ports};
+use super::{config, free_ports, wait_until};
 use crate::start::running::Node;
 use quorate_config::Config;
 use quorate_etcd_host::grpc;
 use quorate_etcd_host::keyspace::KeyspaceReplica;
+use quorate_node::replica::checkpoint::{checkpoint, has_unsaved_changes};
 use quorate_node::replica::conditions::Deadline;
 
 /// Starts a member with a short request timeout, so that the tests need not wait long.
@@ -33,6 +34,23 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns a duration that is a little longer than the member's request timeout.
 fn long(group: &KeyspaceReplica) -> Duration {
     group.node.request_timeout() + Duration::from_millis(300)
+}
+
+#[test]
+fn a_change_is_unsaved_until_the_next_checkpoint() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = single(&directory);
+    let group = node.first();
+    let files = group.replica.files_lock.lock();
+    let put = Command::Put(Put { key: "k".into(), ..Put::default() });
+    let deadline = Deadline { at: tokio::time::Instant::now() + CLIENT_TIMEOUT, is_clients: true };
+    node.node.runtime.block_on(group.propose_by(&Principal::Anonymous, &put, deadline)).expect("written");
+    assert!(has_unsaved_changes(&group.replica));
+    drop(files);
+    wait_until("changes remain", || {
+        checkpoint(&group.replica).is_ok() && !has_unsaved_changes(&group.replica)
+    });
+    node.shutdown();
 }
 
 #[test]
