@@ -3,6 +3,9 @@
 //! Tasks run in the order in which they were woken. The monitor wakes tasks whose timers have expired. It
 //! also notices when all workers are stuck in long turns, and then adds a spare one, as Go's runtime does.
 //! Spare workers end when the pool is idle again. No thread wakes while no task is queued or due.
+//!
+//! Of the idle workers, the oldest is woken. The allocator keeps freed memory for the thread that allocated
+//! it, so workers that took turns would each hold the peak memory of a task.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,7 +26,6 @@ pub(crate) struct Shared {
     min_workers: usize,
     max_workers: usize,
     state: Mutex<State>,
-    for_workers: Condvar,
     for_monitor: Condvar,
 }
 
@@ -33,7 +35,11 @@ struct State {
     queue: VecDeque<Task>,
     timers: BTreeMap<(Instant, usize), Task>,
     workers: usize,
+    /// Includes those that have been woken, but do not run yet.
     idle_workers: usize,
+    /// The workers that have not been woken, numbered in the order in which they started.
+    sleeping: BTreeMap<u64, Arc<Condvar>>,
+    started_workers: u64,
     turns: u64,
     /// When the monitor next looks for a stall, and the value of `turns` that means one.
     stall_check: Option<(Instant, u64)>,
@@ -51,7 +57,6 @@ impl Pool {
             min_workers: workers,
             max_workers: workers + spares,
             state: Mutex::new(State { workers, ..State::default() }),
-            for_workers: Condvar::new(),
             for_monitor: Condvar::new(),
         }));
         (0..workers).try_for_each(|_| pool.0.spawn(Shared::work))?;
@@ -68,6 +73,11 @@ impl Pool {
         self.0.state.lock().workers
     }
 
+    #[cfg(test)]
+    pub(crate) fn idle_workers(&self) -> usize {
+        self.0.state.lock().idle_workers
+    }
+
     pub fn max_workers(&self) -> usize {
         self.0.max_workers
     }
@@ -76,10 +86,10 @@ impl Pool {
     pub fn stop(&self) {
         let mut state = self.0.state.lock();
         state.is_stopped = true;
+        while state.wake_worker() {}
         let tasks = (std::mem::take(&mut state.queue), std::mem::take(&mut state.timers));
         drop(state);
         drop(tasks);
-        self.0.for_workers.notify_all();
         self.0.for_monitor.notify_one();
     }
 }
@@ -97,7 +107,7 @@ impl Shared {
             return;
         }
         state.queue.push_back(task.clone());
-        if !self.for_workers.notify_one() && state.stall_check.is_none() {
+        if !state.wake_worker() && state.stall_check.is_none() {
             state.plan_stall_check();
             self.for_monitor.notify_one();
         }
@@ -123,6 +133,9 @@ impl Shared {
 
     fn work(self: &Arc<Self>) {
         let mut state = self.state.lock();
+        state.started_workers += 1;
+        let number = state.started_workers;
+        let wake_up = Arc::new(Condvar::new());
         let mut unfinished = None;
         while !state.is_stopped {
             state.queue.extend(unfinished.take());
@@ -131,7 +144,8 @@ impl Shared {
                 unfinished = MutexGuard::unlocked(&mut state, || task.run().then_some(task));
             } else if state.idle_workers < self.min_workers {
                 state.idle_workers += 1;
-                self.for_workers.wait(&mut state);
+                state.sleeping.insert(number, Arc::clone(&wake_up));
+                wake_up.wait_while(&mut state, |state| state.sleeping.contains_key(&number));
                 state.idle_workers -= 1;
             } else {
                 break;
@@ -174,6 +188,13 @@ impl Shared {
 }
 
 impl State {
+    /// Returns false if no worker sleeps.
+    fn wake_worker(&mut self) -> bool {
+        let Some((_, wake_up)) = self.sleeping.pop_first() else { return false };
+        wake_up.notify_one();
+        true
+    }
+
     fn plan_stall_check(&mut self) {
         self.stall_check = Some((Instant::now() + STALL_TIMEOUT, self.turns));
     }

@@ -103,3 +103,23 @@ fn spare_workers_stand_in_for_stuck_ones_and_end_afterwards() {
         std::thread::yield_now();
     }
 }
+
+#[test]
+fn a_lone_task_stays_on_one_worker() {
+    let pool = pool(4, 0);
+    let deadline = Instant::now() + TIMEOUT;
+    let (report, reports) = channel();
+    let task = pool.task();
+    task.start(move || report.send(std::thread::current().id()).ok().and(None));
+    next(&reports);
+    let turn = || {
+        while pool.idle_workers() != 4 {
+            assert!(Instant::now() < deadline);
+            std::thread::yield_now();
+        }
+        task.wake();
+        next(&reports)
+    };
+    let first = turn();
+    (0..8).for_each(|_| assert_eq!(turn(), first));
+}
