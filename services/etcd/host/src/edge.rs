@@ -24,7 +24,7 @@ pub mod http;
 pub mod http1;
 pub mod lenient;
 pub mod metrics;
-mod port_kind;
+pub mod port_kind;
 mod relay;
 mod reply;
 pub mod routing;

@@ -30,6 +30,7 @@ const SMALL_ENTRY_BYTES: usize = 256;
 /// A replica with its tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
+    clock: Option<Clock>,
     stop: Box<dyn Fn() + Send>,
     join: Option<Job>,
     workers: Vec<AbortHandle>,
@@ -43,7 +44,7 @@ pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
     /// Starts a replica's tasks. `is_first_leader` means that this member should be the group's
-    /// first leader.
+    /// first leader. Only the first group gets ticks before [`start_clock`](Self::start_clock).
     pub fn start<C: Core>(
         cluster: &Cluster,
         replica: Arc<Replica>,
@@ -58,7 +59,7 @@ impl RunningGroup {
         let core = consensus_handle::connect(&replica, Orderer::new(core, limits), &machine);
 
         checkpoint::start(&replica, &machine);
-        let clock = Clock::start(Arc::clone(&replica));
+        let clock = is_first.then(|| Clock::start(Arc::clone(&replica)));
         let workers = workers.into_iter().map(|worker| node.workers.spawn(&node.runtime, worker)).collect();
         cluster.add_host(replica.id, host);
         on_start();
@@ -67,7 +68,6 @@ impl RunningGroup {
         let applier = Arc::clone(&machine);
         let checkpointer = replica.checkpointer.clone();
         let join = Box::new(move || {
-            clock.stop();
             orderer.join();
             applier.join();
             checkpointer.stop();
@@ -78,7 +78,11 @@ impl RunningGroup {
             machine.submit(ApplyInput::Stop);
             on_stop();
         });
-        RunningGroup { replica, stop, join: Some(join), workers }
+        RunningGroup { replica, clock, stop, join: Some(join), workers }
+    }
+
+    pub fn start_clock(&mut self) {
+        self.clock.get_or_insert_with(|| Clock::start(Arc::clone(&self.replica)));
     }
 
     /// Tells the group's tasks to stop.
@@ -89,6 +93,9 @@ impl RunningGroup {
 
     /// Waits for the group's tasks, after [`stop`](Self::stop).
     pub fn join(&mut self) {
+        if let Some(clock) = self.clock.take() {
+            clock.stop();
+        }
         if let Some(join) = self.join.take() {
             join();
         }

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
-use super::groups::{RunningGroups, StartGroup};
+use super::groups::{RunningGroup, RunningGroups, StartGroup};
 use super::unread::Unread;
 use super::waiting::Waiting;
 use crate::caches::memory;
@@ -61,6 +61,9 @@ pub struct ReplicaManager {
     promises: BTreeMap<GroupId, Recovered>,
     /// The task that proposes this member's latest change of the directory.
     proposal: Option<JoinHandle<()>>,
+    /// True once the member listens to its peers. Until then replicas get no ticks: their campaigns would be
+    /// in vain, slow the start, and lengthen the pause before the next campaign.
+    is_listening: bool,
 }
 
 impl ReplicaManager {
@@ -94,11 +97,14 @@ impl ReplicaManager {
             promises,
 
             proposal: None,
+            is_listening: false,
         }
     }
 
     /// Runs until told to stop. A failure of the disk stops the member.
     pub fn run(mut self, inputs: &Receiver<ManagerInput>) {
+        self.is_listening = true;
+        self.groups.lock().iter_mut().for_each(RunningGroup::start_clock);
         if self.cluster.node.removal.is_known() {
             self.cluster.first.end_removed();
         }
@@ -295,13 +301,16 @@ impl ReplicaManager {
         let service = self.cluster.service(GroupKind::of(name)).expect("a kind with consensus has a service");
         let hosted =
             service.start_replica(NewReplica { name, settings: entry.settings, replica: &replica, store })?;
-        let running = (self.start_group)(
+        let mut running = (self.start_group)(
             &self.cluster,
             Arc::clone(&replica),
             self.promises.remove(&id).unwrap_or(recovered),
             hosted,
             is_first_leader,
         );
+        if self.is_listening {
+            running.start_clock();
+        }
         self.groups.lock().push(running);
         first.others.write().insert(id, Arc::clone(&replica));
         replica.update_target();

@@ -235,6 +235,14 @@ impl<R: Reply> Batch<R> {
         !self.writing.is_empty() || !self.confirming.is_empty()
     }
 
+    /// Returns true if no call is queued or in progress.
+    pub fn is_idle(&self) -> bool {
+        !self.is_waiting()
+            && self.proposals.is_empty()
+            && self.reads == 0
+            && Arc::strong_count(&self.apart) == 1
+    }
+
     /// Submits new calls and answers completed ones. New writes stay queued while the replica's checkpoints
     /// lag too far behind.
     pub fn run(&mut self) {

@@ -9,8 +9,10 @@
 //! Everything else is for the default keyspace. Calls to a keyspace without a replica here are [passed
 //! on](super::relay).
 
-use std::collections::HashMap;
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName, Request, Uri, header};
 use parking_lot::Mutex;
@@ -29,6 +31,9 @@ use quorate_node::groups::GroupId;
 
 pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
 
+/// How long a handler is kept after its last request. It takes more memory than an idle replica.
+const APP_LIFETIME: Duration = Duration::from_secs(30);
+
 /// Routes the requests of one port to their keyspaces.
 #[derive(Clone)]
 pub struct KeyspaceRouter {
@@ -42,8 +47,9 @@ pub struct KeyspaceRouter {
 
 /// The HTTP routers of the local keyspaces, and the routers that relay requests to other members.
 struct Apps {
-    /// The local handlers for each keyspace and kind of port, created on first use.
-    here: Mutex<HashMap<(GroupId, PortKind), App>>,
+    /// The local handlers with their last use, by the replica's address and the kind of port. The group's id
+    /// would not do: a keyspace can leave and return while connections still refer to its former replica.
+    here: Mutex<HashMap<(usize, PortKind), (App, Instant)>>,
     relays: Relays,
 }
 
@@ -136,8 +142,14 @@ impl KeyspaceRouter {
 
     /// Returns the handler of a keyspace's requests on this kind of port.
     pub fn app(&self, group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
-        let mut apps = self.apps.here.lock();
-        apps.entry((group.replica.id, content)).or_insert_with(|| app(group, content)).clone()
+        let key = (address(group), content);
+        if let Some((app, used_at)) = self.apps.here.lock().get_mut(&key) {
+            *used_at = Instant::now();
+            return app.clone();
+        }
+        let app = app(group, content);
+        self.apps.here.lock().insert(key, (app.clone(), Instant::now()));
+        app
     }
 
     /// Returns the handlers that relay requests for keyspaces without a replica here.
@@ -145,13 +157,18 @@ impl KeyspaceRouter {
         &self.apps.relays
     }
 
-    /// Drops the handlers of keyspaces that are gone.
-    pub fn forget_deleted(&self) {
-        let served = self.default.shared.keyspaces.all();
-        let is_served =
-            |id: GroupId| id == self.default.replica.id || served.iter().any(|group| group.replica.id == id);
-        self.apps.here.lock().retain(|(id, _), _| is_served(*id));
+    /// Drops the handlers of keyspaces that are gone or idle. Calls in progress are not affected.
+    pub fn forget_unused(&self, now: Instant) {
+        let served = LazyCell::new(|| {
+            HashSet::<_>::from_iter(self.default.shared.keyspaces.all().iter().map(address))
+        });
+        let is_served = |at| at == address(&self.default) || served.contains(&at);
+        self.apps.here.lock().retain(|(at, _), (_, used_at)| now < *used_at + APP_LIFETIME && is_served(*at));
     }
+}
+
+fn address(group: &Arc<KeyspaceReplica>) -> usize {
+    Arc::as_ptr(group).addr()
 }
 
 /// Returns `NAME` if `host` is `NAME.DOMAIN`.

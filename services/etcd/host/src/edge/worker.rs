@@ -14,12 +14,11 @@ use quorate_api::rpc::Rpc;
 use quorate_egress::Pump;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use super::batch::Batch;
 use super::connection::Connection;
 use super::forward::forward;
-use super::http::App;
 use super::port_kind::PortKind;
 use super::reply::StreamReply;
 use super::routing::KeyspaceRouter;
@@ -32,6 +31,9 @@ use quorate_node::ports::socket::Socket;
 /// How often waiting calls are checked for deadlines and cancellation.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How often the workers and handlers of idle keyspaces are freed.
+const FORGET_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The state that an edge thread's connections share, for one keyspace.
 pub struct Worker {
     group: Arc<KeyspaceReplica>,
@@ -41,15 +43,13 @@ pub struct Worker {
     pub work: Arc<Notify>,
     pub max_concurrent_streams: u32,
     pub max_message_bytes: usize,
-    app: App,
-    /// The handler that relays calls for keyspaces without a replica on this member.
-    relay: App,
+    router: KeyspaceRouter,
     /// The runtime in which the gRPC services run.
     services: Handle,
     pump: Pump,
 }
 
-/// The workers of an edge thread, one for each keyspace.
+/// The workers of an edge thread, one for each keyspace in use.
 pub struct Workers {
     router: KeyspaceRouter,
     by_group: Mutex<HashMap<GroupId, Arc<Worker>>>,
@@ -73,7 +73,7 @@ pub fn run(router: KeyspaceRouter, mut accepted: mpsc::UnboundedReceiver<Accepte
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async move {
         let workers = Arc::new(Workers::new(router));
-        tokio::spawn(forget_deleted(Arc::clone(&workers)));
+        tokio::spawn(keep_tidy(Arc::clone(&workers)));
         while let Some(Accepted { socket, info, open, router }) = accepted.recv().await {
             // An error means that the connection has ended.
             let Ok(socket) = socket.adopt() else { continue };
@@ -88,12 +88,12 @@ pub fn run(router: KeyspaceRouter, mut accepted: mpsc::UnboundedReceiver<Accepte
     Ok(())
 }
 
-/// Frees the workers and handlers of deleted keyspaces.
-async fn forget_deleted(workers: Arc<Workers>) {
+/// Frees the workers and handlers of deleted and idle keyspaces.
+async fn keep_tidy(workers: Arc<Workers>) {
     let mut changed = workers.router.default.shared.keyspaces.changed.subscribe();
-    while changed.changed().await.is_ok() {
-        workers.by_group.lock().retain(|_, worker| !worker.group.replica.is_stopping());
-        workers.router.forget_deleted();
+    while !matches!(timeout(FORGET_INTERVAL, changed.changed()).await, Ok(Err(_))) {
+        workers.forget_unused();
+        workers.router.forget_unused(std::time::Instant::now());
     }
 }
 
@@ -107,18 +107,24 @@ impl Workers {
     pub fn of(&self, group: &Arc<KeyspaceReplica>) -> Arc<Worker> {
         let mut workers = self.by_group.lock();
         let worker = workers.entry(group.replica.id).or_insert_with(|| {
-            let (app, relay) =
-                (self.router.app(group, PortKind::Clients), self.router.relays().calls.clone());
-            let worker = Arc::new(Worker::new(group, app, relay, self.pump.clone()));
+            let worker = Arc::new(Worker::new(group, self.router.clone(), self.pump.clone()));
             tokio::spawn(run_batch(Arc::downgrade(&worker), Arc::clone(&worker.work)));
             worker
         });
         Arc::clone(worker)
     }
+
+    /// Drops the workers of stopped replicas, and those that have neither a connection nor a call.
+    pub fn forget_unused(&self) {
+        self.by_group.lock().retain(|_, worker| {
+            let is_used = Arc::strong_count(worker) > 1 || !worker.batch.lock().is_idle();
+            is_used && !worker.group.replica.is_stopping()
+        });
+    }
 }
 
 impl Worker {
-    fn new(group: &Arc<KeyspaceReplica>, app: App, relay: App, pump: Pump) -> Self {
+    fn new(group: &Arc<KeyspaceReplica>, router: KeyspaceRouter, pump: Pump) -> Self {
         let work = Arc::new(Notify::new());
         let config = &group.node.config;
         Worker {
@@ -129,8 +135,7 @@ impl Worker {
                 .filter(|&max| max > 0)
                 .unwrap_or(u32::MAX),
             max_message_bytes: max_receive_bytes(config.max_request_bytes),
-            app,
-            relay,
+            router,
             services: group.node.runtime.clone(),
             pump,
         }
@@ -148,13 +153,14 @@ impl Worker {
 
     /// Relays a request to another member, in a task of its own.
     pub fn spawn_relay(&self, request: Request<RecvStream>, reply: StreamReply) {
-        self.services.spawn(forward(self.relay.clone(), request, Bytes::new(), reply, None));
+        self.services.spawn(forward(self.router.relays().calls.clone(), request, Bytes::new(), reply, None));
     }
 
     /// Forwards a request to the gRPC services, in a task of its own.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         let pump = (request.uri().path() == WatchRequest::PATH).then(|| self.pump.clone());
-        self.services.spawn(forward(self.app.clone(), request, first, reply, pump));
+        let app = self.router.app(&self.group, PortKind::Clients);
+        self.services.spawn(forward(app, request, first, reply, pump));
     }
 }
 

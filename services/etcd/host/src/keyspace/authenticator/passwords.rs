@@ -1,5 +1,6 @@
 //! Hashes and compares passwords with bcrypt, on separate threads.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_api::ApiError;
@@ -16,6 +17,10 @@ const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
 const DEFAULT_COST: u32 = 10;
 
+/// Counted once for all keyspaces, because counting reads several files.
+static PROCESSORS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+
 pub struct Passwords {
     cost: u32,
     pub turns: FairSemaphore,
@@ -26,8 +31,7 @@ impl Passwords {
     pub fn new(cost: u32) -> Self {
         let cost = if COSTS.contains(&cost) { cost } else { DEFAULT_COST };
         // Use half of the processors at most, and leave the others for requests.
-        let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
-        Passwords { cost, turns: FairSemaphore::new((processors / 2).max(1)) }
+        Passwords { cost, turns: FairSemaphore::new((*PROCESSORS / 2).max(1)) }
     }
 
     /// Hashes a user's new password.
