@@ -20,7 +20,7 @@ fn an_idle_keyspace_keeps_neither_a_worker_nor_a_handler() {
         let keyspace = node.first();
         let router = KeyspaceRouter::new(node.first());
         let workers = Workers::new(router.clone());
-        // Each of a handler's dozens of routes refers to the keyspace. A worker or a task does so a few times.
+        // Each of a handler's dozens of routes refers to the keyspace. A worker does so a few times.
         let references = Arc::strong_count(&keyspace);
         let has_handler = || Arc::strong_count(&keyspace) > references + 15;
 
