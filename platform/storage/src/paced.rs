@@ -27,7 +27,8 @@ const MAX_QUEUED_PAGES: usize = 2048;
 /// The most pages that one call writes.
 const MAX_RUN_PAGES: usize = 32;
 
-const MIN_PORTION_BYTES: u64 = 512 << 10;
+/// An SSD writes this in a few milliseconds. With smaller portions, the syncs themselves delay the log.
+const MIN_PORTION_BYTES: u64 = 2 << 20;
 
 /// The approximate number of portions in which a checkpoint is written. Each portion ends with an fdatasync.
 const PORTIONS: u64 = 64;

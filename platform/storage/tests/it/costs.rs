@@ -62,6 +62,16 @@ fn a_large_checkpoint_writes_each_page_once_and_many_at_a_time() {
 }
 
 #[test]
+fn a_large_checkpoint_is_synced_in_portions_of_two_mebibytes() {
+    let (mut store, calls) = observed(&Disk::default(), &Options::default());
+    fill(&mut store, 8000);
+    store.checkpoint(true).unwrap();
+    let calls = Vec::from_iter(calls.try_iter());
+    let portions = calls.split(Option::is_none).map(|writes| writes.iter().flatten().sum::<usize>());
+    assert_eq!(portions.max().map(|bytes| bytes >> 20), Some(2));
+}
+
+#[test]
 fn a_small_store_opens_with_one_sync_and_its_file_does_not_grow() {
     let disk = Disk::default();
     let mut store = Store::with_backend("disk", disk.clone(), &options()).unwrap();
@@ -122,7 +132,7 @@ fn nobody_sees_a_part_of_a_checkpoint() {
         store.checkpoint(true).unwrap();
         let before = contents(&store);
         store.remove(&[rev(2, 0)]);
-        fill(&mut store, 2000);
+        fill(&mut store, 8000);
         let after = contents(&store);
         *countdown.lock().unwrap() = failing + 1;
         if store.checkpoint(true).is_ok() {
