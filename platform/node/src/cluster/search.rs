@@ -1,15 +1,19 @@
 //! Finds a replica of a group on another member.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_kv::DirectoryEntry;
 use quorate_protocol::NodeId;
-use quorate_wire::PeerRequest;
+use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::Cluster;
 use crate::node::groups::GroupId;
 use crate::node::rpc::{Answer, CallError, Interface};
+
+/// How long a member may take to say that it runs no replica of a group.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the other members that serve a group. The list is rotated by an amount that depends on the ids of
 /// this member and of the group, to spread the load.
@@ -45,7 +49,6 @@ impl Cluster {
     /// of the group's replicas forwards it, either on this member or on a connected member. The message may
     /// be lost. Returns false if the group has been deleted, so that retrying is pointless.
     pub fn send_commit(&self, to: GroupId, message: Bytes) -> bool {
-        let request = PeerRequest::Commit { message, to_leader: true };
         let replica = if to == self.first.id {
             Some(Arc::clone(&self.first))
         } else {
@@ -54,18 +57,30 @@ impl Cluster {
                 return to > directory.last_id();
             };
             let own = self.first.other(to).filter(|_| entry.serving().any(|it| it == self.member()));
-            let peers = &self.node.peers;
-            if own.is_none()
-                && let Some(member) =
-                    by_preference(entry, self.member()).into_iter().find(|it| peers.is_connected(*it))
-            {
-                peers.notify(to, member, &request);
+            if own.is_none() {
+                self.relay_commit(to, by_preference(entry, self.member()), message);
+                return true;
             }
             own
         };
         if let Some(machine) = replica.and_then(|replica| replica.machine()) {
-            machine.answer(request);
+            machine.answer(PeerRequest::Commit { message, to_leader: true });
         }
         true
+    }
+
+    /// Sends a transaction's message to the first of `members` that runs a replica of group `to`. The next
+    /// member is tried only after a refusal, so the message arrives at most once.
+    pub fn relay_commit(&self, to: GroupId, members: Vec<NodeId>, message: Bytes) {
+        let peers = Arc::clone(&self.node.peers);
+        let request = PeerRequest::Commit { message, to_leader: true };
+        self.node.runtime.spawn(async move {
+            for member in members.into_iter().filter(|member| peers.is_connected(*member)) {
+                let answer = peers.ask(to, member, &request, REFUSAL_TIMEOUT).await;
+                if !matches!(answer, Some(PeerResponse::Unsupported)) {
+                    return;
+                }
+            }
+        });
     }
 }

@@ -6,6 +6,7 @@
 //! happens only if the file is nearly empty. Once a checkpoint is durable, the log entries that it covers may
 //! be discarded.
 
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -116,8 +117,7 @@ impl Checkpointer {
             || replica.unsaved_log.is_due()
             || has_compacted && schedule.follows_compactions;
         if progress != self.saved && is_due {
-            let outcome = checkpoint(replica);
-            let applied = outcome.map_err(|error| replica.node.stop_signal.fail(error.to_string())).ok()?;
+            let applied = checkpoint(replica).ok()?;
             self.saved = Progress { applied, ..progress };
             self.saved_at = Instant::now();
             if has_compacted && machine.shrinks_file() {
@@ -161,16 +161,22 @@ pub fn has_unsaved_changes(replica: &Replica) -> bool {
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors
-/// Fails on a disk error. The member must then stop.
+/// Fails on a disk error, which stops the member, and if the member has failed before.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());
+    // No checkpoint can follow one that has failed. The signal is raised and read under the files' lock.
+    let stop_signal = &replica.node.stop_signal;
+    if stop_signal.has_failed() {
+        let source = io::Error::other("the member is stopping after a failure");
+        return Err(StorageError::Io { action: "write to", path: replica.files.directory.clone(), source });
+    }
     let (locked, log_bytes, checkpoint) = machine.write(true, |store| {
         (Instant::now(), replica.unsaved_log.applied_bytes(), store.storage_mut().begin_checkpoint())
     });
     let mut held_up = locked.elapsed();
     let applied = checkpoint.meta().applied_index;
-    let committed = checkpoint.commit(true)?;
+    let committed = checkpoint.commit(true).inspect_err(|error| stop_signal.fail(error.to_string()))?;
     *replica.checkpointed.lock() = Progress::of_meta(committed.meta());
     let retired = machine.write(false, |store| {
         let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));

@@ -24,7 +24,7 @@ fn start_at_level_6() -> Cluster {
 }
 
 /// Returns a transaction that puts a key into each of the keyspaces.
-fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {
+pub fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {
     let part = |keyspace: &&str| TransactionPart {
         keyspace: (*keyspace).into(),
         success: vec![RequestOp { request: Some(Op::RequestPut(raw::put(key, ""))) }],

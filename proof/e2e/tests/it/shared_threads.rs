@@ -1,12 +1,14 @@
 //! Tests that groups share a member's threads, and do not wait for each other at a start.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::setup;
-use crate::http::get;
+use crate::deletions::puts;
+use crate::http::{Exchange, get};
 
 #[test]
 #[cfg(target_os = "linux")]
@@ -24,39 +26,100 @@ fn the_number_of_threads_does_not_grow_with_groups() {
     wait_until!(threads() < before + GROUPS / 2, TIMEOUT, "{before} threads became {}", threads());
 }
 
-#[test]
-fn a_group_that_is_slow_to_open_does_not_delay_the_others() {
-    let mut cluster = Cluster::start(setup(1));
-    let names = ["slow", "large", "small"];
-    let states = || {
-        let entries = fs::read_dir(cluster.data_dir(0)).expect("a directory").flatten();
-        entries.filter(|it| it.file_name().to_string_lossy().starts_with("state-")).map(|it| it.path())
-    };
-    let mut folders = Vec::new();
-    for name in names {
-        cluster.ok(0, &["keyspace", "create", name]);
-        cluster.retry(&[0], &["put", "k", name, "--keyspace", name], TIMEOUT);
-        let new = states().find(|folder| !folders.contains(folder));
-        folders.push(new.expect("a new state"));
-    }
-    cluster.stop(0);
-    // Sparse files make two states look large. Opening the first blocks until a pipe is written.
-    for folder in &folders[..2] {
-        fs::File::create(folder.join("padding")).and_then(|file| file.set_len(1 << 30)).expect("a file");
-    }
-    let current = folders[0].join("CURRENT");
+/// Returns the folders of a member's states, except that of the default keyspace.
+fn states(cluster: &Cluster, at: usize) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(cluster.data_dir(at)).expect("a directory").flatten();
+    entries.filter(|it| it.file_name().to_string_lossy().starts_with("state-")).map(|it| it.path())
+}
+
+/// Makes a state look large, with a sparse file.
+fn enlarge(folder: &Path) {
+    fs::File::create(folder.join("padding")).and_then(|file| file.set_len(1 << 30)).expect("a file");
+}
+
+/// Makes a state look large, and its opening block on a pipe until the returned function is called.
+fn block(folder: &Path) -> impl FnOnce() + use<> {
+    enlarge(folder);
+    let current = folder.join("CURRENT");
     let content = fs::read(&current).expect("a file");
     fs::remove_file(&current).expect("removed");
     assert!(Command::new("mkfifo").arg(&current).status().expect("it runs").success());
+    move || fs::write(current, content).expect("written")
+}
+
+/// Begins a call for the key `k` of the keyspace `slow`. Unlike the command line, this never retries.
+fn call(cluster: &Cluster, at: usize, method: &str) -> Exchange {
+    let request = format!("POST /v3/kv/{method}");
+    Exchange::begin(&cluster.endpoint(at), &request, "quorate-keyspace: slow\r\n", br#"{"key":"aw=="}"#)
+}
+
+fn succeeds(call: Exchange) -> String {
+    let response = call.finish();
+    assert_eq!(response.status, 200, "{}", response.body);
+    response.body
+}
+
+#[test]
+fn a_group_that_is_slow_to_open_does_not_delay_the_others() {
+    let mut cluster = Cluster::start(setup(1));
+    let create = |cluster: &Cluster, name| {
+        cluster.ok(0, &["keyspace", "create", name]);
+        cluster.retry(&[0], &["put", "k", name, "--keyspace", name], TIMEOUT);
+    };
+    let mut folders = Vec::new();
+    for name in ["slow", "deleted", "large", "small"] {
+        create(&cluster, name);
+        let new = states(&cluster, 0).find(|folder| !folders.contains(folder));
+        folders.push(new.expect("a new state"));
+    }
+    cluster.stop(0);
+    let open_slow = block(&folders[0]);
+    let open_deleted = block(&folders[1]);
+    enlarge(&folders[2]);
 
     cluster.restart(0);
     let serves = |name| cluster.retry(&[0], &["get", "k", "--keyspace", name], TIMEOUT).contains(name);
     assert!(serves("small") && serves("large"));
+    cluster.ok(0, &["keyspace", "delete", "deleted", "--force", "--command-timeout=30s"]);
+    create(&cluster, "new");
+
+    let early = call(&cluster, 0, "range");
     let readiness = |query: &str| get(&cluster.endpoint(0), &format!("/readyz{query}")).body;
     assert!(readiness("").contains("[-]replicas failed"));
     assert_eq!(readiness("?exclude=replicas"), "ok\n");
-
-    fs::write(&current, content).expect("written");
-    assert!(serves("slow"));
+    open_slow();
+    assert!(succeeds(early).contains(r#""version":"1""#));
     wait_until!(readiness("") == "ok\n", TIMEOUT, "{}", readiness(""));
+
+    open_deleted();
+    wait_until!(!folders[1].exists(), TIMEOUT, "the deleted state stays");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
+    let mut cluster = Cluster::start(setup(5));
+    cluster.ok(0, &["keyspace", "create", "slow", "--replicas=3"]);
+    let await_reads = |cluster: &Cluster| {
+        (0..5).for_each(|at| _ = cluster.retry(&[at], &["get", "k", "--keyspace", "slow"], TIMEOUT));
+    };
+    await_reads(&cluster);
+    let holders = Vec::from_iter((0..5).filter_map(|at| Some((at, states(&cluster, at).next()?))));
+    assert_eq!(holders.len(), 3);
+    // Each replica has its turn, whichever the other members prefer.
+    for (holder, folder) in holders {
+        cluster.stop(holder);
+        let open = block(&folder);
+        cluster.restart(holder);
+        await_reads(&cluster);
+        for at in 0..5 {
+            succeeds(call(&cluster, at, "put"));
+            let transaction = puts(&["slow"], &format!("{holder}/{at}"), 0);
+            cluster.raw(at).call(transaction).await.expect("committed");
+        }
+        open();
+        wait_until!(get(&cluster.endpoint(holder), "/readyz").status == 200, TIMEOUT, "it does not open");
+        await_reads(&cluster);
+    }
+    let found = succeeds(call(&cluster, 0, "range"));
+    assert!(found.contains(r#""version":"15""#), "each write counts once: {found}");
 }

@@ -216,7 +216,6 @@ impl KindHost for ShardReplica {
         } else if let Ok(TxnMessage::Message(from, message)) = Reader::whole(message) {
             self.machine.submit(Input::Txn(from, message));
         }
-        // The request is a notification, so this answer is not sent.
         PeerResponse::InSync { ready: true }
     }
 }

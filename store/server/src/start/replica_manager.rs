@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup};
-use super::unread::Unread;
+use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
 use crate::caches::memory;
 use quorate_node::Cluster;
@@ -173,8 +173,8 @@ impl ReplicaManager {
                     self.waiting.suspend(id, is_suspended);
                     cluster.first.other(id).inspect(|replica| replica.orderer().suspend(is_suspended));
                 }
-                Action::Leave => self.leave(id)?,
-                Action::Delete => self.delete(id)?,
+                Action::Leave => self.remove(id, Removal::Moved)?,
+                Action::Delete => self.remove(id, Removal::Deleted)?,
             }
         }
         self.read_states()?;
@@ -204,7 +204,12 @@ impl ReplicaManager {
 
     /// Takes over the states that have been read in the background, and begins to read the next.
     fn read_states(&mut self) -> Result<(), StartError> {
-        while let Some((id, outcome)) = self.unread.take_finished() {
+        while let Some((id, outcome, removal)) = self.unread.take_finished() {
+            if let Some(removal) = removal {
+                drop(outcome);
+                self.remove_data(id, removal)?;
+                continue;
+            }
             match outcome? {
                 Some(opened) => _ = self.found.insert(id, opened),
                 // The replica then starts with its promises and an empty state.
@@ -318,18 +323,24 @@ impl ReplicaManager {
         Ok(())
     }
 
-    fn delete(&mut self, id: GroupId) -> Result<(), StartError> {
+    /// Stops a replica, and removes its data. While the state is being read, the log stays as well, so that a
+    /// crash leaves a whole replica.
+    fn remove(&mut self, id: GroupId, removal: Removal) -> Result<(), StartError> {
+        let group = self.cluster.node.groups.name_of(id);
         self.end(id);
+        if let Removal::Moved = removal {
+            tracing::info!(group, id, "other members have it now");
+        }
+        if self.unread.postpone(id, removal) { Ok(()) } else { self.remove_data(id, removal) }
+    }
+
+    fn remove_data(&mut self, id: GroupId, removal: Removal) -> Result<(), StartError> {
+        if let Removal::Moved = removal {
+            return self.keep_only_promises(id);
+        }
         self.promises.remove(&id);
         self.cluster.node.log.send(LogInput::Forget(id));
         data_dir::remove_state(&data_dir::files(&self.cluster.node.config, id))
-    }
-
-    fn leave(&mut self, id: GroupId) -> Result<(), StartError> {
-        let group = self.cluster.node.groups.name_of(id);
-        self.end(id);
-        tracing::info!(group, id, "other members have it now");
-        self.keep_only_promises(id)
     }
 
     fn keep_only_promises(&mut self, id: GroupId) -> Result<(), StartError> {
@@ -348,7 +359,6 @@ impl ReplicaManager {
     /// Stops the replica of a group, whether it is running or has only been opened.
     fn end(&mut self, id: GroupId) {
         self.found.remove(&id);
-        self.unread.remove(id);
         self.waiting.remove(id);
         self.cluster.services().iter().for_each(|service| service.before_replica_stops(id));
         self.cluster.remove_host(id);

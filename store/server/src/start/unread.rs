@@ -21,7 +21,16 @@ const MAX_READINGS: usize = 4;
 /// A group whose state has been read, or `None` if that state was unusable and has been set aside.
 type Outcome = Result<Option<OpenedGroup>, StartError>;
 
+/// Why a replica is removed from this member.
+#[derive(Clone, Copy)]
+pub enum Removal {
+    Moved,
+    Deleted,
+}
+
 struct Reading {
+    /// The removal that is due once the files are closed.
+    removal: Option<Removal>,
     kind: GroupKind,
     outcome: Receiver<Outcome>,
     thread: JoinHandle<()>,
@@ -46,8 +55,9 @@ impl Unread {
         self.logs.len() + self.readings.len()
     }
 
+    /// Returns the number of states that the member's readiness waits for.
     pub fn count_without_caches(&self) -> usize {
-        let begun = self.readings.values().map(|reading| reading.kind);
+        let begun = self.readings.values().filter(|it| it.removal.is_none()).map(|it| it.kind);
         self.logs.values().map(|(kind, _)| *kind).chain(begun).filter(|it| *it != GroupKind::Cache).count()
     }
 
@@ -65,22 +75,22 @@ impl Unread {
                     node.manager.send(ManagerInput::Directory);
                 });
             let thread = thread.map_err(io("cannot start a thread"))?;
-            self.readings.insert(id, Reading { kind, outcome, thread });
+            self.readings.insert(id, Reading { removal: None, kind, outcome, thread });
         }
         Ok(())
     }
 
-    pub fn take_finished(&mut self) -> Option<(GroupId, Outcome)> {
+    pub fn take_finished(&mut self) -> Option<(GroupId, Outcome, Option<Removal>)> {
         let (id, outcome) =
             self.readings.iter().find_map(|(id, it)| Some((*id, it.outcome.try_recv().ok()?)))?;
-        self.readings.remove(&id);
-        Some((id, outcome))
+        Some((id, outcome, self.readings.remove(&id)?.removal))
     }
 
-    /// Forgets a group, and waits until its files are closed.
-    pub fn remove(&mut self, id: GroupId) {
+    /// Forgets a group. Returns true if its state is being read, so that its files must stay until
+    /// [`take_finished`](Self::take_finished) hands `removal` back.
+    pub fn postpone(&mut self, id: GroupId, removal: Removal) -> bool {
         self.logs.remove(&id);
-        _ = self.readings.remove(&id).map(|reading| reading.thread.join());
+        self.readings.get_mut(&id).map(|reading| reading.removal = Some(removal)).is_some()
     }
 }
 

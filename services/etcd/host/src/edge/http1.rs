@@ -71,7 +71,10 @@ pub async fn serve(
         let app = router.choose(&mut request).map(|target| match target {
             None => router.app(&router.default, content),
             Some(Target::Here(group)) => router.app(&group, content),
-            Some(Target::RemoteKeyspace) => router.relays().http.clone(),
+            Some(Target::RemoteKeyspace) => {
+                request.extensions_mut().insert(content);
+                router.relays().http.clone()
+            }
         });
         async move {
             match app {

@@ -3,6 +3,10 @@
 //! There is one HTTP/2 connection to each such member, through a [tunnel](quorate_node::peers::tunnel). The
 //! other member cannot see the client's connection, so information about the client is sent in Quorate's own
 //! headers. These headers are accepted only from members.
+//!
+//! A member whose replica has not started yet passes a call on in turn, to a member that has not had it. If
+//! there is none, the call waits for the local replica. Each member either serves a call or sends it on once,
+//! and never retries, so no write is executed twice.
 
 use std::collections::HashMap;
 use std::io;
@@ -14,12 +18,11 @@ use axum::extract::{Request, State};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use http::{HeaderName, HeaderValue, StatusCode, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use quorate_api::ApiError;
 use quorate_protocol::NodeId;
-use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
@@ -27,11 +30,13 @@ use tower::ServiceExt;
 use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::http::{App, not_found};
-use super::routing::KEYSPACE;
+use super::port_kind::PortKind;
+use super::routing::{KEYSPACE, KeyspaceRouter};
 use super::{console, gateway, websocket};
 use crate::grpc::cluster::AskedHost;
 use crate::grpc::connection::{CERTIFICATE_NAME, mark};
-use crate::keyspace::routes::RemoteKeyspace;
+use crate::keyspace::KeyspaceReplica;
+use crate::keyspace::routes::{Keyspaces, RemoteKeyspace, Route};
 use quorate_node::NodeContext;
 use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::ConnectionInfo;
@@ -40,11 +45,14 @@ use quorate_node::ports::socket::Socket;
 /// The header that carries the host name by which the client has selected the keyspace.
 const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 
+/// The header that has the id of each member that has passed the call on.
+pub const VIA: HeaderName = HeaderName::from_static("quorate-via");
+
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// The handlers that relay requests to other members. Each request has its
-/// [`RemoteKeyspace`] in its extensions.
+/// [`RemoteKeyspace`] and its [`KeyspaceRouter`] in its extensions.
 pub struct Relays {
     /// The handler for HTTP/2.
     pub calls: App,
@@ -69,6 +77,11 @@ impl Relays {
     }
 }
 
+enum Hop {
+    Here(Arc<KeyspaceReplica>),
+    Member(NodeId),
+}
+
 #[derive(Clone)]
 struct Relay {
     node: Arc<NodeContext>,
@@ -89,21 +102,50 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// Returns the first of `members` that is connected. If none is, they may be restarting, so the function
-    /// waits up to the request timeout. Returns `None` on timeout, or when this member stops.
-    async fn first_connected(&self, members: &[NodeId]) -> Option<NodeId> {
-        let deadline = Instant::now() + self.node.request_timeout();
+    /// Waits until the keyspace is served here, or a member that has not had the call is connected. Returns
+    /// `None` if the keyspace is deleted, or this member stops.
+    async fn next_hop(&self, routes: &Keyspaces, to: &RemoteKeyspace, headers: &HeaderMap) -> Option<Hop> {
+        let is_candidate = |member: &NodeId| {
+            self.node.peers.is_connected(*member)
+                && headers.get_all(VIA).iter().all(|id| *id != HeaderValue::from(member.0))
+        };
+        let mut rerouted = routes.changed.subscribe();
         loop {
-            let changed = self.node.groups.connected.notified();
-            let connected = members.iter().copied().find(|member| self.node.peers.is_connected(*member));
-            if connected.is_some() || Instant::now() >= deadline {
-                return connected;
+            let connected = self.node.groups.connected.notified();
+            let hop = match routes.route(&to.name).filter(|route| route.id() == to.id)? {
+                Route::Here(group) => Some(Hop::Here(group)),
+                Route::RemoteKeyspace(now) => now.members.iter().copied().find(is_candidate).map(Hop::Member),
+            };
+            if hop.is_some() {
+                return hop;
             }
             tokio::select! {
-                _ = tokio::time::timeout(deadline - Instant::now(), changed) => {}
+                () = connected => {}
+                _ = rerouted.changed() => {}
                 () = self.node.shutdown.draining() => return None,
             }
         }
+    }
+
+    /// Returns the answer to a call, or `None` if no replica can be reached within the request timeout.
+    async fn deliver(&self, mut request: Request) -> Option<Response> {
+        let remote = request.extensions_mut().remove::<Arc<RemoteKeyspace>>()?;
+        let router = request.extensions_mut().remove::<KeyspaceRouter>()?;
+        let hop = self.next_hop(&router.default.shared.keyspaces, &remote, request.headers());
+        let member = match tokio::time::timeout(self.node.request_timeout(), hop).await.ok()?? {
+            Hop::Member(member) => member,
+            Hop::Here(group) => {
+                let port = request.extensions().get().copied().unwrap_or(PortKind::Clients);
+                return router.app(&group, port).oneshot(request).await.ok();
+            }
+        };
+        name_client(&mut request);
+        request.headers_mut().insert(KEYSPACE, HeaderValue::from_str(&remote.name).ok()?);
+        request.headers_mut().append(VIA, self.node.identity.member.into());
+        *request.version_mut() = Version::HTTP_2;
+        let answer = self.channel(member).oneshot(request.map(tonic::body::Body::new)).await;
+        let log = |error| tracing::debug!(to = member.0, "a call could not be passed on: {error}");
+        Some(answer.map_err(log).ok()?.map(Body::new))
     }
 }
 
@@ -112,20 +154,10 @@ async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Socket>>
     Socket::from_tunnel(tunnel).map(TokioIo::new)
 }
 
-async fn pass_on(State(relay): State<Relay>, mut request: Request) -> Response {
+async fn pass_on(State(relay): State<Relay>, request: Request) -> Response {
     let is_grpc = is_grpc(&request);
-    let remote = request.extensions_mut().remove::<Arc<RemoteKeyspace>>();
-    if let Some(remote) = remote
-        && let Ok(keyspace) = HeaderValue::from_str(&remote.name)
-        && let Some(member) = relay.first_connected(&remote.members).await
-    {
-        name_client(&mut request);
-        request.headers_mut().insert(KEYSPACE, keyspace);
-        *request.version_mut() = Version::HTTP_2;
-        match relay.channel(member).oneshot(request.map(tonic::body::Body::new)).await {
-            Ok(response) => return response.map(Body::new),
-            Err(error) => tracing::debug!(to = member.0, "a call could not be passed on: {error}"),
-        }
+    if let Some(response) = relay.deliver(request).await {
+        return response;
     }
     let error = ApiError::KeyspaceUnreachable;
     match is_grpc {

@@ -22,7 +22,7 @@ use quorate_kv::DEFAULT_KEYSPACE;
 use super::closing;
 use super::http::{App, app};
 use super::port_kind::PortKind;
-use super::relay::{Relays, recall_client};
+use super::relay::{Relays, VIA, recall_client};
 use crate::grpc::backup;
 use crate::grpc::cluster::AskedHost;
 use crate::keyspace::KeyspaceReplica;
@@ -88,8 +88,8 @@ impl KeyspaceRouter {
     ///
     /// # Errors
     /// Returns [`ApiError::KeyspaceNotFound`] if there is no such keyspace. Returns
-    /// [`ApiError::KeyspaceUnreachable`] if another member has relayed the request, but this member has no
-    /// replica of the keyspace.
+    /// [`ApiError::KeyspaceUnreachable`] if another member has relayed the request, but this member does
+    /// not know the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
         if let Some((name, id)) = &self.own {
             // Backup calls bypass the keyspace's users, so they are refused on the keyspace's own port.
@@ -110,8 +110,10 @@ impl KeyspaceRouter {
             let name = name.to_str().map_err(|_| ApiError::KeyspaceNotFound)?.to_owned();
             if self.is_tunnel {
                 recall_client(request);
-                let group = self.default.shared.keyspaces.get(&name).ok_or(ApiError::KeyspaceUnreachable)?;
-                return Ok(Some(Target::Here(group)));
+                // A replica that is joining or leaving serves relayed calls, too.
+                let keyspaces = &self.default.shared.keyspaces;
+                let route = keyspaces.get(&name).map(Route::Here).or_else(|| keyspaces.route(&name));
+                return Ok(Some(self.target(route.ok_or(ApiError::KeyspaceUnreachable)?, request)));
             }
             return self.find(&name, request);
         }
@@ -130,14 +132,23 @@ impl KeyspaceRouter {
         if name == DEFAULT_KEYSPACE {
             return Ok(None);
         }
-        Ok(Some(match self.default.shared.keyspaces.route(name).ok_or(ApiError::KeyspaceNotFound)? {
+        let route = self.default.shared.keyspaces.route(name).ok_or(ApiError::KeyspaceNotFound)?;
+        Ok(Some(self.target(route, request)))
+    }
+
+    fn target<B>(&self, route: Route, request: &mut Request<B>) -> Target {
+        match route {
             Route::Here(group) => Target::Here(group),
             Route::RemoteKeyspace(remote) => {
+                if !self.is_tunnel {
+                    request.headers_mut().remove(VIA);
+                }
                 closing::mark(&self.default, request.headers_mut());
                 request.extensions_mut().insert(remote);
+                request.extensions_mut().insert(self.clone());
                 Target::RemoteKeyspace
             }
-        }))
+        }
     }
 
     /// Returns the handler of a keyspace's requests on this kind of port.

@@ -19,7 +19,7 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::KeyspaceReplica;
-use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_node::groups::FIRST_GROUP;
 use quorate_node::replica::ticks::wall_us;
 
 /// The delay before an unanswered request to a transaction's coordinator is repeated.
@@ -85,11 +85,7 @@ impl KeyspaceReplica {
             Outgoing::Message(FIRST_GROUP, message) => default.receive_txn(message, true),
             Outgoing::Message(to, message) => {
                 if let Some(remote) = self.shared.keyspaces.remote(to) {
-                    if let Some(member) =
-                        remote.members.iter().find(|member| self.node.peers.is_connected(**member))
-                    {
-                        self.notify(*member, to, message, true);
-                    }
+                    self.cluster.relay_commit(to, remote.members.clone(), encode(message));
                 } else if let Some(group) = self.cluster.host::<KeyspaceReplica>(to) {
                     group.receive_txn(message, true);
                 } else if !self.cluster.send_commit(to, encode(message.clone()))
@@ -129,12 +125,11 @@ impl KeyspaceReplica {
     fn send_to(&self, member: NodeId, message: TxnMessage) {
         match member.0 == self.replica.member() {
             true => self.receive_txn(message, false),
-            false => self.notify(member, self.replica.id, message, false),
+            false => {
+                let request = PeerRequest::Commit { message: encode(message), to_leader: false };
+                self.node.peers.notify(self.replica.id, member, &request);
+            }
         }
-    }
-
-    fn notify(&self, member: NodeId, group: GroupId, message: TxnMessage, to_leader: bool) {
-        self.node.peers.notify(group, member, &PeerRequest::Commit { message: encode(message), to_leader });
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_config::Config;
 use quorate_group::applied_id;
 use quorate_group::cluster::{DELETED, Stored};
-use quorate_kv::{GroupKind, Meta, State};
+use quorate_kv::{GroupKind, State};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::Identity;
 use quorate_node::peers::registry::{PeerAddresses, roster_addresses};
@@ -180,7 +180,6 @@ impl DataDir<'_> {
         self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
         let mut others = leftovers::groups(self.config)?;
         others.retain(|id| *id != FIRST_GROUP);
-        let relayed = first.as_ref().map(|state| relayed_keyspaces(state.meta())).unwrap_or_default();
         let mut budget = EARLY_CACHE_BYTES;
         let is_large = |id: &mut GroupId| match self.kinds.get(id).filter(|_| !needs_all) {
             Some(GroupKind::Cache) => {
@@ -188,7 +187,7 @@ impl DataDir<'_> {
                 budget = left.unwrap_or(budget);
                 left.is_none()
             }
-            Some(_) => !relayed.contains(&*id) && self.state_bytes(*id) > EARLY_STATE_BYTES,
+            Some(_) => self.state_bytes(*id) > EARLY_STATE_BYTES,
             None => false,
         };
         let postponed = others.extract_if(.., is_large).collect();
@@ -229,14 +228,6 @@ impl DataDir<'_> {
         let is_alone = states[&FIRST_GROUP].as_ref().is_ok_and(|state| state.members().len() == 1);
         self.log(identity, &applied(states), is_alone)
     }
-}
-
-/// Returns the keyspaces of which some member has no replica. Such a member relays calls to this one as soon
-/// as they are connected, and tries no other, so these states must be read before that.
-fn relayed_keyspaces(first: &Meta) -> BTreeSet<GroupId> {
-    let keyspaces = first.directory.iter().flat_map(|directory| directory.of_kind(GroupKind::Keyspace));
-    let relayed = keyspaces.filter(|(_, entry)| entry.serving().count() < first.members.len());
-    relayed.map(|(_, entry)| entry.id).collect()
 }
 
 /// Returns the state if no entries are missing between its applied index and the start of the log.

@@ -54,6 +54,24 @@ fn a_change_is_unsaved_until_the_next_checkpoint() {
 }
 
 #[test]
+fn a_failed_checkpoint_stops_the_member_and_the_next_is_refused() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = single(&directory);
+    let replica = Arc::clone(&node.first().replica);
+    // The file of a small state is closed after a checkpoint, so the next one notices the damage.
+    checkpoint(&replica).expect("a checkpoint");
+    let files = replica.files_lock.lock();
+    for file in std::fs::read_dir(&replica.files.directory).expect("a directory").flatten() {
+        std::fs::write(file.path(), [0xff; 4096]).expect("written");
+    }
+    drop(files);
+    assert!(checkpoint(&replica).is_err());
+    assert!(replica.node.stop_signal.has_failed());
+    assert!(checkpoint(&replica).is_err());
+    node.shutdown();
+}
+
+#[test]
 fn a_physical_compaction_is_awaited() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
