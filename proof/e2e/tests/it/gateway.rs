@@ -309,3 +309,21 @@ fn probes_say_what_is_wrong() {
         assert!(metrics.lines().any(|shown| shown == line), "{line}: {metrics}");
     }
 }
+
+/// A metrics port usually asks for no certificate, so it must not lead to data.
+#[test]
+fn a_metrics_port_relays_only_probes_to_the_keyspaces_of_other_members() {
+    let mut cluster = Cluster::prepare(setup(2));
+    let ports = [0, 1].map(|_| format!("http://127.0.0.1:{}", free_ports(1)));
+    (0..2).for_each(|at| cluster.launch_with(at, &[&format!("--listen-metrics-urls={}", ports[at])]));
+    (0..2).for_each(|at| cluster.await_ready(at));
+    cluster.retry(&[0], &["keyspace", "create", "single", "--replicas=1"], TIMEOUT);
+    for (at, port) in ports.iter().enumerate() {
+        cluster.retry(&[at], &["put", "k", "v", "--keyspace", "single"], TIMEOUT);
+        let header = "quorate-keyspace: single\r\n";
+        assert_eq!(ask(port, "GET /livez", header, b"").status, 200);
+        for request in ["POST /v3/kv/range", "POST /v3/kv/put", "POST /health/../v3/kv/put"] {
+            assert_eq!(ask(port, request, header, br#"{"key":"aw=="}"#).status, 404, "{request} at {at}");
+        }
+    }
+}

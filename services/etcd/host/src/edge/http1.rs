@@ -22,6 +22,7 @@ use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
 use super::access::InTheClear;
+use super::http::{App, not_found};
 use super::port_kind::PortKind;
 use super::routing::{KeyspaceRouter, Target};
 use super::websocket::ConnectionGuard;
@@ -71,6 +72,9 @@ pub async fn serve(
         let app = router.choose(&mut request).map(|target| match target {
             None => router.app(&router.default, content),
             Some(Target::Here(group)) => router.app(&group, content),
+            Some(Target::RemoteKeyspace) if !content.may_relay(request.uri().path()) => {
+                App::new().fallback(not_found)
+            }
             Some(Target::RemoteKeyspace) => {
                 request.extensions_mut().insert(content);
                 router.relays().http.clone()
