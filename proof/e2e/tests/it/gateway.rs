@@ -327,3 +327,20 @@ fn a_metrics_port_relays_only_probes_to_the_keyspaces_of_other_members() {
         }
     }
 }
+
+#[test]
+fn separate_ports_for_grpc_and_http_relay_what_they_serve() {
+    let mut cluster = Cluster::prepare(setup(2));
+    let ports = [0, 1].map(|_| format!("http://127.0.0.1:{}", free_ports(1)));
+    (0..2).for_each(|at| cluster.launch_with(at, &[&format!("--listen-client-http-urls={}", ports[at])]));
+    (0..2).for_each(|at| _ = cluster.retry(&[at], &["get", "k"], TIMEOUT));
+    cluster.retry(&[0], &["keyspace", "create", "single", "--replicas=1"], TIMEOUT);
+    for (at, port) in ports.iter().enumerate() {
+        cluster.retry(&[at], &["put", "k", "v", "--keyspace", "single"], TIMEOUT);
+        let header = "quorate-keyspace: single\r\n";
+        let body = br#"{"key":"aw=="}"#;
+        assert_eq!(ask(port, "POST /v3/kv/range", header, body).status, 200);
+        assert_eq!(ask(&cluster.endpoint(at), "POST /v3/kv/range", header, body).status, 404);
+        assert_eq!(ask(port, "POST /etcdserverpb.KV/Range", header, &[0; 5]).status, 404);
+    }
+}

@@ -72,7 +72,7 @@ pub async fn serve(
         let app = router.choose(&mut request).map(|target| match target {
             None => router.app(&router.default, content),
             Some(Target::Here(group)) => router.app(&group, content),
-            Some(Target::RemoteKeyspace) if !content.may_relay(request.uri().path()) => {
+            Some(Target::RemoteKeyspace) if !router.may_relay(content, request.uri().path()) => {
                 App::new().fallback(not_found)
             }
             Some(Target::RemoteKeyspace) => {

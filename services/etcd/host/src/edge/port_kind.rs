@@ -12,10 +12,27 @@ pub enum PortKind {
 }
 
 impl PortKind {
-    /// Returns true if a request for this path may be relayed to another member. That member serves it as a
-    /// client port would, so a metrics port must hold back all but metrics and health.
-    pub(super) fn may_relay(self, path: &str) -> bool {
-        let root = path.split('/').nth(1);
-        self != PortKind::Metrics || matches!(root, Some("metrics" | "health" | "livez" | "readyz"))
+    /// Returns the kind of port that serves a path if gRPC and plain HTTP have separate ports. Only gRPC's
+    /// paths have a dot in their first segment.
+    pub(super) fn of_path(path: &str) -> PortKind {
+        if root(path).contains('.') { PortKind::Clients } else { PortKind::Http }
     }
+
+    /// Returns true if a request for this path may be relayed to another member. That member serves all
+    /// paths, so a port must hold back those that it would not serve itself.
+    pub(super) fn may_relay(self, path: &str, has_http_ports: bool) -> bool {
+        match self {
+            PortKind::Clients | PortKind::Http => !has_http_ports || self == PortKind::of_path(path),
+            PortKind::Metrics => matches!(root(path), "metrics" | "health" | "livez" | "readyz"),
+        }
+    }
+
+    /// Returns the kind that a request is marked with. Clients' HTTP/2 requests have no mark.
+    pub(super) fn of<B>(request: &http::Request<B>) -> PortKind {
+        request.extensions().get::<PortKind>().copied().unwrap_or(PortKind::Clients)
+    }
+}
+
+fn root(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
 }

@@ -135,7 +135,7 @@ impl Relay {
         let member = match tokio::time::timeout(self.node.request_timeout(), hop).await.ok()?? {
             Hop::Member(member) => member,
             Hop::Here(group) => {
-                let port = request.extensions().get().copied().unwrap_or(PortKind::Clients);
+                let port = PortKind::of(&request);
                 return router.app(&group, port).oneshot(request).await.ok();
             }
         };

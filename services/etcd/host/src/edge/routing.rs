@@ -110,6 +110,8 @@ impl KeyspaceRouter {
             let name = name.to_str().map_err(|_| ApiError::KeyspaceNotFound)?.to_owned();
             if self.is_tunnel {
                 recall_client(request);
+                let port = PortKind::of_path(request.uri().path());
+                request.extensions_mut().insert(port);
                 // A replica that is joining or leaving serves relayed calls, too.
                 let keyspaces = &self.default.shared.keyspaces;
                 let route = keyspaces.get(&name).map(Route::Here).or_else(|| keyspaces.route(&name));
@@ -161,6 +163,11 @@ impl KeyspaceRouter {
         let app = app(group, content);
         self.apps.here.lock().insert(key, (app.clone(), Instant::now()));
         app
+    }
+
+    /// Returns true if this kind of port may relay a request for `path`.
+    pub(super) fn may_relay(&self, port: PortKind, path: &str) -> bool {
+        port.may_relay(path, !self.default.node.config.listen_client_http_urls.is_empty())
     }
 
     /// Returns the handlers that relay requests for keyspaces without a replica here.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, timeout};
 use super::batch::Batch;
 use super::connection::Connection;
 use super::forward::forward;
+use super::http::{App, not_found};
 use super::port_kind::PortKind;
 use super::reply::StreamReply;
 use super::routing::KeyspaceRouter;
@@ -153,13 +154,17 @@ impl Worker {
 
     /// Relays a request to another member, in a task of its own.
     pub fn spawn_relay(&self, request: Request<RecvStream>, reply: StreamReply) {
-        self.services.spawn(forward(self.router.relays().calls.clone(), request, Bytes::new(), reply, None));
+        let app = match self.router.may_relay(PortKind::of(&request), request.uri().path()) {
+            true => self.router.relays().calls.clone(),
+            false => App::new().fallback(not_found),
+        };
+        self.services.spawn(forward(app, request, Bytes::new(), reply, None));
     }
 
     /// Forwards a request to the gRPC services, in a task of its own.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         let pump = (request.uri().path() == WatchRequest::PATH).then(|| self.pump.clone());
-        let app = self.router.app(&self.group, PortKind::Clients);
+        let app = self.router.app(&self.group, PortKind::of(&request));
         self.services.spawn(forward(app, request, first, reply, pump));
     }
 }
