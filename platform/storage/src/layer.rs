@@ -21,9 +21,15 @@ pub(crate) struct Layer {
 
 impl Layer {
     pub(crate) fn insert(&mut self, revision: Revision, record: Record) {
-        assert!(self.last() < Some(revision), "records are inserted in ascending order");
         self.bytes += layout::record_bytes(&record);
-        self.added.push((revision, Some(record)));
+        if self.last() < Some(revision) {
+            return self.added.push((revision, Some(record)));
+        }
+        // The state machine inserts in ascending order, but other users of the library may not.
+        match self.added.binary_search_by_key(&revision, |(revision, _)| *revision) {
+            Ok(at) => self.bytes -= self.added[at].1.replace(record).as_ref().map_or(0, layout::record_bytes),
+            Err(at) => self.added.insert(at, (revision, Some(record))),
+        }
     }
 
     /// Removes a record. If `below` is true, an older layer or the file may have the record too.
