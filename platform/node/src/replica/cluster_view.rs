@@ -49,6 +49,7 @@ struct View {
     /// The commit index if the log can have holes, and otherwise 0. See [`ReplicaReport::chosen`].
     chosen: Index,
     unconfirmed_peers: PeerAddresses,
+    heard: BTreeSet<NodeId>,
 }
 
 impl ClusterView {
@@ -183,6 +184,18 @@ impl ClusterView {
         }
         let removed = known.table.removed().iter().map(|&id| NodeId(id));
         (wanted, removed.filter(|node| !configured.contains(node)).collect())
+    }
+
+    /// Returns true if the peer's replica has sent a message since the connection last opened or closed.
+    pub fn has_heard(&self, peer: NodeId) -> bool {
+        self.known.read().heard.contains(&peer)
+    }
+
+    pub(super) fn set_heard(&self, peer: NodeId, is_heard: bool) {
+        if self.has_heard(peer) != is_heard {
+            let heard = &mut self.known.write().heard;
+            _ = if is_heard { heard.insert(peer) } else { heard.remove(&peer) };
+        }
     }
 
     /// Returns the peer to which a departing leader transfers its leadership. See [`Target::successor`].

@@ -185,6 +185,11 @@ impl<C: Core> Driver<C> {
     fn take(&mut self, input: Input<C::Message>) {
         let (peers, id) = (&self.replica.node.peers, self.replica.id);
         match input {
+            Input::Core(Event::Receive { from, .. }) => self.replica.view.set_heard(from, true),
+            Input::Core(Event::LinkReset(peer)) => self.replica.view.set_heard(peer, false),
+            _ => {}
+        }
+        match input {
             // Do not compact the log while a snapshot is being sent: the follower will need the
             // entries after it.
             Input::Core(Event::Compact(_)) if peers.is_sending_image(id) => {}

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
@@ -122,4 +123,26 @@ async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
     }
     let found = succeeds(call(&cluster, 0, "range"));
     assert!(found.contains(r#""version":"15""#), "each write counts once: {found}");
+}
+
+/// A group takes no writes while it tries to transfer its leadership.
+#[test]
+fn leaderships_go_to_a_replica_only_once_it_is_open() {
+    let mut cluster = Cluster::start(setup(3));
+    for name in ["a", "b", "c", "d"] {
+        cluster.ok(0, &["keyspace", "create", name]);
+        cluster.retry(&[0], &["put", "k", "v", "--keyspace", name], TIMEOUT);
+    }
+    cluster.stop(0);
+    let blocked = Vec::from_iter(states(&cluster, 0).map(|folder| block(&folder)));
+    let transfers = |cluster: &Cluster| {
+        [1, 2].map(|at| cluster.log(at).matches("the leadership goes to member m0").count())
+    };
+    let before = transfers(&cluster);
+    cluster.restart(0);
+    // The balancer runs at least every five seconds.
+    std::thread::sleep(Duration::from_secs(6));
+    assert_eq!(transfers(&cluster), before);
+    std::thread::scope(|scope| blocked.into_iter().for_each(|open| _ = scope.spawn(open)));
+    wait_until!(transfers(&cluster) != before, TIMEOUT, "{}", cluster.post_mortem());
 }

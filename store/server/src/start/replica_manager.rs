@@ -417,17 +417,19 @@ impl ReplicaManager {
             tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
             self.propose(DirectoryChange::Place(moves.replicas));
         }
-        // Skip members that do not answer pings: a group takes no writes during a leadership transfer, and a
-        // transfer to a member that hangs lasts an election timeout.
-        for (id, to) in
-            moves.leaderships.into_iter().filter(|(_, to)| !self.cluster.node.peers.is_silent(*to))
-        {
+        for (id, to) in moves.leaderships {
+            let Some(replica) = self.cluster.first.other(id) else { continue };
+            // A group takes no writes during a transfer. That lasts an election timeout if the new leader
+            // hangs, or is still reading its state.
+            if self.cluster.node.peers.is_silent(to) || !replica.view.has_heard(to) {
+                continue;
+            }
             tracing::info!(
                 group = self.cluster.node.groups.name_of(id),
                 "the leadership goes to member {}",
                 self.cluster.node.peers.name_of(to)
             );
-            self.cluster.first.other(id).inspect(|replica| self.cluster.transfer_leadership(replica, to));
+            self.cluster.transfer_leadership(&replica, to);
         }
         TICK * moves.wait_ticks as u32
     }
