@@ -8,6 +8,7 @@ use etcd_client::{
     Client, CompactionOptions, GetOptions, LeaseGrantOptions, LeaseTimeToLiveOptions, PutOptions,
 };
 use quorate_harness::follow::{self, Watcher};
+use quorate_harness::proxy::{Proxies, Rule};
 use quorate_harness::{Cluster, TIMEOUT};
 use tokio::runtime::Handle;
 
@@ -174,17 +175,23 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
 /// event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_survives_the_snapshot_its_member_is_given() {
-    let cluster = Cluster::start(setup(3).with_stable_leader());
+    let mut cluster = Cluster::prepare(setup(3).with_stable_leader().proxied());
+    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+    cluster.start_all();
     let leader = cluster.leader().await;
     let asleep = (leader + 1) % 3;
+    let link = (u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id"), asleep);
     let mut writer = cluster.client(leader).await;
     let mut watcher = Watcher::start(&Handle::current(), vec![cluster.endpoint(asleep)], 0, 1);
     writer.put("before", "1", None).await.expect("put");
     watcher.reaches(2).await.expect("an event");
     cluster.hang(asleep, true);
+    // Without the cut, the entries could wait for the member in the connection's buffers.
+    proxies.set(link, |rule| *rule = Rule { cut: true, epoch: 1, ..*rule });
     fill(&writer, "asleep/", PUTS, &"v".repeat(300)).await;
     cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
     fill(&writer, "later/", 300, "v").await;
+    proxies.set(link, |rule| *rule = Rule { cut: false, epoch: 2, ..*rule });
     cluster.hang(asleep, false);
     let revision = 2 + PUTS as i64 + 300;
     let got = cluster.client(asleep).await.get("later/000299", None).await.expect("get");
@@ -198,6 +205,7 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     let verdict = quorate_checker::events::check(&history)
         .and_then(|()| quorate_checker::watch::check(&stream, &history));
     verdict.unwrap_or_else(|violation| panic!("{violation}\n{}", cluster.post_mortem()));
+    tokio::task::block_in_place(|| drop(proxies));
 }
 
 /// All members are killed right after a compaction is requested, before it can have been carried out. After
