@@ -53,7 +53,7 @@ impl Segment {
         self.highest.iter().filter(move |(group, highest)| **highest > base(*group)).map(|(group, _)| *group)
     }
 
-    /// Records that the segment contains an entry, or may contain one.
+    /// Records that the segment may hold entries of `group` up to `index`.
     pub fn record_entry(&mut self, group: GroupId, index: Index) {
         let highest = self.highest.entry(group).or_default();
         *highest = (*highest).max(index.0);

@@ -124,9 +124,9 @@ impl Measurement {
         if is_shared { self.growth_on(self.blocks_device, allowance) + margin } else { 0 }
     }
 
-    /// Returns how many segments of the log a group may pin, that is, keep from being reused. If these
-    /// segments hold twice the entries that all shards keep, rewriting those entries takes at most half of
-    /// the log's writes.
+    /// Returns how many segments of the log a group may pin, that is, keep from being reused. Older entries
+    /// that the group still needs are written again. The limit is twice the size of the entries that all
+    /// shards keep, so that such rewrites are at most half of the log's writes.
     pub fn pinned_segments(&self, allowance: u64) -> u64 {
         (2 * self.kept_log_bytes(allowance)).div_ceil(self.segment_bytes).clamp(1, MAX_PINNED_SEGMENTS as u64)
     }

@@ -175,7 +175,7 @@ impl Statement {
     }
 }
 
-/// Returns a pattern with the actions that it matches, ignoring case.
+/// Returns `text`, and the actions that it matches as a case-insensitive pattern.
 fn actions(text: &str) -> Result<(String, Vec<Action>), String> {
     let pattern = Pattern::parse(&text.to_ascii_lowercase(), true)?;
     let is_named = |name: &str| !text.contains('$') && pattern.matches(&name.to_ascii_lowercase());

@@ -110,8 +110,8 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    /// Removes a consumer group's pending offsets from all open transactions, because a later change
-    /// overrides them. If `partitions` is `None`, this applies to all partitions.
+    /// Removes a consumer group's pending offsets from all open transactions, so that their commits cannot
+    /// overwrite the change that is being applied. `None` stands for all partitions.
     pub(super) fn release_offsets(
         &mut self,
         group: &str,
