@@ -2,6 +2,7 @@
 //!
 //! `crc_fast` computes it with the processor's vector instructions. That library is inlined into its callers,
 //! so this crate compiles it once, fully optimised, for all of them. A browser gets a smaller library.
+#![forbid(unsafe_code)]
 
 #[cfg(target_family = "wasm")]
 pub use crc32c::{crc32c, crc32c_append};
