@@ -116,6 +116,16 @@ class Store(Etcd):
         unsaved = round(next(self.shares) * CHECKPOINT_BYTES / BYTES_PER_CALL[load]) if load in BYTES_PER_CALL else 0
         return self.round(load, duration=seconds, warmup=WARMUP_CALLS + unsaved, **flags)
 
+    def warm_page_cache(self) -> None:
+        """Reads the states' files. Some machines evict pages that were unused for seconds, even with free memory."""
+        for path in pathlib.Path(self.folder).glob("**/*.redb"):
+            with path.open("rb", buffering=0) as file:
+                while file.read(1 << 20):
+                    pass
+
+    def read_from_disk_mb(self) -> float:
+        return sum(counter(process, "io", "read_bytes") for process in self.processes.values()) / 1e6
+
     def reset_peak(self) -> None:
         for process in self.processes.values():
             pathlib.Path(f"/proc/{process.pid}/clear_refs").write_text("5")

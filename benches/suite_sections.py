@@ -150,8 +150,11 @@ def scale(run: Run) -> None:
             store.compact()
         for load in "put", "range":
             for side, (store, keys) in run.turns(sides):
+                store.warm_page_cache()
+                before = store.read_from_disk_mb()
                 report = store.timed(load, run.seconds, clients=1000, key_space=keys)
-                run.record(side, load, cpu=report["cpu_us"], rate=report["per_second"])
+                disk_mb = store.read_from_disk_mb() - before
+                run.record(side, load, cpu=report["cpu_us"], rate=report["per_second"], disk_mb=disk_mb)
 
 
 def idle_keyspaces(run: Run) -> None:
