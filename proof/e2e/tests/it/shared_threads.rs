@@ -129,7 +129,8 @@ async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
 #[test]
 fn leaderships_go_to_a_replica_only_once_it_is_open() {
     let mut cluster = Cluster::start(setup(3));
-    for name in ["a", "b", "c", "d"] {
+    // Two members may not lead nine groups, so the first leads one wherever it is on the ring.
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h", "i"] {
         cluster.ok(0, &["keyspace", "create", name]);
         cluster.retry(&[0], &["put", "k", "v", "--keyspace", name], TIMEOUT);
     }
