@@ -88,6 +88,10 @@ impl Lookup {
                 self.candidates.push(peer);
             }
         }
+        self.keep_closest();
+    }
+
+    fn keep_closest(&mut self) {
         let key = self.key;
         self.candidates.sort_by_key(|peer| core::cmp::Reverse((peer.id.distance(key), peer.node)));
         let surplus = self.candidates.len().saturating_sub(CANDIDATES);

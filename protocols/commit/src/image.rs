@@ -66,8 +66,11 @@ fn map<V: Encode>(map: &BTreeMap<TxnId, V>, out: &mut Writer) {
 }
 
 fn unmap<V: Decode>(input: &mut Reader) -> Result<BTreeMap<TxnId, V>, Malformed> {
-    let count = input.u32()? as usize;
-    (0..count).map(|_| Ok((TxnId::decode(input)?, V::decode(input)?))).collect()
+    let mut map = BTreeMap::new();
+    for _ in 0..input.u32()? {
+        map.insert(TxnId::decode(input)?, V::decode(input)?);
+    }
+    Ok(map)
 }
 
 layout!(struct Prepared {

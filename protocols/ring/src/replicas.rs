@@ -29,7 +29,7 @@ pub struct Group {
 /// on a node of weight 0, and no node has more than `factor` times its share. If all weights are 0, nothing
 /// changes.
 pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
-    bound(ring, groups, |replicas, weight, total| factor.capacity(replicas, weight, total));
+    bound(ring, groups, &|replicas, weight, total| factor.capacity(replicas, weight, total));
 }
 
 /// Runs [`rebalance`] so that each node has its share of the replicas, rounded up or down, as far as zones
@@ -38,12 +38,12 @@ pub fn rebalance(ring: &Ring, factor: Factor, groups: &mut [Group]) {
 pub fn equalize(ring: &Ring, groups: &mut [Group]) {
     rebalance(ring, Factor::percent(100), groups);
     // A second pass, with shares rounded down, moves replicas from nodes above that share to nodes below it.
-    bound(ring, groups, |replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
+    bound(ring, groups, &|replicas, weight, total| (replicas as u64 * u64::from(weight) / total) as usize);
 }
 
 /// Moves replicas to keep the nodes within their capacities. `capacity` computes a node's capacity from the
 /// total number of replicas, the node's weight, and the sum of all weights.
-fn bound(ring: &Ring, groups: &mut [Group], capacity: impl Fn(usize, u32, u64) -> usize) {
+fn bound(ring: &Ring, groups: &mut [Group], capacity: &dyn Fn(usize, u32, u64) -> usize) {
     let nodes: BTreeMap<NodeId, Node> =
         ring.nodes().iter().filter(|node| node.weight > 0).map(|node| (node.id, *node)).collect();
     if nodes.is_empty() {

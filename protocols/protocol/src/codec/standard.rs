@@ -144,11 +144,14 @@ impl<K: Decode + Ord, V: Decode> Decode for BTreeMap<K, V> {
 
 /// Collects the items of a set or map. The items must be in ascending order, so that each set or map has
 /// exactly one encoding.
-fn ascending<T, C: FromIterator<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bool) -> Result<C, Malformed> {
-    match items.is_sorted_by(is_less) {
-        true => Ok(items.into_iter().collect()),
-        false => Err(Malformed("keys: they do not ascend")),
+fn ascending<T, C: Default + Extend<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bool) -> Result<C, Malformed> {
+    if !items.is_sorted_by(is_less) {
+        return Err(Malformed("keys: they do not ascend"));
     }
+    // `collect` would compile a sorting algorithm for each type of item.
+    let mut all = C::default();
+    all.extend(items);
+    Ok(all)
 }
 
 impl<T: Encode> Encode for Option<T> {
