@@ -12,6 +12,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions};
+use quorate_protocol::Levels;
 use rustix::process::Signal;
 
 use crate::{Process, TIMEOUT, ports, raw, wait_until};
@@ -38,6 +39,10 @@ pub struct Setup {
     pub kafka_scheme: Option<&'static str>,
     /// If true, each member serves a cache or a keyspace on a port of its own.
     pub shifts_ports: bool,
+    /// The level that [`Cluster::start`] and [`Cluster::found`] wait for. A new cluster begins at the lowest
+    /// level, and raises it only while all members answer. So a test that stops a member too early would
+    /// keep the level low.
+    pub level: Option<u32>,
 }
 
 impl Setup {
@@ -55,7 +60,13 @@ impl Setup {
             s3_scheme: None,
             kafka_scheme: None,
             shifts_ports: false,
+            level: None,
         }
+    }
+
+    /// Makes the start of the cluster wait for the highest level of this release.
+    pub fn at_highest_level(self) -> Setup {
+        Setup { level: Some(Levels::OWN.max), ..self }
     }
 
     pub fn proxied(mut self) -> Setup {
@@ -106,6 +117,7 @@ impl Cluster {
     pub fn start(setup: Setup) -> Cluster {
         let mut cluster = Cluster::prepare(setup);
         cluster.start_all();
+        cluster.await_level();
         cluster
     }
 
@@ -114,7 +126,16 @@ impl Cluster {
         let (mut cluster, founders) = (Cluster::prepare(setup), Vec::from_iter(0..founders));
         founders.iter().for_each(|&at| cluster.launch_among(at, &founders, &[]));
         founders.iter().for_each(|&at| cluster.await_ready(at));
+        cluster.await_level();
         cluster
+    }
+
+    /// Waits until every running member has reached [`Setup::level`].
+    fn await_level(&mut self) {
+        let Some(level) = self.setup.level else { return };
+        for member in self.members.iter_mut().flatten() {
+            member.says(&format!("the cluster is at level {level}"));
+        }
     }
 
     /// Starts all members that are not running, and waits until every member serves clients.

@@ -32,7 +32,7 @@ fn link_binary() -> String {
 }
 
 pub fn setup(members: usize) -> Setup {
-    Setup::new(program(), members)
+    Setup::new(program(), members).at_highest_level()
 }
 
 /// Starts a cluster, and waits until it serves.

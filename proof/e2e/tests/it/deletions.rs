@@ -13,16 +13,6 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::{run, start};
 
-/// Starts a cluster, and waits until it is at level 6. A new cluster begins at a lower level, and raises it
-/// only while all members run. So a test must wait for this before it kills a member.
-fn start_at_level_6() -> Cluster {
-    let cluster = start(3);
-    for at in 0..3 {
-        wait_until!(cluster.log(at).contains("the cluster is at level 6"), TIMEOUT, "the level stays low");
-    }
-    cluster
-}
-
 /// Returns a transaction that puts a key into each of the keyspaces.
 pub fn puts(keyspaces: &[&str], key: &str, protocol: usize) -> TransactionCommitRequest {
     let part = |keyspace: &&str| TransactionPart {
@@ -60,7 +50,7 @@ async fn doubts(cluster: &Cluster, at: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_acknowledged() {
-    let cluster = start_at_level_6();
+    let cluster = start(3);
     let ok = |line: &str| cluster.retry(&[0], &Vec::from_iter(line.split(' ')), TIMEOUT);
     ok("keyspace create a");
     ok("keyspace create b");
@@ -88,7 +78,7 @@ async fn a_deletion_under_load_leaves_no_key_locked_and_aborts_nothing_that_was_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
-    let mut cluster = start_at_level_6();
+    let mut cluster = start(3);
     // The keyspace `down` has two replicas, so it loses its majority when the member m2 is down.
     for line in ["keyspace create up", "keyspace create down --replicas=2", "keyspace move down m0 m2"] {
         cluster.ok(0, &Vec::from_iter(line.split(' ')));
@@ -125,7 +115,7 @@ async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
 
 #[test]
 fn a_deletion_that_has_waited_spares_a_new_keyspace_of_the_same_name() {
-    let mut cluster = start_at_level_6();
+    let mut cluster = start(3);
     cluster.ok(0, &["keyspace", "create", "k", "--replicas=1"]);
     cluster.ok(0, &["keyspace", "move", "k", "m2"]);
     cluster.kill(2);
