@@ -71,6 +71,18 @@ def checksums_by_part_number(it: Setting) -> None:
     )
 
 
+def checksums_by_range(it: Setting) -> None:
+    end = 5 * MIB
+    for more in [{}, {"ServerSideEncryption": "AES256"}]:
+        first, second = (part["ChecksumSHA256"] for part in upload(it, "k", [bytes(end), b"end"], **more)[1])
+        cases = {f"0-{end - 1}": first, f"{end}-": second, "-3": second, f"1-{end - 1}": None, f"0-{end}": None, "0-2": None}
+        for asked, expected in cases.items():
+            answer = it.s3.get_object(**it.at("k"), Range=f"bytes={asked}", ChecksumMode="ENABLED")
+            # boto3 verifies the checksum while it reads.
+            answer["Body"].read()
+            same((asked, answer.get("ChecksumSHA256")), (asked, expected))
+
+
 def default_checksum(it: Setting) -> None:
     same(
         it.signed("PUT", f"/{it.bucket}/k", b"123456789").headers[
@@ -274,6 +286,7 @@ CHECKS: list[Check] = [
     location_of_a_completion,
     etag_among_attributes,
     checksums_by_part_number,
+    checksums_by_range,
     default_checksum,
     expiry_in_every_answer,
     reduced_redundancy,

@@ -6,6 +6,8 @@
 //! An upload that names no algorithm gets a CRC64NVME, whichever checksums its parts are sent with. So the
 //! stored value of such a part has two words: the client's checksum, which may be empty, and the CRC64NVME.
 
+use std::ops::Range;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
@@ -310,6 +312,18 @@ pub fn checksum_of_part(object: &Object, part: &ObjectPart) -> Option<Checksum> 
     let (sent, default) = words(part.checksum.as_ref()?);
     let value = default.filter(|_| algorithm == Algorithm::Crc64Nvme.name()).unwrap_or(sent).into();
     Some(Checksum { algorithm, value })
+}
+
+/// Returns the checksum of the part that covers exactly the bytes in `range`, if there is such a part.
+pub fn checksum_of_range(object: &Object, range: &Range<u64>) -> Option<Checksum> {
+    let mut start = 0;
+    for part in object.parts() {
+        if *range == (start..start + part.size) {
+            return checksum_of_part(object, &part);
+        }
+        start += part.size;
+    }
+    None
 }
 
 pub fn kind_of(checksum: &Checksum) -> &'static str {

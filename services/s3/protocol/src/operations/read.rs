@@ -13,7 +13,7 @@ use super::{Call, download, lock};
 use crate::access::Found;
 use crate::action::Action;
 use crate::attributes::{STANDARD, STANDARD_HEADERS, storage_class};
-use crate::checksum::{checksum_of_part, kind_of, set_checksum_headers};
+use crate::checksum::{checksum_of_part, checksum_of_range, kind_of, set_checksum_headers};
 use crate::conditions::{self, OF_READ};
 use crate::encryption;
 use crate::error::{Detailed, custom};
@@ -87,7 +87,7 @@ impl Call<'_> {
             set_header(headers, names::CONTENT_RANGE, format!("bytes {start}-{}/{}", end - 1, summary.size));
         }
         if let Some((selected, whole)) = checksum.zip(attributes.checksum.as_ref())
-            && self.optional("x-amz-checksum-mode").is_some_and(|it| it.eq_ignore_ascii_case("enabled"))
+            && self.wants_checksum()
         {
             set_checksum_headers(headers, Some(&selected));
             set_header(headers, "x-amz-checksum-type", kind_of(whole));
@@ -133,14 +133,23 @@ impl Call<'_> {
         Ok(())
     }
 
+    fn wants_checksum(&self) -> bool {
+        self.optional("x-amz-checksum-mode").is_some_and(|it| it.eq_ignore_ascii_case("enabled"))
+    }
+
     /// Evaluates `Range` or `partNumber`. An object that was not uploaded in parts is its own first part.
     fn select(&self, target: &Target, object: &Object, headers: &mut HeaderMap) -> S3Result<Selection> {
         let whole = 0..object.summary.size;
         let checksum = object.attributes.checksum.clone();
         let Some(number) = target.parameter("partNumber") else {
             let range = conditions::range(&self.headers, &object.summary)?;
-            let is_whole = range.as_ref().is_none_or(|range| *range == whole);
-            return Ok(Selection { range, checksum: checksum.filter(|_| is_whole) });
+            let checksum = match &range {
+                Some(range) if *range != whole => {
+                    self.wants_checksum().then(|| checksum_of_range(object, range)).flatten()
+                }
+                _ => checksum,
+            };
+            return Ok(Selection { range, checksum });
         };
         if self.headers.contains_key(names::RANGE) {
             return Err(s3_error!(InvalidRequest, "a read has Range or partNumber, not both"));
