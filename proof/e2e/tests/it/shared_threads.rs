@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 
-use crate::common::setup;
+use crate::common::{program, setup};
 use crate::deletions::puts;
 use crate::http::{Exchange, get};
 
@@ -98,7 +98,7 @@ fn a_group_that_is_slow_to_open_does_not_delay_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
-    let mut cluster = Cluster::start(setup(5));
+    let mut cluster = Cluster::start(setup(5).with_stable_leader());
     cluster.ok(0, &["keyspace", "create", "slow", "--replicas=3"]);
     let await_reads = |cluster: &Cluster| {
         (0..5).for_each(|at| _ = cluster.retry(&[at], &["get", "k", "--keyspace", "slow"], TIMEOUT));
@@ -123,6 +123,25 @@ async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
     }
     let found = succeeds(call(&cluster, 0, "range"));
     assert!(found.contains(r#""version":"15""#), "each write counts once: {found}");
+}
+
+#[test]
+fn during_an_upgrade_a_member_serves_only_once_all_its_states_are_read() {
+    let Some(release) = crate::files::released::release() else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::start(Setup::new(crate::released::program_of(&release, directory.path()), 1));
+    cluster.retry(&[0], &["keyspace", "create", "slow"], TIMEOUT);
+    cluster.retry(&[0], &["put", "k", "kept", "--keyspace", "slow"], TIMEOUT);
+    cluster.ok(0, &["upgrade", "hold"]);
+    cluster.stop(0);
+    let open = block(&states(&cluster, 0).next().expect("a state"));
+    cluster.set_binary(0, program().as_ref());
+    cluster.launch(0);
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(!cluster.member(0).said().contains("ready to serve"));
+    std::thread::spawn(open);
+    cluster.await_ready(0);
+    assert!(cluster.retry(&[0], &["get", "k", "--keyspace", "slow"], TIMEOUT).contains("kept"));
 }
 
 /// A group takes no writes while it tries to transfer its leadership.

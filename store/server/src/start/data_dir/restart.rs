@@ -26,6 +26,10 @@ const EARLY_CACHE_BYTES: u64 = 16 << 20;
 /// The state of another kind is read at the start only if it has at most this size.
 const EARLY_STATE_BYTES: u64 = 64 << 20;
 
+/// Below this cluster level, all states are read at the start. Members of older releases take a connected
+/// member's replicas for open, and would keep sending them leaderships and transactions.
+const POSTPONING_LEVEL: u32 = 6;
+
 /// A group's state as a restart finds it, or why it cannot be used.
 type LoadedState = Result<State<Store>, String>;
 
@@ -174,8 +178,10 @@ impl DataDir<'_> {
 
     /// Returns the states of the groups, and the groups whose states would take too long to read now.
     fn load_states(&mut self) -> Result<(States, BTreeSet<GroupId>), StartError> {
-        let needs_all = self.config.force_new_cluster || self.config.replace_lost_disk;
         let first = self.try_load(FIRST_GROUP)?;
+        let may_have_older_peers = first.as_ref().is_ok_and(|state| state.meta().level < POSTPONING_LEVEL);
+        let needs_all =
+            self.config.force_new_cluster || self.config.replace_lost_disk || may_have_older_peers;
         let listed = first.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());
         self.kinds.extend(listed.map(|(name, entry)| (entry.id, GroupKind::of(name))));
         let mut others = leftovers::groups(self.config)?;
