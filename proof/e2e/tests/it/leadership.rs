@@ -110,3 +110,23 @@ async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     client.call(put("after")).await.expect("put");
     cluster.member(leader).signal(Signal::CONT);
 }
+
+/// A group that is idle from its election on becomes quiescent just as the leader's quorum check has marked
+/// all followers as inactive.
+#[test]
+fn a_member_that_ends_hands_over_its_quiescent_groups() {
+    const GROUPS: usize = 24;
+    let mut cluster = start(3);
+    (0..GROUPS).for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}")]));
+    cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
+    let change = |number: &usize| format!("role or leader changed group=\"keyspace k{number}\"");
+    let before = cluster.log(0);
+    let last_change = |number: &usize| before.lines().rfind(|line| line.contains(&change(number)));
+    let leads = |number: &usize| last_change(number).is_some_and(|line| line.contains("role=Leader"));
+    let mut led = Vec::from_iter((0..GROUPS).filter(leads));
+    assert!(!led.is_empty(), "the member leads no keyspace");
+    cluster.stop(0);
+    let after = cluster.log(0).split_off(before.len());
+    led.retain(|number| !after.contains(&change(number)));
+    assert!(led.is_empty(), "the member has kept the keyspaces {led:?}");
+}

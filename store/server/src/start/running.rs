@@ -132,6 +132,7 @@ impl Node {
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
+        groups.iter().for_each(|group| self.wake_for_transfer(group));
         let mut transfers: Vec<(bool, Option<NodeId>)> = vec![(false, None); groups.len()];
         loop {
             let mut is_pending = false;
@@ -159,6 +160,15 @@ impl Node {
                 return transfers.iter().any(|(_, asked)| asked.is_some()).then(Instant::now);
             }
             std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Wakes a group with a read, if this member leads it and knows no successor. A group that has become
+    /// quiescent right after the leader's quorum check has no active follower, and would never hear from one.
+    fn wake_for_transfer(&self, group: &Arc<Replica>) {
+        if group.leadership.is_leader() && group.view.successor().is_none() && self.can_elect_another(group) {
+            let group = Arc::clone(group);
+            self.node.runtime.spawn(async move { group.confirm_read().await });
         }
     }
 
