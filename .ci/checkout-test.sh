@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests checkout.sh on a small repository: no file of an earlier run may survive, except in Cargo's build directories.
 set -euo pipefail
+unset $(git rev-parse --local-env-vars)
 
 checkout=$(realpath "$(dirname "$0")/checkout.sh")
 scratch=$(mktemp -d)
@@ -24,14 +25,15 @@ echo old | tee same changed removed >damaged
 commit
 "$checkout" "$scratch/cache"
 modified=$(stat --format %y "$tree/same")
-mkdir -p "$tree"/target/{debug,clients,fuzz/{debug,corpus}}
-echo stale | tee "$tree"/target/{debug,clients,fuzz/{debug,corpus}}/file "$tree/stray" >"$tree/damaged"
+mkdir -p "$tree"/target/{debug{,/deps},clients,fuzz/{debug,corpus}}
+echo stale | tee "$tree"/target/{debug{,/deps},clients,fuzz/{debug,corpus}}/file "$tree"/{stray,.git/index.lock} >"$tree/damaged"
 
 echo new >changed
 rm removed
 commit
-"$checkout" "$scratch/cache"
-[ "$(files)" = 'changed damaged same target/debug/file target/fuzz/debug/file' ]
+GIT_DIR=$PWD/.git "$checkout" "$scratch/cache"
+git symbolic-ref --quiet HEAD >/dev/null
+[ "$(files)" = 'changed damaged same target/debug/deps/file target/fuzz/debug/file' ]
 [ "$(cat "$tree"/{changed,damaged} | xargs)" = 'new old' ]
 [ "$(stat --format %y "$tree/same")" = "$modified" ]
 
@@ -43,3 +45,10 @@ mkdir -p "$scratch/other/tree"
 touch "$scratch/other/tree/precious"
 refusal=$("$checkout" "$scratch/other" 2>&1 || true)
 [[ $refusal = *'was not created by this script'* && -e $scratch/other/tree/precious ]]
+
+# So is a repository that contains a damaged checkout.
+"$checkout" target
+rm target/tree/.git/HEAD
+echo edited >same
+"$checkout" target 2>/dev/null || true
+[ "$(cat same)" = edited ]
