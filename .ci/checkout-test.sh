@@ -31,7 +31,7 @@ echo stale | tee "$tree"/target/{debug{,/deps},clients,fuzz/{debug,corpus}}/file
 echo new >changed
 rm removed
 commit
-GIT_DIR=$PWD/.git "$checkout" "$scratch/cache"
+GIT_DIR=$PWD/.git GIT_WORK_TREE=$PWD "$checkout" "$scratch/cache"
 git symbolic-ref --quiet HEAD >/dev/null
 [ "$(files)" = 'changed damaged same target/debug/deps/file target/fuzz/debug/file' ]
 [ "$(cat "$tree"/{changed,damaged} | xargs)" = 'new old' ]
