@@ -6,6 +6,8 @@
 //! An upload that names no algorithm gets a CRC64NVME, whichever checksums its parts are sent with. So the
 //! stored value of such a part has two words: the client's checksum, which may be empty, and the CRC64NVME.
 
+mod crc;
+
 use std::ops::Range;
 
 use base64::Engine;
@@ -16,6 +18,7 @@ use quorate_files::{Checksum, Object, ObjectPart, Part};
 use s3s::crypto::{self, Checksum as _, Md5};
 use s3s::{S3Result, s3_error};
 
+use self::crc::Crc;
 use crate::error::Detailed;
 use crate::text::{from_hex, header, hex, set_header};
 
@@ -126,7 +129,7 @@ impl Algorithm {
 }
 
 enum Hasher {
-    Crc(Algorithm, Box<crc_fast::Digest>),
+    Crc(Algorithm, Crc),
     Sha1(crypto::Sha1),
     Sha256(crypto::Sha256),
 }
@@ -134,7 +137,7 @@ enum Hasher {
 impl Hasher {
     fn new(algorithm: Algorithm) -> Hasher {
         match algorithm.crc() {
-            Some(crc) => Hasher::Crc(algorithm, Box::new(crc_fast::Digest::new(crc))),
+            Some(crc) => Hasher::Crc(algorithm, Crc::new(crc)),
             None if algorithm == Algorithm::Sha1 => Hasher::Sha1(crypto::Sha1::new()),
             None => Hasher::Sha256(crypto::Sha256::new()),
         }
@@ -150,7 +153,7 @@ impl Hasher {
 
     fn finish(self) -> Vec<u8> {
         match self {
-            Hasher::Crc(algorithm, digest) => algorithm.crc_bytes(digest.finalize()),
+            Hasher::Crc(algorithm, crc) => algorithm.crc_bytes(crc.value()),
             Hasher::Sha1(digest) => digest.finalize().into(),
             Hasher::Sha256(digest) => digest.finalize().into(),
         }
@@ -177,7 +180,7 @@ pub struct Verifier {
     md5: Md5,
     expected_md5: Option<Vec<u8>>,
     hasher: Option<(Algorithm, Hasher)>,
-    /// Computes the second word of a part's checksum.
+    /// Computes the default checksum (CRC64NVME) that is stored after the client's checksum of a part.
     appended: Option<Hasher>,
     expected: Option<Vec<u8>>,
     has_trailer: bool,
@@ -296,7 +299,7 @@ pub fn etag_of_parts(parts: &[(u32, String)]) -> Option<String> {
     Some(format!("{}-{}", hex(&Md5::checksum(&sums.concat())), parts.len()))
 }
 
-/// Splits the stored value of a part's checksum into the client's and the appended default.
+/// Splits a part's stored checksum into the client's checksum and the CRC64NVME appended to it, if any.
 fn words(value: &str) -> (&str, Option<&str>) {
     value.split_once(' ').map_or((value, None), |(sent, default)| (sent, Some(default)))
 }

@@ -8,7 +8,7 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::Pin;
 use std::task::Poll;
 
 thread_local! {
@@ -22,15 +22,13 @@ pub fn is_reading_request() -> bool {
 }
 
 /// Runs a future of the S3 library `s3s`, and returns `None` if it panics.
-pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
-    let mut future = pin!(future);
-    poll_fn(|context| {
+pub fn guarded<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
+    poll_fn(move |context| {
         let before = IS_GUARDED.replace(true);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)));
         IS_GUARDED.set(before);
         polled.map_or(Poll::Ready(None), |polled| polled.map(Some))
     })
-    .await
 }
 
 /// Runs the future of a callback from the S3 library `s3s`. A panic in this future is fatal, even inside
@@ -38,7 +36,7 @@ pub async fn guarded<T>(future: impl Future<Output = T>) -> Option<T> {
 pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         let before = IS_GUARDED.replace(false);
-        let polled = std::pin::Pin::new(&mut future).poll(context);
+        let polled = Pin::new(&mut future).poll(context);
         IS_GUARDED.set(before);
         polled
     })
@@ -46,6 +44,7 @@ pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Ou
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
     use std::task::{Context, Waker};
 
     use super::*;
@@ -57,8 +56,8 @@ mod tests {
     #[test]
     fn only_the_library_is_guarded() {
         let marks = async { (unguarded(pin!(async { is_reading_request() })).await, is_reading_request()) };
-        assert_eq!(now(guarded(marks)), Poll::Ready(Some((false, true))));
-        assert_eq!(now(guarded(async { panic!("planted") })), Poll::Ready(None::<()>));
+        assert_eq!(now(guarded(pin!(marks))), Poll::Ready(Some((false, true))));
+        assert_eq!(now(guarded(pin!(async { panic!("planted") }))), Poll::Ready(None::<()>));
         assert!(!is_reading_request());
     }
 }

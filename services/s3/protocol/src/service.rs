@@ -1,6 +1,7 @@
 //! The entry point of every request, and of the operator commands that manage access keys.
 
 use std::hash::{BuildHasher, RandomState};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -46,7 +47,7 @@ struct Inner {
     memory: Memory,
     settings: Settings,
     requests: AtomicU64,
-    /// Turns a request's number into its id, which thus differs between members and restarts.
+    /// Hashes a request's number into its id. The seed is random, so ids differ between members and restarts.
     ids: RandomState,
 }
 
@@ -188,7 +189,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Answers a probe, unless a public object has its address.
+    /// Answers a health probe. If a public object exists at the same path, serves that object instead.
     async fn probe(&self, probe: Probe, request: Parts) -> Response<Body> {
         if Probe::may_be_object(self.exchange, &self.service.gate).await
             && let Ok(response) = self.answer(request).await
@@ -225,7 +226,7 @@ impl Context<'_> {
         if self.exchange.served().operation == "HeadBucket" {
             response.headers_mut().insert("content-type", HeaderValue::from_static("application/xml"));
         }
-        // SDKs find a bucket's region with a HeadBucket that has no signature, so its denial names it, too.
+        // SDKs find a bucket's region with an unsigned `HeadBucket`, so even a 403 names the region.
         let operation = self.exchange.served().operation;
         if matches!(
             (operation, response.status().as_u16()),
@@ -270,7 +271,7 @@ impl Context<'_> {
     }
 
     async fn pass_on(&self, request: Parts, body: Body) -> S3Result<Response<Body>> {
-        let response = guarded(self.service.s3.call(http::Request::from_parts(request, body))).await;
+        let response = guarded(pin!(self.service.s3.call(http::Request::from_parts(request, body)))).await;
         let response = response.ok_or_else(|| s3_error!(InvalidRequest, "the request cannot be read"))?;
         let response = response.map_err(|_| s3_error!(InternalError, "the answer cannot be written"))?;
         self.exchange.take_failure().or_else(|| of_library(&response)).map_or(Ok(response), Err)

@@ -72,7 +72,7 @@ impl Location {
         }
     }
 
-    /// Makes an error name the source. It would otherwise name the request's own bucket and key.
+    /// Puts the bucket or key of the copy's source into an error, which would otherwise name the destination.
     fn name_in(&self, error: S3Error) -> S3Error {
         match error.code() {
             S3ErrorCode::NoSuchBucket => error.with("BucketName", &self.bucket),
@@ -122,7 +122,8 @@ impl Plan {
     }
 }
 
-/// Returns true if a copy within a bucket is encrypted as its source is, and so can have the same content.
+/// Returns true if a copy within a bucket can reuse its source's stored bytes: both have the same encryption
+/// mode, and do not use a customer's key (SSE-C).
 fn can_share(source: &Attributes, copy: &Attributes) -> bool {
     Mode::of(source) == Mode::of(copy) && !is_by_customer(source)
 }
@@ -136,14 +137,14 @@ fn share(Found { bucket, object: source, .. }: Found, mut attributes: Attributes
     (bucket, NewObject { etag: source.summary.etag, attributes, content: source.content })
 }
 
-/// Reads bytes and stores them again.
+/// Copies an object's bytes by downloading them from the source and writing them to the destination.
 struct Transfer {
     download: Download,
-    sink: Sink,
+    sink: Box<Sink>,
 }
 
 impl Transfer {
-    fn new(source: &Found, cipher: Option<Cipher>, range: Range<u64>, sink: Sink) -> S3Result<Transfer> {
+    fn new(source: &Found, cipher: Option<Cipher>, range: Range<u64>, sink: Box<Sink>) -> S3Result<Transfer> {
         let size = range.end - range.start;
         if size > MAX_PUT_BYTES {
             return Err(s3_error!(InvalidRequest, "{size} bytes are more than 5 GiB: copy them in parts"));
@@ -178,7 +179,8 @@ async fn is_in_place(source: &mut Found, at: &Location) -> S3Result<bool> {
 }
 
 impl Call<'_> {
-    /// Returns the source with its cipher, and its name.
+    /// Looks up the object that `x-amz-copy-source` names, and checks the caller's rights and preconditions
+    /// on it. Returns it with its cipher and location.
     async fn source(&self) -> S3Result<(Found, Option<Cipher>, Location)> {
         let named = header(&self.headers, "x-amz-copy-source").unwrap_or_default();
         let literal = Location::parse(named)?;
@@ -226,7 +228,7 @@ impl Call<'_> {
             tags.clone_from(&old.tags);
         }
         let wanted = match encryption::wanted(&self.headers, self.is_tls())? {
-            // All of Amazon's buckets encrypt by default, so no client expects a copy to be decrypted.
+            // Keep the copy encrypted. All of Amazon's buckets encrypt by default, so clients expect that.
             Wanted::BucketDefault if Mode::of(old) == Some(Mode::Bucket) => Wanted::BucketKey,
             wanted => wanted,
         };
@@ -261,7 +263,8 @@ impl Call<'_> {
         }
     }
 
-    /// Returns true if the request changes an object that it copies to itself.
+    /// Returns true if the request replaces the metadata or tags, or names a checksum algorithm or storage
+    /// class. Copying an object onto itself is allowed only if it changes something.
     fn has_change(&self) -> S3Result<bool> {
         let names = ["x-amz-checksum-algorithm", "x-amz-storage-class"];
         Ok(self.is_replaced(METADATA_DIRECTIVE)?

@@ -72,7 +72,7 @@ impl PartOf {
     }
 
     /// Returns the part's sink, which computes a checksum with the upload's algorithm.
-    pub fn sink(&self, upload: &Destination, size: u64, mut verifier: Verifier) -> S3Result<Sink> {
+    pub fn sink(&self, upload: &Destination, size: u64, mut verifier: Verifier) -> S3Result<Box<Sink>> {
         if let Some(checksum) = &upload.attributes.checksum {
             verifier.compute(Algorithm::parse(&checksum.algorithm)?)?;
         } else if gets_default_checksum(&upload.attributes) {

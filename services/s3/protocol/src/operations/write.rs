@@ -51,20 +51,22 @@ impl Destination {
         Ok((self.bucket, NewObject { etag, attributes: self.attributes, content: Content::Inline(data) }))
     }
 
-    /// `part` is the number of a part, or 0 for a whole object. `announced` is the size, if it is known.
-    pub fn sink(&self, part: u32, announced: Option<u64>, mut verifier: Verifier) -> S3Result<Sink> {
-        // Checksums are not encrypted, so none is added unasked to what a customer's key protects.
+    /// Returns a `Sink` that verifies and stores an upload's bytes. `part` is the part number, or 0 for a
+    /// whole object. `announced` is the size, if it is known.
+    pub fn sink(&self, part: u32, announced: Option<u64>, mut verifier: Verifier) -> S3Result<Box<Sink>> {
+        // Checksums are stored unencrypted, so an object under a customer's key gets no default checksum.
         if part == 0 && !is_by_customer(&self.attributes) {
             verifier.compute_default();
         }
         let cipher = self.cipher.clone();
         let writer =
             Writer::new(self.bucket.clone(), cipher.as_ref(), part, announced.unwrap_or(0)).or_s3()?;
-        Ok(Sink { writer, verifier, cipher, announced, size: 0, since_yield: 0 })
+        Ok(Box::new(Sink { writer, verifier, cipher, announced, size: 0, since_yield: 0 }))
     }
 }
 
-/// Hashes the bytes of an upload or a copy, and stores them.
+/// Hashes the bytes of an upload or a copy, and stores them. A sink is large, so it is boxed to keep the
+/// futures of requests small.
 pub struct Sink {
     writer: Writer,
     verifier: Verifier,
@@ -113,7 +115,7 @@ impl Sink {
         Ok(())
     }
 
-    pub async fn verify(self, trailers: Option<&HeaderMap>) -> S3Result<Verified> {
+    pub async fn verify(self: Box<Self>, trailers: Option<&HeaderMap>) -> S3Result<Verified> {
         if let Some(announced) = self.announced.filter(|announced| self.size < *announced) {
             let missing = announced - self.size;
             let error = s3_error!(IncompleteBody, "the body is {missing} bytes shorter than announced");
@@ -244,14 +246,15 @@ impl Call<'_> {
         }
     }
 
-    pub(super) async fn receive(&self, mut body: Body, mut sink: Sink) -> S3Result<Verified> {
+    pub(super) async fn receive(&self, mut body: Body, mut sink: Box<Sink>) -> S3Result<Verified> {
         while let Some(piece) = body.next().await {
             sink.write(piece.map_err(from_body)?).await?;
         }
         sink.verify(self.trailers.as_ref().and_then(s3s::TrailingHeaders::take).as_ref()).await
     }
 
-    /// Stores the body of a PUT, or the file of a form, whose size is not known in advance.
+    /// Stores the body of a PUT, or the file of a form upload, as the object `key` in the bucket `name`.
+    /// `size` is `None` for a form, whose file's size is not known in advance.
     pub(super) async fn store(
         &self,
         name: &str,

@@ -28,11 +28,11 @@ pub fn invalid_query(message: impl Into<String>) -> S3Error {
 pub fn parse_amz_date(text: &str) -> Option<i64> {
     let [year, month, day_and_hour, minute, rest] =
         [0..4, 4..6, 6..11, 11..13, 13..16].map(|at| text.get(at));
-    parse_iso_date(&format!("{}-{}-{}:{}:{}", year?, month?, day_and_hour?, minute?, rest?))
+    parse_iso_date(&[year?, "-", month?, "-", day_and_hour?, ":", minute?, ":", rest?].concat())
         .filter(|_| text.len() == 16)
 }
 
-/// Returns the time of a signature of version 4 in a header, in the form of `x-amz-date`.
+/// Returns the signing time of a request with a Signature Version 4 header, in the format of `x-amz-date`.
 pub fn amz_date(headers: &HeaderMap) -> Option<String> {
     let date = header(headers, "date");
     match header(headers, "x-amz-date").or(date.filter(|date| parse_amz_date(date).is_some())) {
@@ -49,7 +49,8 @@ pub fn expiry(target: &Target) -> Option<i64> {
     }
 }
 
-/// Returns the `Credential`, `SignedHeaders` or `Signature` of version 4.
+/// Returns the component `name` (`Credential`, `SignedHeaders` or `Signature`) of an AWS Signature Version 4,
+/// from the `Authorization` header or the query.
 fn part<'a>(request: &'a Exchange, name: &str) -> Option<&'a str> {
     match header(&request.headers, "authorization") {
         Some(text) => text.split([' ', ',']).find_map(|part| part.strip_prefix(name)?.strip_prefix('=')),
@@ -57,7 +58,7 @@ fn part<'a>(request: &'a Exchange, name: &str) -> Option<&'a str> {
     }
 }
 
-/// Returns the key's id and the signature of version 2.
+/// Returns the access key id and the signature of a request signed with AWS Signature Version 2.
 fn parts_v2(request: &Exchange) -> Option<(&str, &str)> {
     match header(&request.headers, "authorization") {
         Some(text) => text.strip_prefix("AWS ")?.split_once(':'),
@@ -74,8 +75,9 @@ fn is_secret(name: &str) -> bool {
     name.ends_with("-customer-key") || name.ends_with("-security-token")
 }
 
-/// Returns a header's line in the signed text. With `is_shown`, only the values of S3's own headers are in
-/// it: a script could otherwise read a cookie, or what a proxy adds, by claiming to have signed it.
+/// Returns a header's line in the signed text. If the text is shown to the client (`is_shown`), secrets and
+/// the values of headers that S3 does not use are hidden. A script could otherwise read a cookie, or a header
+/// that a proxy adds, by claiming to have signed it.
 fn header_line(headers: &HeaderMap, name: &str, is_shown: bool) -> String {
     let known = "accept amz-sdk- cache-control content- date expect expires host if- range user-agent x-amz-";
     if is_shown && (is_secret(name) || !known.split(' ').any(|prefix| name.starts_with(prefix))) {
@@ -139,7 +141,8 @@ fn string_to_sign_v2(request: &Exchange) -> String {
     text
 }
 
-/// Adds a signed text to an error, and its bytes unless they would make the answer large.
+/// Adds a signed text to an error. Also adds its bytes in hexadecimal, unless they would make the answer
+/// large.
 fn with_text(error: S3Error, [element, of_bytes]: [&'static str; 2], text: &str) -> S3Error {
     let bytes = || text.bytes().map(|byte| hex(&[byte])).collect::<Vec<_>>().join(" ");
     error.with(element, format!("{text:.8192}")).with_some(of_bytes, (text.len() <= 2048).then(bytes))
