@@ -11,7 +11,8 @@ use super::{assert_refused, json, placement, setup, start};
 use crate::common::quorate;
 use crate::files::outages::said;
 
-/// Requests that write every type, and requests that read it all.
+/// `WRITES` creates values of various types, and `READS` reads the test data back. Commas separate the
+/// requests.
 const WRITES: &str = "SET text a PXAT 99999999999999,RPUSH list a b c,PEXPIREAT list 88888888888888,SADD set 1 2,\
     ZADD scores 1.5 a -inf b,XADD log 1-1 a b,XADD log 2-1 c d,XGROUP CREATE log g 0,\
     XREADGROUP GROUP g c COUNT 1 STREAMS log >,SETRANGE long 3000000 end,SELECT 15,SET far away,SELECT 0";
@@ -39,7 +40,8 @@ fn path(cluster: &Cluster, name: &str) -> String {
     cluster.home().join(name).display().to_string()
 }
 
-/// Checks the data of `fill`, and that the counters are of one moment, at which they had reached `count`.
+/// Checks the data that `fill` wrote. The counters `first` and `second` are always set together, so they must
+/// be equal. They must also have reached `count`.
 fn check(redis: &mut Redis, expected: &[String], count: u64) {
     for ((line, reply), expected) in READS.split(',').zip(run_all(redis, READS)).zip(expected) {
         assert!(reply == *expected, "{line}: {reply:.200}");
@@ -48,10 +50,11 @@ fn check(redis: &mut Redis, expected: &[String], count: u64) {
     assert!(redis.call("GET first").parse::<u64>().expect("a number") >= count);
 }
 
-/// Starts Valkey from the file `dump.rdb`, on the port that the cache had.
+/// Checks that Valkey can load the saved `dump.rdb` and then has the expected data. Deletes the cache first,
+/// so that Valkey can take its port.
 fn check_in_valkey(cluster: &Cluster, expected: &[String], count: u64) {
     let Some(server) = std::env::var_os("VALKEY_SERVER") else {
-        return eprintln!("skipped: no VALKEY_SERVER");
+        return quorate_harness::skip("no VALKEY_SERVER");
     };
     let port = cluster.cache_port(0);
     json(cluster, 0, "cache delete jobs");
@@ -80,7 +83,7 @@ fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
             acknowledged.send(*count).is_err()
         })
     });
-    // By then the journal has been rewritten.
+    // Wait for about 200 writes, which is enough to cause a rewrite of the journal.
     let count = progress.iter().nth(200).expect("writes");
     let folder = path(&cluster, "saved");
     json(&cluster, outsider, &format!("backup {folder}"));
@@ -143,7 +146,7 @@ fn a_failover_of_a_volatile_cache_does_not_replace_the_saved_file() {
     let mut save = Process::start(quorate().args(["cache", "save", "jobs", &file, "--endpoints", &endpoint]));
     save.says("SCAN and DUMP");
     cluster.kill(leader);
-    // The save may have been faster than the kill.
+    // `cache save` may have finished before the leader was killed.
     if save.ends().success() {
         save.prints("40000 keys");
     } else {
@@ -152,7 +155,8 @@ fn a_failover_of_a_volatile_cache_does_not_replace_the_saved_file() {
     }
 }
 
-/// Leaves the cache `jobs` as a restore does that is killed after one key, in the middle of the next.
+/// Creates the cache `jobs` in the state that an interrupted restore leaves: one key is restored, and the
+/// next has arrived only in part.
 async fn interrupt_restore(cluster: &Cluster) {
     let settings =
         pb::CacheSettings { port: cluster.cache_port(0).into(), memory_bytes: 8 << 20, ..Default::default() };
@@ -177,7 +181,7 @@ fn a_full_cache_comes_back_whole_after_an_interrupted_restore() {
         let used = info.lines().find_map(|line| line.strip_prefix("used_memory:")?.parse::<u64>().ok());
         retry(&cluster, 0, &format!("CONFIG SET maxmemory {}", used.expect("a number") - less));
     };
-    // The setting itself takes memory.
+    // Storing the `maxmemory` setting takes memory, so set it once before measuring the memory in use.
     retry(&cluster, 0, "CONFIG SET maxmemory 9999999");
     limit_to_used(0);
     let folder = path(&cluster, "saved");
@@ -190,7 +194,7 @@ fn a_full_cache_comes_back_whole_after_an_interrupted_restore() {
 
     json(&cluster, 0, &format!("restore {folder} --only jobs"));
     let mut redis = Redis::at(&cluster, 0);
-    // A round of eviction would have run by the end of this wait.
+    // Wait long enough for eviction to run, so that the check below would notice any evicted key.
     redis.call("BLPOP nothing 0.2");
     check(&mut redis, &expected, 0);
     limit_to_used(100_000);
