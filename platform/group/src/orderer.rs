@@ -119,6 +119,11 @@ impl<C: Consensus> Orderer<C> {
         &self.core
     }
 
+    /// Makes leaders stop preferring this replica for leadership. See [`Consensus::withdraw_priority`].
+    pub fn withdraw_priority(&mut self) {
+        self.core.withdraw_priority();
+    }
+
     /// Returns the sequence number of the last write that is known to be durable.
     pub fn durable(&self) -> Seq {
         self.durable
@@ -359,7 +364,7 @@ impl<C: Consensus> Orderer<C> {
         }
     }
 
-    /// Steps the core and translates its effects.
+    /// Passes `event` to the consensus core, and translates the resulting effects into outputs in `out`.
     fn step_core(&mut self, event: Event<C::Message>, out: &mut Outputs<C>) {
         let mut effects = core::mem::take(&mut self.effects);
         self.core.step(event, &mut effects);

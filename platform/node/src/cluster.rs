@@ -12,6 +12,7 @@ mod recovery;
 mod room;
 mod search;
 mod service;
+mod stopping;
 mod survey;
 
 use std::any::Any;
@@ -42,7 +43,7 @@ pub use survey::Assessed;
 #[error("{0}")]
 pub struct NotApplied(pub &'static str);
 
-/// The host of the first group.
+/// What `Cluster` needs from the service that runs the first group: proposing commands, and checking users.
 pub trait FirstGroup: Send + Sync {
     /// Replicates a command on behalf of the member itself, not of a user, and waits until it is
     /// applied here.
@@ -71,10 +72,11 @@ pub struct Cluster {
     pub rpc: Rpc,
     first_group: OnceLock<Weak<dyn FirstGroup>>,
     services: RwLock<Vec<(GroupKind, Arc<dyn Service>)>>,
-    /// The host of each replica that runs here.
+    /// For each replica that runs on this member, the object that its service keeps for it (`Hosted::host`).
     hosts: RwLock<BTreeMap<GroupId, Arc<dyn Any + Send + Sync>>>,
     volumes: RwLock<Option<VolumeAccess>>,
     surveys: survey::Surveys,
+    stop_notices: stopping::Notices,
     samples: Mutex<history::Samples>,
 }
 
@@ -90,6 +92,7 @@ impl Cluster {
             hosts: RwLock::default(),
             volumes: RwLock::default(),
             surveys: survey::Surveys::default(),
+            stop_notices: stopping::Notices::default(),
             samples: Mutex::default(),
         })
     }
@@ -137,12 +140,13 @@ impl Cluster {
         host.propose(command).await
     }
 
-    /// See [`FirstGroup::users`]. Returns `None` once the member is stopping.
+    /// Returns the cluster's users and roles (see [`FirstGroup::users`]), or `None` once the member is
+    /// stopping.
     pub fn users(&self) -> Option<Arc<Auth>> {
         Some(self.first_group.get()?.upgrade()?.users())
     }
 
-    /// See [`FirstGroup::is_password`].
+    /// Checks a user's name and password against `auth`. See [`FirstGroup::is_password`].
     pub async fn is_password(&self, auth: &Auth, name: &str, password: &str) -> Option<bool> {
         self.first_group.get()?.upgrade()?.is_password(auth, name, password).await
     }
@@ -162,10 +166,11 @@ impl Cluster {
         }
     }
 
-    /// Begins to answer the other members' requests for this member's status report and recent metrics.
+    /// Begins to answer the other members' calls: for status reports, for recent metrics, and stop notices.
     pub fn serve_peers(self: &Arc<Self>) {
         self.serve_reports();
         self.serve_history();
+        self.serve_stop_notices();
     }
 
     /// Returns the cluster's own background tasks.

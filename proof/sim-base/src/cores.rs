@@ -15,7 +15,7 @@ use quorate_protocol::{
 use crate::plant::{self, Plant, paxos, raft, zab};
 use crate::protocol::Protocol;
 
-/// The constants and constructors of one core.
+/// Describes a consensus core that is chosen at run time: how to create it and decode its messages.
 #[derive(Clone, Copy)]
 pub struct CoreType {
     pub name: &'static str,
@@ -30,7 +30,7 @@ thread_local! {
     static CURRENT: Cell<Option<CoreType>> = const { Cell::new(None) };
 }
 
-/// Calls `run` with the core of `protocol`, and with `plant` planted.
+/// Calls `run` with this thread set to use the consensus core of `protocol`, and the bug `plant` if any.
 pub fn with<T>(protocol: Protocol, plant: Option<Plant>, run: impl FnOnce() -> T) -> T {
     let before = CURRENT.replace(CoreType::select(protocol, plant.is_some()));
     let result = match plant {
@@ -51,8 +51,8 @@ impl CoreType {
     }
 
     fn select(protocol: Protocol, has_plant: bool) -> Option<CoreType> {
-        // To keep its download small, the browser has only the cores that can have a bug. They follow the
-        // correct rules unless one is planted.
+        // To keep the download small, the browser build contains only the `Planted` cores. They follow the
+        // correct rules unless a bug is planted.
         Some(match (protocol, has_plant || cfg!(target_arch = "wasm32")) {
             (Protocol::Raft, false) => CoreType::of::<raft::Correct>(),
             (Protocol::Raft, true) => CoreType::of::<raft::Planted>(),
@@ -91,7 +91,8 @@ macro_rules! messages {
         }
 
         impl AnyMessage {
-            /// See [`Consensus::carries_snapshot`].
+            /// Returns the id of the snapshot that this message carries, if any; see
+            /// [`Consensus::carries_snapshot`].
             pub fn carries_snapshot(&self) -> Option<LogId> {
                 match self {
                     $(AnyMessage::$variant(message) => <$core>::carries_snapshot(message),)*
@@ -132,8 +133,8 @@ impl Decode for AnyMessage {
     }
 }
 
-/// The core of the current run. Its name and capabilities are those of [`CoreType::current`]; code that uses
-/// the constants of the trait does not compile.
+/// The core of the current run. Get its name and capabilities from [`CoreType::current`]: code that uses this
+/// type's `NAME` or `CAPS` does not compile.
 pub struct AnyCore(Box<dyn DynCore>);
 
 impl Consensus for AnyCore {
@@ -166,6 +167,10 @@ impl Consensus for AnyCore {
         self.0.config()
     }
 
+    fn withdraw_priority(&mut self) {
+        self.0.withdraw_priority();
+    }
+
     fn broken(&self) -> Option<Violation> {
         self.0.broken()
     }
@@ -181,13 +186,14 @@ trait DynCore {
     fn entries(&self, from: Index, upto: Index) -> Vec<Entry>;
     fn status(&self) -> Status;
     fn config(&self) -> &Config;
+    fn withdraw_priority(&mut self);
     fn broken(&self) -> Option<Violation>;
     fn check(&self) -> Result<(), Violation>;
 }
 
 struct Adapter<C: Consensus> {
     core: C,
-    /// A buffer that is empty between steps.
+    /// Holds the effects of `core` until their messages are converted to `AnyMessage`. Empty between steps.
     effects: Effects<C::Message>,
 }
 
@@ -207,6 +213,10 @@ impl<C: Consensus<Message: Variant>> DynCore for Adapter<C> {
 
     fn config(&self) -> &Config {
         self.core.config()
+    }
+
+    fn withdraw_priority(&mut self) {
+        self.core.withdraw_priority();
     }
 
     fn broken(&self) -> Option<Violation> {

@@ -131,6 +131,10 @@ impl<R: Rules> Consensus for Paxos<R> {
         &self.node.config
     }
 
+    fn withdraw_priority(&mut self) {
+        self.node.config.priority = 0;
+    }
+
     fn status(&self) -> Status {
         let last = self.slots.last();
         Status {
@@ -204,7 +208,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Clears `lost` if all lost entries are restored. Must be called whenever a slot was accepted or chosen.
+    /// Clears `lost` once this node again has all entries that its disk had lost. Must be called whenever a
+    /// slot was accepted or chosen.
     pub(crate) fn on_entries_restored(&mut self) {
         let restored = |index| self.slots.ballot(index).is_some_and(|ballot| ballot >= self.lost.ballot);
         let mut at = self.node.commit;
@@ -232,7 +237,8 @@ impl<R: Rules> Paxos<R> {
         out.push(Effect::Send { to, message: Message { ballot: self.promised, body }, after });
     }
 
-    /// Promises a greater ballot.
+    /// Promises `ballot`, which is greater than any promised before, and becomes a follower of `leader`, if
+    /// known.
     pub(crate) fn enter(&mut self, ballot: Ballot, leader: Option<NodeId>, out: Out) {
         self.promised = ballot;
         self.seen = self.seen.max(ballot.round);

@@ -97,7 +97,7 @@ pub enum Event<M> {
     },
     /// The connection to a peer was lost: messages in flight may be gone.
     LinkReset(NodeId),
-    /// Every write up to this one is on disk.
+    /// Every write with a sequence number up to and including this one is on disk.
     Durable(Seq),
     /// Replicate these commands, in this order.
     Propose(Vec<Bytes>),
@@ -193,7 +193,7 @@ pub struct PeerStatus {
     pub node: NodeId,
     /// The peer's log agrees with the leader's up to here.
     pub matched: Index,
-    /// The next entry to send.
+    /// The index of the next entry to send to the peer.
     pub next: Index,
     /// The leader has heard from the peer recently.
     pub active: bool,
@@ -273,8 +273,12 @@ pub trait Consensus: Sized {
 
     fn status(&self) -> Status;
 
-    /// Returns the settings that the replica was started with.
+    /// Returns the replica's settings.
     fn config(&self) -> &Config;
+
+    /// Sets [`Config::priority`] to 0, so that leaders stop preferring this replica. A host calls this before
+    /// a graceful stop. The default does nothing, which suits a core that ignores priorities.
+    fn withdraw_priority(&mut self) {}
 
     /// Returns the violation of the protocol that a step has detected, if any. The call is cheap: a host
     /// makes it after every step, and stops the replica on a violation.

@@ -93,6 +93,10 @@ impl<R: Rules> Consensus for Raft<R> {
         &self.node.config
     }
 
+    fn withdraw_priority(&mut self) {
+        self.node.config.priority = 0;
+    }
+
     fn status(&self) -> Status {
         Status {
             id: self.node.id(),
@@ -211,7 +215,7 @@ impl<R: Rules> Raft<R> {
     /// refused because this node still has a leader. Returns false if the message is to be ignored.
     fn enter_later_term(&mut self, term: Term, from: NodeId, body: &Body, out: Out) -> bool {
         match body {
-            // These messages are about a term that has not begun.
+            // These carry a term that a candidate only plans to begin, so this node does not adopt it.
             Body::PreVote { .. } | Body::PreVoteReply { granted: true } => true,
             Body::Vote { transfer: false, .. } if self.node.rejects_campaign(from) => false,
             Body::Append { .. } | Body::Heartbeat { .. } | Body::Snapshot { .. } => {

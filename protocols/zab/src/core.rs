@@ -105,6 +105,10 @@ impl<R: Rules> Consensus for Zab<R> {
         &self.node.config
     }
 
+    fn withdraw_priority(&mut self) {
+        self.node.config.priority = 0;
+    }
+
     fn status(&self) -> Status {
         Status {
             id: self.node.id(),

@@ -38,7 +38,7 @@ pub struct Timing {
     pub idle_ticks: u64,
     /// The interval between two batches of leadership transfers.
     pub transfer_ticks: u64,
-    /// After this long without a connection a member counts as dead, and its replicas are replaced.
+    /// A member that is disconnected for this many ticks counts as dead, and its replicas are replaced.
     pub dead_ticks: u64,
 }
 
@@ -69,8 +69,9 @@ impl Cluster<'_> {
         placement::leaders(self.members, self.directory, |member| self.is_up(member))
     }
 
-    /// Returns the member that should campaign at once when a group starts. This is the group's
-    /// [leader](Self::leaders), unless that member hangs: the group would then wait for an election timeout.
+    /// Returns, for each group, the member that should campaign at once when the group starts. Normally this
+    /// is the group's intended [leader](Self::leaders). If that member hangs, another member is chosen, so
+    /// that the group need not wait for an election timeout.
     pub fn first_leaders(&self, hangs: impl Fn(NodeId) -> bool) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = self.leaders();
         let hung: BTreeSet<u64> = self.members.voters().filter(|member| hangs(NodeId(*member))).collect();
@@ -111,6 +112,17 @@ impl Balancer {
 
     /// Returns the moves to start now. `now` is in ticks since the member started.
     pub fn balance(&mut self, cluster: &Cluster<'_>, now: u64) -> Moves {
+        self.balance_among(cluster, now, |_, _| true)
+    }
+
+    /// Like [`balance`](Self::balance), but postpones a leadership transfer while `can_lead` is false for the
+    /// group and its intended leader.
+    pub fn balance_among(
+        &mut self,
+        cluster: &Cluster<'_>,
+        now: u64,
+        can_lead: impl Fn(GroupId, NodeId) -> bool,
+    ) -> Moves {
         let moving = cluster.directory.iter().filter(|(_, group)| is_moving(group)).count();
         let replicas = self.place(cluster, now);
         let mut leaderships = Vec::new();
@@ -122,13 +134,15 @@ impl Balancer {
                     && (cluster.leads)(*group)
                     && !cluster.directory.cache_settings(*group).is_volatile
             };
-            leaderships.extend(cluster.leaders().into_iter().filter(is_misplaced).take(MAX_TRANSFERS));
+            leaderships.extend(cluster.leaders().into_iter().filter(is_misplaced));
         }
         let wait_ticks = match moving + replicas.len() {
             0 if may_transfer && leaderships.is_empty() => self.timing.idle_ticks,
             0 => self.timing.transfer_ticks,
             _ => self.timing.busy_ticks,
         };
+        leaderships.retain(|(group, leader)| can_lead(*group, *leader));
+        leaderships.truncate(MAX_TRANSFERS);
         Moves { replicas, leaderships, wait_ticks }
     }
 

@@ -24,7 +24,7 @@ use crate::node::peers::registry::{PeerAddresses, member_addresses, roster_addre
 #[derive(Debug)]
 pub struct ClusterView {
     known: RwLock<View>,
-    /// Signals every change.
+    /// Notifies subscribers when this view of the cluster changes.
     pub changed: watch::Sender<()>,
     /// This member has been removed and is about to stop.
     removed: AtomicBool,
@@ -78,7 +78,7 @@ impl ClusterView {
         self.known.read().applied.nodes()
     }
 
-    /// Returns the members table, as applied.
+    /// Returns the members table as of the last entry applied on this member.
     pub fn table(&self) -> Arc<Members> {
         Arc::clone(&self.known.read().table)
     }
@@ -121,7 +121,7 @@ impl ClusterView {
         self.known.read().in_force.has_election_quorum(holds)
     }
 
-    /// Records the core's status. Returns true if the membership in force has changed.
+    /// Records the consensus core's status. Returns true if the membership that the core uses has changed.
     pub fn set_status(&self, status: &Status, caps: Caps, settled: Option<u64>) -> bool {
         self.repairing.store(status.repairing, Ordering::Relaxed);
         let mut known = self.known.write();
@@ -202,6 +202,13 @@ impl ClusterView {
     pub fn successor(&self) -> Option<NodeId> {
         let known = self.known.read();
         known.target.successor(&known.in_force, &known.progress)
+    }
+
+    /// Like [`successor`](Self::successor), but considers only the peers that pass `is_fit`.
+    pub fn successor_among(&self, is_fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let known = self.known.read();
+        let peers = Vec::from_iter(known.progress.iter().filter(|peer| is_fit(peer.node)).copied());
+        known.target.successor(&known.in_force, &peers)
     }
 
     /// Returns whether member `id` has at least 90% of the log, which is etcd's criterion for promoting a

@@ -49,14 +49,16 @@ pub enum ConsensusInput<M> {
     Orderer(Input<M>),
     /// A peer's message, with the snapshot that preceded it on the connection.
     WithImage(Input<M>, Box<Image>),
-    /// Ticks may be due.
+    /// The replica's timer has fired: give the core any ticks that are due.
     Clock,
     /// A peer has stopped answering pings.
     Silent(NodeId),
     /// The log thread asks for all entries of this group, in order to rewrite them and reuse old segments.
     RewriteLog,
-    /// See [`Orderer::rebuild`]. It is ignored unless `Orderer::needs_rebuild` is true.
+    /// Rebuild the group with this replica as its only voter: see [`Orderer::rebuild`]. Ignored unless
+    /// `Orderer::needs_rebuild` is true.
     Rebuild(Index),
+    WithdrawPriority,
     Stop,
 }
 
@@ -99,8 +101,8 @@ impl<C: Core> Work for Driver<C> {
                     own.1.extend(commands)
                 }
                 ConsensusInput::Orderer(Input::LeaderCommands { round, commands }) => own = (round, commands),
-                // A transfer must not overtake the proposals, because the leader takes none during it.
-                // Nor should an acknowledgement, because the leader answers it with its next batch.
+                // Submit earlier proposals first. A leader accepts no proposals during a transfer, and it
+                // answers a follower's acknowledgement with its next batch, which should include them.
                 ConsensusInput::Orderer(input @ Input::Core(Event::Transfer(_) | Event::Receive { .. }))
                     if !proposals.is_empty() =>
                 {
@@ -109,16 +111,11 @@ impl<C: Core> Work for Driver<C> {
                 }
                 ConsensusInput::Orderer(input) => self.take(input),
                 ConsensusInput::WithImage(input, image) => self.take_with_image(input, *image),
-                ConsensusInput::Silent(peer) if self.orderer.rests_under(peer) => {
-                    tracing::info!(
-                        group = self.replica.name(),
-                        "the leader of a resting group does not answer"
-                    );
-                    self.take(Event::LinkReset(peer).into());
-                }
-                ConsensusInput::Clock | ConsensusInput::Silent(_) => {}
+                ConsensusInput::Silent(peer) => self.on_silent_peer(peer),
+                ConsensusInput::Clock => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),
                 ConsensusInput::Rebuild(index) => self.rebuild = Some(index),
+                ConsensusInput::WithdrawPriority => self.orderer.withdraw_priority(),
                 ConsensusInput::Stop => return false,
             }
         }
@@ -213,6 +210,14 @@ impl<C: Core> Driver<C> {
         self.carry_out();
     }
 
+    /// Wakes a quiescent group if the peer that has stopped answering pings is its leader.
+    fn on_silent_peer(&mut self, peer: NodeId) {
+        if self.orderer.rests_under(peer) {
+            tracing::info!(group = self.replica.name(), "the leader of a resting group does not answer");
+            self.take(Event::LinkReset(peer).into());
+        }
+    }
+
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
         self.step(input);
@@ -242,7 +247,8 @@ impl<C: Core> Driver<C> {
     }
 
     fn take_due_rebuild(&mut self) -> Option<Index> {
-        // A rebuild waits for the machine, which may be what has called the orderer.
+        // Postpone the rebuild while the machine is running. A rebuild waits for the machine, so it would
+        // deadlock if this thread had called the orderer from inside the machine.
         self.rebuild.take_if(|_| !self.orderer.is_writing() && !self.machine.is_running())
     }
 

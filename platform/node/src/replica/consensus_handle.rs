@@ -110,6 +110,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn transfer_leadership(&self, to: NodeId) {
         self.submit(Event::Transfer(to).into());
     }
+    fn withdraw_priority(&self) {
+        self.submit(ConsensusInput::WithdrawPriority);
+    }
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>) {
         let ready = image.map(|(id, membership)| Event::SnapshotReady { to, id, membership });
         self.submit(ready.unwrap_or(Event::SnapshotSent { to, ok: false }).into());
@@ -166,8 +169,8 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         }
         accept()?;
         let input = ConsensusInput::WithImage(Event::Receive { from, message }.into(), Box::new(image));
-        // Installing waits for the machine. Another thread may have called the orderer from inside the
-        // machine, and would wait for itself.
+        // Process the snapshot on this thread, because installing it waits for the machine. Another thread
+        // may have called the orderer from inside the machine, and would deadlock if it took this input.
         self.core.run_blocking(input);
         Ok(())
     }

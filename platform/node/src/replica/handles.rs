@@ -32,6 +32,8 @@ pub trait AnyOrderer: Send + Sync {
 
     fn transfer_leadership(&self, to: NodeId);
 
+    fn withdraw_priority(&self);
+
     /// Reports that a snapshot is ready to be sent to a peer. `image` has the snapshot's last entry and
     /// membership, or is `None` if no snapshot can be sent now.
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);
@@ -57,7 +59,7 @@ pub enum ApplyInput {
 pub trait AnyMachine: Send + Sync {
     fn submit(&self, input: ApplyInput);
 
-    /// Returns true if any thread is running the machine, which may be the calling one.
+    /// Returns true if any thread, including the calling thread, is running the machine.
     fn is_running(&self) -> bool;
 
     /// Waits until the machine has processed [`ApplyInput::Stop`], which must have been submitted.
@@ -71,15 +73,17 @@ pub trait AnyMachine: Send + Sync {
     /// contain.
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>));
 
-    /// See [`KindHost::answer`](super::apply::KindHost::answer).
+    /// Answers another member's request. See [`KindHost::answer`](super::apply::KindHost::answer).
     fn answer(&self, request: PeerRequest) -> PeerResponse;
 
-    /// See [`KindHost::undecided_groups`](super::apply::KindHost::undecided_groups).
+    /// Returns the groups that take part in this replica's undecided transactions. See
+    /// [`KindHost::undecided_groups`](super::apply::KindHost::undecided_groups).
     fn undecided_groups(&self) -> Vec<GroupId>;
 
     fn fail_requests(&self);
 
-    /// See [`KindHost::SHRINKS_FILE`](super::apply::KindHost::SHRINKS_FILE).
+    /// Returns true if the state file is to be shrunk when a compaction leaves it nearly empty. See
+    /// [`KindHost::SHRINKS_FILE`](super::apply::KindHost::SHRINKS_FILE).
     fn shrinks_file(&self) -> bool;
 
     fn checkpoints(&self) -> super::checkpoint::Schedule;

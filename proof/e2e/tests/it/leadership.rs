@@ -1,17 +1,20 @@
 //! Tests of leader changes, with real processes. They cover graceful stops, and lease-based reads on a leader
 //! that was suspended.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{Cluster, TIMEOUT, raw};
+use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 use rustix::process::Signal;
 
 use crate::common::{setup, start};
 
 quorate_harness::under_each_protocol!(
     async a_leader_that_was_stopped_answers_no_read_by_a_lease_that_has_ended,
-    a_leader_that_ends_hands_over_and_tells_its_clients
+    a_leader_that_ends_hands_over_and_tells_its_clients,
+    a_stopping_member_does_not_regain_the_leadership_by_its_priority
 );
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -111,8 +114,8 @@ async fn what_was_left_to_a_leader_that_is_gone_is_answered_soon() {
     cluster.member(leader).signal(Signal::CONT);
 }
 
-/// A group that is idle from its election on becomes quiescent just as the leader's quorum check has marked
-/// all followers as inactive.
+/// If a group has been idle since its election, it becomes quiescent just after the leader's quorum check has
+/// marked all followers as inactive. The leader must still transfer its leadership when it stops.
 #[test]
 fn a_member_that_ends_hands_over_its_quiescent_groups() {
     const GROUPS: usize = 24;
@@ -129,4 +132,69 @@ fn a_member_that_ends_hands_over_its_quiescent_groups() {
     let after = cluster.log(0).split_off(before.len());
     led.retain(|number| !after.contains(&change(number)));
     assert!(led.is_empty(), "the member has kept the keyspaces {led:?}");
+}
+
+/// Sends SIGTERM to a member, and waits until it transfers its leaderships. The returned connection has an
+/// unfinished request, for which the member then waits three seconds.
+fn begin_slow_stop(cluster: &mut Cluster, at: usize) -> TcpStream {
+    let mut client = TcpStream::connect(("127.0.0.1", cluster.client_port(at))).expect("a connection");
+    let head = "POST /v3/kv/put HTTP/1.1\r\nHost: m0\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n";
+    client.write_all(head.as_bytes()).expect("the head is sent");
+    client.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let mut status = [0; 12];
+    client.read_exact(&mut status).expect("the member asks for the body");
+    assert_eq!(&status, b"HTTP/1.1 100");
+    cluster.member(at).signal(Signal::TERM);
+    cluster.member_mut(at).says("transferring the leadership");
+    client
+}
+
+#[test]
+fn the_balancer_returns_leaderships_to_a_stopping_member_only_after_its_restart() {
+    const GROUPS: usize = 9;
+    let mut cluster = start(3);
+    (0..GROUPS).for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}")]));
+    cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
+    let returned = |cluster: &Cluster| {
+        [1, 2].map(|at| cluster.log(at).matches("the leadership goes to member m0").count())
+    };
+    let _client = begin_slow_stop(&mut cluster, 0);
+    let before = returned(&cluster);
+    // Create keyspaces, because each change of the directory makes the members' leadership balancers run.
+    (0..3).for_each(|number| _ = cluster.ok(1, &["keyspace", "create", &format!("late{number}")]));
+    cluster.member_mut(0).ends_with(0, &["requests have not finished"]);
+    assert_eq!(returned(&cluster), before);
+    cluster.restart(0);
+    wait_until!(returned(&cluster) != before, TIMEOUT, "the restarted member gets no leadership back");
+}
+
+async fn a_stopping_member_does_not_regain_the_leadership_by_its_priority(protocol: &str) {
+    // A leader compares election priorities once per election timeout, so that timeout must be shorter than
+    // the time that member 0 takes to shut down.
+    let mut cluster = Cluster::prepare(setup(3).protocol(protocol).flag("--election-timeout=2000"));
+    cluster.launch_with(0, &["--election-priority=9"]);
+    cluster.start_all();
+    wait_until!(cluster.leader().await == 0, TIMEOUT, "the priority has no effect");
+    let _client = begin_slow_stop(&mut cluster, 0);
+    cluster.member_mut(0).ends_with(0, &["requests have not finished"]);
+    let log = cluster.log(0);
+    let (_, while_stopping) = log.split_once("transferring the leadership").expect("it was awaited");
+    let (_, after_transfer) = while_stopping.split_once("role=Follower").expect("the member steps down");
+    assert!(!after_transfer.contains("role=Leader"), "{while_stopping}");
+}
+
+#[test]
+fn a_stopping_member_does_not_hand_over_to_another_stopping_member() {
+    let mut cluster = start(5);
+    (0..10)
+        .for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}"), "--replicas=5"]));
+    cluster.shows(0, "quorate_replicas_quiescent 10");
+    // Among peers with equally long logs, a leader transfers its leadership to the one with the highest id.
+    let preferred = (0..5).max_by_key(|at| format!("{:0>16}", cluster.id(*at, 0))).expect("five members");
+    let _client = begin_slow_stop(&mut cluster, preferred);
+    let second = (preferred + 1) % 5;
+    cluster.stop(second);
+    let log = cluster.log(second);
+    assert!(log.contains("transferring the leadership"), "{log}");
+    assert!(!log.contains(&format!("transferring the leadership to member m{preferred}")), "{log}");
 }

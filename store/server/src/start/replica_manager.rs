@@ -39,9 +39,9 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 /// it also checks at this interval whether the member has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a member leads a cache before the balancer may move that leadership. A member that stops stays
-/// connected for some seconds after it has handed its leaderships over. If it got a cache back in that time,
-/// it would stop with unanswered writes, and their clients would lose their connections.
+/// How long a member leads a cache before the balancer may move that leadership. The previous leader may be
+/// stopping, and its notice may have been lost. If it got the cache back, it would stop with unanswered
+/// writes, and their clients would lose their connections.
 const MIN_CACHE_TENURE: Duration = Duration::from_secs(5);
 
 pub struct ReplicaManager {
@@ -50,7 +50,8 @@ pub struct ReplicaManager {
     start_group: StartGroup,
     replicas: Replicas,
     balancer: Balancer,
-    /// The caches that this member leads, each with the round and the time at which that was noticed.
+    /// The caches that this member leads, each with the consensus round of that leadership and the time at
+    /// which the manager noticed it.
     led_caches: BTreeMap<GroupId, (u64, Instant)>,
     directory: Arc<Directory>,
     /// Groups that were found in the data directory and are not started yet.
@@ -202,7 +203,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Takes over the states that have been read in the background, and begins to read the next.
+    /// Collects the groups' states that background threads have read from disk, and starts further reads.
     fn read_states(&mut self) -> Result<(), StartError> {
         while let Some((id, outcome, removal)) = self.unread.take_finished() {
             if let Some(removal) = removal {
@@ -212,14 +213,15 @@ impl ReplicaManager {
             }
             match outcome? {
                 Some(opened) => _ = self.found.insert(id, opened),
-                // The replica then starts with its promises and an empty state.
+                // The state was unusable, so the replica starts empty, with only its promises (votes).
                 None => self.keep_only_promises(id)?,
             }
         }
         self.unread.read_next(&self.cluster.node)
     }
 
-    /// Keeps the directory's record of this member's memory for caches right, once there are such records.
+    /// Keeps the directory's record of this member's memory for caches up to date. Does nothing until some
+    /// member has recorded its memory.
     fn record_cache_memory(&mut self) {
         let member = self.cluster.member();
         let recorded = &self.directory.caches().memory;
@@ -268,11 +270,11 @@ impl ReplicaManager {
     /// Returns the member that campaigns at once in each group. A starting member assumes that its peers are
     /// up. It has no connections yet, so otherwise every member would campaign in every group.
     fn first_leaders(&mut self) -> BTreeMap<GroupId, NodeId> {
-        let node = Arc::clone(&self.cluster.node);
-        let is_connected = |peer| !node.readiness.is_set() || node.peers.is_connected(peer);
+        let here = Arc::clone(&self.cluster);
+        let is_connected = |peer| !here.node.readiness.is_set() || here.node.peers.is_connected(peer);
         let mut leaders = self.in_cluster(|cluster, _| {
             let cluster = placement::Cluster { is_connected: &is_connected, ..*cluster };
-            cluster.first_leaders(|peer| node.peers.is_silent(peer))
+            cluster.first_leaders(|peer| is_unfit_to_lead(&here, peer))
         });
         leaders.extend(substitutes(&self.directory, &leaders));
         leaders
@@ -323,8 +325,8 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Stops a replica, and removes its data. While the state is being read, the log stays as well, so that a
-    /// crash leaves a whole replica.
+    /// Stops a replica, and removes its data. If its state is still being read in the background, neither the
+    /// state nor the log is removed until that read ends. So a crash meanwhile leaves a complete replica.
     fn remove(&mut self, id: GroupId, removal: Removal) -> Result<(), StartError> {
         let group = self.cluster.node.groups.name_of(id);
         self.end(id);
@@ -403,12 +405,18 @@ impl ReplicaManager {
     fn balance(&mut self) -> Duration {
         self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
+        let here = Arc::clone(&self.cluster);
+        // A group takes no writes during a transfer, which lasts an election timeout if the new leader is
+        // still reading its state. A replica that has sent a message has finished reading.
+        let can_lead = |id, peer| {
+            !is_unfit_to_lead(&here, peer) && here.first.other(id).is_some_and(|it| it.view.has_heard(peer))
+        };
         let moves = self.in_cluster(|cluster, balancer| {
             let has_witnesses = cluster.directory.caches().settings.values().any(|cache| cache.copies != 0);
             let leaders = if has_witnesses { cluster.leaders() } else { BTreeMap::new() };
             let staying = substitutes(cluster.directory, &leaders);
             let leads = |id| (cluster.leads)(id) && !staying.contains_key(&id);
-            balancer.balance(&placement::Cluster { leads: &leads, ..*cluster }, now)
+            balancer.balance_among(&placement::Cluster { leads: &leads, ..*cluster }, now, can_lead)
         });
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
         if let Some(report) = settled {
@@ -419,11 +427,6 @@ impl ReplicaManager {
         }
         for (id, to) in moves.leaderships {
             let Some(replica) = self.cluster.first.other(id) else { continue };
-            // A group takes no writes during a transfer. That lasts an election timeout if the new leader
-            // hangs, or is still reading its state.
-            if self.cluster.node.peers.is_silent(to) || !replica.view.has_heard(to) {
-                continue;
-            }
             tracing::info!(
                 group = self.cluster.node.groups.name_of(id),
                 "the leadership goes to member {}",
@@ -452,6 +455,11 @@ impl ReplicaManager {
     }
 }
 
+/// Returns true if a peer hangs or is stopping.
+fn is_unfit_to_lead(cluster: &Cluster, peer: NodeId) -> bool {
+    cluster.node.peers.is_silent(peer) || cluster.is_peer_stopping(peer)
+}
+
 /// Returns true if the error is a lack of file descriptors. That can happen even if the member is within its
 /// own budget of descriptors, because the system as a whole has a limit, too.
 fn is_out_of_descriptors(error: &StartError) -> bool {
@@ -462,7 +470,8 @@ fn is_out_of_descriptors(error: &StartError) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Returns a replica with a table for each cache whose entry in `leaders` is a witness.
+/// Finds the caches whose leader in `leaders` is a *witness*: a replica that votes but keeps no table.
+/// Returns, for each of these caches, a member that keeps a table and can lead instead.
 fn substitutes(directory: &Directory, leaders: &BTreeMap<GroupId, NodeId>) -> BTreeMap<GroupId, NodeId> {
     let substitute = |(_, cache): (&str, &DirectoryEntry)| {
         let holder = Holders::of(directory, cache).substitute(leaders.get(&cache.id)?.0)?;

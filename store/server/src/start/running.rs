@@ -143,7 +143,7 @@ impl Node {
                 // `None` until one answers again. Meanwhile, keep transferring to the previously chosen
                 // successor. Otherwise this leader could resume accepting writes, which would be lost if that
                 // successor is already campaigning.
-                if let Some(target) = group.view.successor().or(*asked).filter(|_| is_leader) {
+                if let Some(target) = self.cluster.successor(group).or(*asked).filter(|_| is_leader) {
                     if asked.replace(target) != Some(target) {
                         tracing::info!(
                             "transferring the leadership to member {}",
@@ -163,10 +163,14 @@ impl Node {
         }
     }
 
-    /// Wakes a group with a read, if this member leads it and knows no successor. A group that has become
-    /// quiescent right after the leader's quorum check has no active follower, and would never hear from one.
+    /// Wakes a group with a read, if this member leads it and knows no successor. The leader's quorum check
+    /// marks all followers as inactive. If the group became quiescent right after that check, no follower
+    /// would ever answer again, so none could become the successor.
     fn wake_for_transfer(&self, group: &Arc<Replica>) {
-        if group.leadership.is_leader() && group.view.successor().is_none() && self.can_elect_another(group) {
+        if group.leadership.is_leader()
+            && self.cluster.successor(group).is_none()
+            && self.can_elect_another(group)
+        {
             let group = Arc::clone(group);
             self.node.runtime.spawn(async move { group.confirm_read().await });
         }
@@ -218,6 +222,7 @@ impl Node {
     /// and makes everything durable.
     pub fn shutdown(mut self) {
         self.finish_transfers();
+        self.node.runtime.block_on(self.cluster.announce_stop());
         self.node.manager.send(ManagerInput::Stop);
         if let Some(manager) = self.manager.take() {
             let _ = manager.join();

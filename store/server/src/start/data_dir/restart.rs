@@ -20,14 +20,17 @@ use crate::start::bootstrap::{self, Bootstrap};
 use crate::start::error::StartError;
 use crate::start::leftovers;
 
-/// The states of caches are read at the start only up to this total size.
+/// The maximum total size of the caches' states that are read during startup. The remaining states are read
+/// in the background.
 const EARLY_CACHE_BYTES: u64 = 16 << 20;
 
-/// The state of another kind is read at the start only if it has at most this size.
+/// The state of a group other than a cache is read in the background, not during startup, if it exceeds this
+/// size.
 const EARLY_STATE_BYTES: u64 = 64 << 20;
 
-/// Below this cluster level, all states are read at the start. Members of older releases take a connected
-/// member's replicas for open, and would keep sending them leaderships and transactions.
+/// Below this cluster level, all states are read during startup. Members of older releases assume that all
+/// replicas of a connected member are running, and would keep sending them leadership transfers and
+/// transactions.
 const POSTPONING_LEVEL: u32 = 6;
 
 /// A group's state as a restart finds it, or why it cannot be used.
@@ -35,8 +38,8 @@ type LoadedState = Result<State<Store>, String>;
 
 type States = BTreeMap<GroupId, LoadedState>;
 
-/// Reads the state of a group that the start has left unread. Returns `None` if it is unusable, and has been
-/// set aside. The group's log must then start over.
+/// Reads a group's state that was left unread during startup. Returns `None` if the state is unusable, and
+/// has been set aside. The group's log must then start over.
 ///
 /// # Errors
 /// Fails on a disk error.
@@ -169,6 +172,10 @@ impl DataDir<'_> {
     }
 
     fn try_load(&self, id: GroupId) -> Result<LoadedState, StartError> {
+        let bytes = self.state_bytes(id);
+        if bytes > EARLY_STATE_BYTES {
+            tracing::info!(id, "verifying a group's state of {} MiB", bytes >> 20);
+        }
         match self.load(id) {
             Ok(state) => Ok(Ok(state)),
             Err(error) if error.is_damage() => Ok(Err(error.to_string())),
@@ -209,8 +216,8 @@ impl DataDir<'_> {
         files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
     }
 
-    /// Opens the log. A damaged log must know which entries each state has applied, since these are not
-    /// needed again. So in that case the postponed states are read after all.
+    /// Opens the log. To recover a damaged log, it must be known which entries each state has applied, since
+    /// those entries are no longer needed. So if the log is damaged, the `postponed` states are read now.
     fn log_for(
         &self,
         identity: Identity,
@@ -230,7 +237,7 @@ impl DataDir<'_> {
         for id in std::mem::take(postponed) {
             states.insert(id, self.try_load(id)?);
         }
-        // The only member cannot fetch lost entries from others.
+        // If this is the cluster's only member, it has no peer from which to fetch lost entries.
         let is_alone = states[&FIRST_GROUP].as_ref().is_ok_and(|state| state.members().len() == 1);
         self.log(identity, &applied(states), is_alone)
     }
