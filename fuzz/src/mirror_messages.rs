@@ -18,7 +18,8 @@ fn file() -> File {
     File::identified_by(&[b"file"], 3 * PIECE_BYTES)
 }
 
-/// The input is a series of messages. A byte before each one picks its sender, and a number of ticks.
+/// The input is a series of messages. Each is preceded by a byte that picks the message's sender, and the
+/// number of ticks that pass after the message.
 pub fn run(data: &[u8]) {
     let config = Config { own: peer(0), max_bytes: 8 * PIECE_BYTES };
     let mut mirror: Mirror = Mirror::among(config, &[0, 1, 2].map(peer), 0);
@@ -45,7 +46,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Returns a message of each kind, except for those of the ring.
+/// Returns one sample of each kind of message between mirror nodes, except those of the Chord ring.
 pub fn samples() -> Vec<Message> {
     let piece = file().piece(1);
     let name = RECORD.name;

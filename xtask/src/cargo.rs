@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn cargo_is_called_as_from_a_shell() {
-        // Cargo sets these variables for tests, too.
+        // Cargo sets variables such as `CARGO_PKG_NAME` when it runs tests, too.
         assert!(std::env::var_os("CARGO_PKG_NAME").is_some());
         let command = command(&[]);
         let mut removed = command.get_envs().filter(|(_, value)| value.is_none()).map(|(name, _)| name);

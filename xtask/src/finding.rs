@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// One finding. Printed as `path:line: what; remedy`, which editors can jump to.
+/// One violation of a repository check. Printed as `path:line: what; remedy`, which editors can jump to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The file's path, relative to the workspace's root, with slashes.

@@ -19,7 +19,7 @@ const TARGET: &str = "wasm32-unknown-unknown";
 /// The folder in which the lab's web page is built, separate from Cargo's own output.
 pub const OUTPUT: &str = "target/lab-page";
 
-/// The folders that are copied into the output: each one's path in the repository, and its name there.
+/// The folders that are copied: each one's path in the repository, and its name in the output.
 const FOLDERS: [(&str, &str); 2] = [("web/lab", "lab"), ("web/style", "style")];
 
 /// The WebAssembly modules: each one's package, and the path at which the page and the tests in `web/tests`
@@ -31,7 +31,7 @@ const MODULES: [(&str, &str); 2] =
 const START: &str = "<!doctype html><meta charset=\"utf-8\"><title>Quorate</title>\
                      <script>location.replace(`lab/${location.hash}`)</script><a href=\"lab/\">The lab</a>";
 
-/// Says how to get what the build needs besides Rust.
+/// The error message for a missing WebAssembly target. It says how to install the target.
 pub const TARGET_MISSING: &str =
     "Rust cannot build for the browser yet: rustup target add wasm32-unknown-unknown";
 
@@ -83,12 +83,13 @@ pub fn build() -> Result<(), String> {
     fs::write(page.join("index.html"), START).map_err(|error| format!("cannot write {OUTPUT}: {error}"))
 }
 
-/// Returns the arguments with which Cargo selects the modules and their target.
+/// Returns Cargo's `--package` and `--target` arguments for building the lab's WebAssembly modules.
 pub fn selection() -> Vec<&'static str> {
     MODULES.iter().flat_map(|&(package, _)| ["--package", package]).chain(["--target", TARGET]).collect()
 }
 
-/// Returns the compiler for the browser. `QUORATE_WASM_RUSTC` names one other than the product's.
+/// Returns the Rust compiler for the WebAssembly modules. `QUORATE_WASM_RUSTC` selects a different compiler
+/// from the one that builds the product.
 fn compiler() -> std::ffi::OsString {
     ["QUORATE_WASM_RUSTC", "RUSTC"].into_iter().find_map(std::env::var_os).unwrap_or_else(|| "rustc".into())
 }

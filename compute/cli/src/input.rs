@@ -33,7 +33,8 @@ fn is_pipe(path: &str) -> bool {
     std::fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir())
 }
 
-/// Returns the keys and values of an input, or `None` if the input is files.
+/// Reads key-value pairs from the store if `input` has the form `keys@REVISION:PREFIX`. Returns `None` for
+/// any other input, which names files.
 #[track_caller]
 pub fn pairs(cx: &Context, input: &str) -> Option<Dataset<(Text, Text)>> {
     let (revision, prefix) = input.strip_prefix("keys@")?.split_once(':')?;

@@ -62,7 +62,7 @@ enum Verb {
     Cluster(Command),
 }
 
-/// Returns all jobs that an executor must know.
+/// Returns the jobs that this binary and its executors can run: the examples, `mapreduce` and `sql`.
 fn jobs() -> Jobs {
     examples::jobs().with("mapreduce", mapreduce::lines).with_output("sql", sql::output)
 }

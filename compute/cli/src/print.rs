@@ -31,7 +31,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// Returns the data format that the name of an output implies, if any.
+    /// Returns the format that the file extension of `output` implies, if any.
     pub fn of_name(output: &Path) -> Result<Option<Self>, String> {
         let extension =
             |path: &Path| path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();

@@ -26,7 +26,7 @@ pub fn parse(text: &str) -> Result<Reading, String> {
     Ok((table, name.to_owned(), value.to_owned()))
 }
 
-/// Returns the options for one table.
+/// Returns the reader options for `table`, from the `--read` options that name this table or no table.
 pub fn options(readings: &[Reading], table: &str) -> Result<Options, Error> {
     let mut options = Options::default();
     let of_table = |(of, ..): &&Reading| of.as_deref().is_none_or(|of| of == table);

@@ -160,7 +160,7 @@ impl Driver {
         }
     }
 
-    /// Writes the output's files into a hidden folder.
+    /// Runs the job, which writes its output files into a hidden folder. They are not published yet.
     async fn compute(&self, held: &Held) -> Result<Files, Error> {
         let record = &held.record;
         let failed = |error| Error::output(&record.output, error);

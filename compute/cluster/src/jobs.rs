@@ -79,7 +79,7 @@ fn line(record: &impl Line) -> Text {
     Text::from(String::from_utf8_lossy(&bytes))
 }
 
-/// The job's id, as an extension of the session's configuration.
+/// Wraps the job's id, so that it can be stored as an extension in DataFusion's session configuration.
 struct Id(String);
 
 /// Returns the id of the job that a context belongs to. A function that was added to [`Jobs`] can call this.

@@ -62,7 +62,8 @@ impl Reader {
         }
     }
 
-    /// Splits the key range of a prefix into smaller ranges.
+    /// Splits the keys under `prefix` into ranges of at most `RANGE_KEYS` keys, and passes each range to
+    /// `out`.
     fn divide(&self, prefix: &str, out: &mut dyn FnMut((Vec<u8>, Vec<u8>))) -> Result<(), Error> {
         wait(async {
             let mut store = self.store().await?;

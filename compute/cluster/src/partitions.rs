@@ -33,7 +33,7 @@ pub fn with_partitions(plan: &Plan, partitions: Option<&[usize]>) -> Plan {
 fn of_input(plan: &Plan, at: usize, partitions: Option<&[usize]>) -> Option<Vec<usize>> {
     let partitions = partitions?;
     if plan.is::<UnionExec>() {
-        // This operator's partitions are those of its inputs, concatenated.
+        // A union's partitions are those of its inputs, concatenated.
         let count = |input: &&Arc<_>| Plan::clone(input).properties().output_partitioning().partition_count();
         let inputs = plan.children();
         let before: usize = inputs[..at].iter().map(count).sum();

@@ -105,7 +105,7 @@ impl Record {
         secret.sign(&place(id, entry.created, entry.version + 1), self)
     }
 
-    /// Returns true if a holder of the secret has written `entry`.
+    /// Returns true if `entry`, the stored record of job `id`, is signed with `secret`.
     pub fn is_signed(id: &str, entry: &Entry, secret: &Secret) -> bool {
         secret.has_signed(&place(id, entry.created, entry.version), &entry.value)
     }

@@ -43,7 +43,8 @@ impl Counts {
     }
 }
 
-/// An entry of a task's file: the stage's number in the plan, a partition, and that partition's counts.
+/// An entry in a task's report file: the stage's number in the plan, a partition, and that partition's
+/// counts.
 type Line = (usize, usize, Counts);
 
 /// Writes a task's counts to a file. If the task runs again, it overwrites that file.

@@ -123,7 +123,7 @@ impl RunTarget {
         put_lines(&self.store.connect().await?, &files_in(folder)?, prefix, &[], is_escaped).await
     }
 
-    /// Returns the store's revision, at which a job can read keys.
+    /// Returns the current revision of the key-value store, so that a job can read keys at that revision.
     #[tokio::main]
     pub async fn revision(&self) -> Result<i64, Error> {
         let answer = self.store.connect().await?.get("/compute", None).await?;

@@ -36,7 +36,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SIGNATURE: &[u8] = br#"{"signature":""#;
 
-/// The flag that error messages name.
+/// The command-line flag that gives the secret's file, for use in error messages.
 pub const FLAG: &str = "--secret-file";
 
 #[derive(Clone, Default)]

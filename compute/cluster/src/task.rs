@@ -24,7 +24,7 @@ use quorate_dataset::datafusion::prelude::SessionConfig;
 use crate::jobs::Job;
 use crate::reports;
 
-/// The delimiters of a message for the user within Ballista's long error text.
+/// `BEGIN` and `END` enclose a message for the user, so that it can be found in Ballista's long error text.
 const BEGIN: &str = "message:";
 const END: char = ';';
 

@@ -164,7 +164,7 @@ impl ScalarUDFImpl for Function {
         NAMES.iter().find(|(checked, _)| *checked == self.0).map_or("", |(_, name)| name)
     }
 
-    /// Returns the name that the original operator would give the column.
+    /// Returns the result column's name, as the unchecked operator would give it, such as `a + b`.
     fn schema_name(&self, arguments: &[Expr]) -> Result<String> {
         Ok(match (OPERATORS.iter().find(|(checked, _)| *checked == self.0), arguments) {
             (Some((_, operator)), [left, right]) => {

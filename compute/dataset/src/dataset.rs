@@ -17,7 +17,7 @@ use crate::row::Row;
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 
-/// Pushes all records of a partition into a sink.
+/// A function that computes the records of one partition from its inputs, and passes each to a callback.
 pub type Produce<T> = Arc<dyn Fn(&Task, &mut [Input], &mut dyn FnMut(T) -> Flow) -> Flow + Send + Sync>;
 
 /// A lazy collection of records. Its steps run only when an action, such as `collect`, needs the result.

@@ -57,12 +57,12 @@ impl SchemaMismatch {
         }
     }
 
-    /// Encodes the mismatch as text, for another process.
+    /// Encodes this error as text, so that it can be sent to another process.
     pub fn encode(&self) -> String {
         format!("{}\0{}", self.path.display(), self.cause)
     }
 
-    /// Decodes a mismatch. Returns `None` if the text is that of another error.
+    /// Decodes the output of `encode`. Returns `None` if `text` is the message of some other error.
     pub fn decode(text: &str) -> Option<Self> {
         let (path, cause) = text.split_once('\0')?;
         Some(SchemaMismatch { path: path.into(), cause: cause.to_owned() })

@@ -21,7 +21,7 @@ use datafusion::physical_expr::NullState;
 
 use crate::sum::passing;
 
-/// Returns the function that replaces DataFusion's function of this name.
+/// Returns this crate's replacement for DataFusion's `min` or `max`, or `None` for any other `name`.
 pub fn extreme(name: &str) -> Option<AggregateUDF> {
     match name {
         "min" => Some(Extreme(min_udaf(), Ordering::Less).into()),

@@ -31,7 +31,7 @@ impl<'a, K: Key, V: Row> Groups<'a, K, V> {
         Groups { input, from, batch: None, row: 0, key: None }
     }
 
-    /// Makes sure that there is a current record. Returns false at the end.
+    /// Reads the next batch if the current one is used up. Returns false at the end of the input.
     fn fill(&mut self) -> Flow<bool> {
         while self.batch.as_ref().is_none_or(|(batch, ..)| self.row == batch.num_rows()) {
             let Some(batch) = self.input.next()? else { return Ok(false) };

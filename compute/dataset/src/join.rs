@@ -29,9 +29,9 @@ const END: u32 = u32::MAX;
 /// The join's hash table. The values of each key form a linked list within one shared vector, so a key needs
 /// no allocation of its own. Most keys have only one value.
 struct Matches<K, W> {
-    /// The index of each key's latest value.
+    /// For each key, the index in `values` of the value that was added last.
     latest: HashMap<K, u32, RandomState>,
-    /// The values, each with the index of its key's previous value.
+    /// The values of all keys. Each is paired with the index of the previous value of the same key, or `END`.
     values: Vec<(W, u32)>,
     heap_bytes: usize,
     granted_bytes: usize,

@@ -24,7 +24,7 @@ use crate::table::Table;
 /// many different keys, combining saves little.
 const COMBINED_KEYS: usize = 1 << 20;
 
-/// A key with its values in two datasets.
+/// A key, its values in the first dataset, and its values in the second.
 pub type Cogrouped<K, V, W> = (K, (Vec<V>, Vec<W>));
 
 impl<K: Key, V: Row> Dataset<(K, V)> {

@@ -4,7 +4,8 @@ use std::io::{Result, Write};
 
 use crate::row::Text;
 
-/// A record as text. The parts of a tuple are separated by tabs, the items of a list by commas.
+/// A record that can be written as a line of text. Tabs separate the parts of a tuple, and commas the items
+/// of a list.
 pub trait Line {
     fn write(&self, out: &mut dyn Write) -> Result<()>;
 }

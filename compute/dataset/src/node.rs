@@ -33,7 +33,7 @@ use crate::step::Step;
 
 /// A source of data. Nothing is read before a plan is made.
 pub trait Source: Send + Sync {
-    /// Describes the files or the query.
+    /// Describes what this source reads, such as its files or its query.
     fn describe(&self) -> String;
 
     /// Returns true if the source reads only external data, such as files, and runs no other steps. An error
@@ -53,7 +53,7 @@ pub enum Node {
     Stage {
         stage: Arc<Stage>,
         inputs: Vec<Arc<Node>>,
-        /// Side data that the stage receives in addition to its inputs.
+        /// Extra data that the stage receives besides its inputs, such as the folder to write files to.
         side: Option<RecordBatch>,
     },
     /// Sends records that are equal in their first `keys` columns to the same partition.

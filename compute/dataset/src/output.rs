@@ -103,7 +103,7 @@ fn write_part(step: Step, task: &Task, inputs: &mut [Input], write: &WritePart) 
     Ok((task.partition as u64, Text::from(name), records))
 }
 
-/// A dataset whose partitions are to become files.
+/// A dataset that is ready to be saved, with one file for each partition.
 pub struct FileOutput {
     engine: Arc<Engine>,
     stage: Arc<Stage>,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// What a stage has done with one partition.
+/// The record counts and counters from running one stage on one partition.
 pub struct Report {
     /// The stage's number in the plan.
     pub node: usize,

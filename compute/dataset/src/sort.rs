@@ -17,7 +17,8 @@ use crate::row::{Key, Row};
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 
-/// The sample of a large partition has at least this many keys, and fewer than twice as many.
+/// Sorting first samples the keys of each partition. A large partition contributes at least this many keys,
+/// and fewer than twice as many.
 const SAMPLED_KEYS: usize = 1 << 10;
 
 impl<T: Row> Dataset<T> {

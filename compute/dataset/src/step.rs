@@ -128,7 +128,7 @@ impl Step {
     }
 }
 
-/// Returns the beginning of a record, for messages.
+/// Truncates the text of a record to 60 characters, for use in an error message.
 pub fn beginning(record: &str) -> String {
     const CHARS: usize = 60;
     match record.char_indices().nth(CHARS) {

@@ -48,7 +48,7 @@ impl Stored {
         }
     }
 
-    /// Runs `input`, and returns the path of each partition's file.
+    /// Runs `input`, writes each partition to a file in `folder`, and returns the paths in partition order.
     pub async fn fill(&self, input: Plan, folder: &Path, context: &Arc<TaskContext>) -> Result<Vec<String>> {
         let side = Some(single(folder.to_string_lossy().into_owned())?);
         let setting = Setting { side, ..Setting::default() };

@@ -10,7 +10,7 @@ use crate::row::Text;
 use crate::stage::{Input, Task};
 use crate::step::{Flow, Step};
 
-/// A mapper or a reducer.
+/// A shell command that acts as a mapper or a reducer, as in Hadoop Streaming.
 #[derive(Clone, Debug)]
 pub struct Streaming {
     /// The command, which is run in a shell.

@@ -33,7 +33,7 @@ use self::decimal::{Total, Totals};
 use self::groups::Groups;
 use crate::error::Error;
 
-/// The type of integers while they are being added.
+/// The 128-bit type in which `sum` adds integers.
 const WIDE: DataType = DataType::Decimal128(38, 0);
 
 /// Returns the function that is registered as `sum` in DataFusion sessions.
@@ -237,7 +237,7 @@ fn total<T: ArrowPrimitiveType<Native: Into<i128>>>(values: &PrimitiveArray<T>) 
     (sum, (values.len() - values.null_count()) as u64)
 }
 
-/// The sum of a partition's values, or of those in a window.
+/// The accumulator for a `sum` of integers, over a partition or a SQL window.
 #[derive(Debug)]
 struct Exact {
     sum: i128,

@@ -48,9 +48,9 @@ pub struct NewFile(Arc<Mutex<Option<Target>>>);
 /// objects are always durable and the bucket controls access.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Purpose {
-    /// Synced, and readable as the umask allows.
+    /// An output file: it is synced to disk, and the umask decides who can read it.
     Output,
-    /// Not synced, and readable by its owner only.
+    /// A temporary file: it is not synced, and only its owner can read it.
     Temporary,
 }
 

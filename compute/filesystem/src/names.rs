@@ -14,7 +14,7 @@ pub fn match_options() -> MatchOptions {
     MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() }
 }
 
-/// Returns true if a file is left out when its folder is an input.
+/// Returns true if `name` begins with `.` or `_`. Such files are skipped when a whole folder is read.
 pub fn is_hidden(name: &[u8]) -> bool {
     name.starts_with(b".") || name.starts_with(b"_")
 }

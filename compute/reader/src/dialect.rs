@@ -37,7 +37,7 @@ struct Reading {
     width: usize,
     /// The index of the first record that has `width` fields, not counting empty fields at its end.
     first: usize,
-    /// Whether all later records have `width` fields, too.
+    /// Whether all records after `first` have `width` fields, too.
     is_regular: bool,
     /// For a dialect with `has_spaces`: whether every separator in the sample is really followed by a space.
     are_spaced: bool,
@@ -239,7 +239,7 @@ fn names(values: &[String]) -> Vec<String> {
     names
 }
 
-/// Returns the name for a column that has none.
+/// Returns the default name of the column at index `at`: `column_1` for index 0, and so on.
 pub fn unnamed(at: usize) -> String {
     format!("column_{}", at + 1)
 }

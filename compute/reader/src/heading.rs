@@ -45,8 +45,8 @@ pub struct Heading {
     /// Whether the header begins with `# `, as NumPy writes it.
     pub is_commented: bool,
     pub warnings: Vec<String>,
-    /// The option that would skip lines that may be a title. An error about the number of fields suggests
-    /// this option.
+    /// If the first lines may be a title, this is the option that would skip them. An error about the number
+    /// of fields suggests this option.
     pub hint: Option<String>,
     /// A line that could be either a title or the header: its number, and the error message for it.
     pub doubt: Option<(u64, String)>,

@@ -20,7 +20,7 @@ use crate::split::PART_BYTES;
 use crate::tally::looks_like_number;
 use crate::{declared, parquet, partition};
 
-/// How much of the files is examined.
+/// Whether schema inference reads only a sample of the files, or all their content.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Depth {
     /// Examine the beginning of each file, and some more byte ranges of large files. A value outside of this
@@ -101,7 +101,7 @@ struct Sniffer<'a> {
     path: &'a Path,
     options: &'a Options,
     depth: Depth,
-    /// The size of the sample in bytes.
+    /// How many bytes of the file to sample.
     sample: u64,
 }
 
@@ -238,7 +238,7 @@ impl Sniffer<'_> {
         Some(Chosen { name: seen.type_name(), column: Column::new(seen, self.options.notation, true) })
     }
 
-    /// Like `chosen`, for each field of a CSV file.
+    /// Returns, for each field of a CSV file, the type that the user chose for it, if any.
     fn chosen_fields(&self, columns: &Columns) -> Vec<Option<Chosen>> {
         let names: Vec<&str> = columns.all.iter().map(|column| column.name.as_str()).collect();
         let folders = partition::values(self.path, self.options.root.as_deref());
@@ -401,7 +401,8 @@ impl Chosen {
     }
 }
 
-/// Infers how the objects are arranged. A file with one object per line can be divided among readers.
+/// Infers from `head`, the beginning of a JSON file, whether the file has one object per line. Such a file
+/// can be divided among readers.
 fn arrangement(head: &[u8], is_last: bool) -> Arrangement {
     match json::next(head, is_last, Arrangement::Lines) {
         Next::Value(from, to) if head[from] == b'{' => {

@@ -130,7 +130,7 @@ impl InferredType {
         *self = merged;
     }
 
-    /// Returns true if merging can no longer change the type.
+    /// Returns true if no further value can change the inferred type, which is the case once it is text.
     pub fn is_settled(&self) -> bool {
         *self == InferredType::Text
     }

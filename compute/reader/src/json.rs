@@ -53,7 +53,7 @@ fn unescaped(json: &str) -> String {
             f.write_str("a string")
         }
 
-        /// Replaces each surrogate, which is three bytes of invalid UTF-8 beginning with 0xED.
+        /// Replaces each unpaired surrogate (three bytes of invalid UTF-8, beginning with 0xED) with U+FFFD.
         fn visit_bytes<E>(self, bytes: &[u8]) -> Result<String, E> {
             let replacement = |invalid: &[u8]| if invalid.starts_with(&[0xED]) { "\u{fffd}" } else { "" };
             Ok(bytes.utf8_chunks().flat_map(|chunk| [chunk.valid(), replacement(chunk.invalid())]).collect())
@@ -183,7 +183,7 @@ pub enum Arrangement {
     Values,
 }
 
-/// What comes next in a file.
+/// The result of looking for the next value in the buffered bytes of a file.
 pub enum Next {
     /// A value, with its start and end offsets.
     Value(usize, usize),
@@ -253,7 +253,7 @@ fn value_length(data: &[u8]) -> Option<usize> {
     None
 }
 
-/// Returns the position of the closing quote.
+/// Returns the position of the quote that closes a JSON string. The search starts at `at`, inside the string.
 fn string_end(data: &[u8], mut at: usize) -> Option<usize> {
     loop {
         at += memchr2(b'"', b'\\', data.get(at..)?)?;

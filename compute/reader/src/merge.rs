@@ -14,7 +14,8 @@ use crate::{declared, given, partition};
 #[derive(Default)]
 pub struct Columns {
     pub all: Vec<ColumnLayout>,
-    /// For each column, counts of its values. They show whether a text column has mostly numbers.
+    /// For each column, how many values look like numbers and how many do not. This shows whether a text
+    /// column has mostly numbers.
     pub tallies: Vec<Tally>,
     /// The position of each column, by name.
     known: HashMap<String, usize>,

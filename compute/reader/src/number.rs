@@ -261,7 +261,8 @@ pub fn with_point(text: &str) -> Option<String> {
     is_right.then(|| whole.replace('.', "") + &fraction)
 }
 
-/// Normalizes the text of a number to the form that this module's functions take.
+/// Rewrites a number from `notation` into the form that this module parses. For example, with a decimal
+/// comma, `1.234,56` becomes `1234.56`.
 pub fn normal(text: &str, notation: Notation) -> Option<std::borrow::Cow<'_, str>> {
     if notation.has_decimal_comma { with_point(text).map(Into::into) } else { Some(text.into()) }
 }

@@ -31,8 +31,8 @@ const OTHERS: [(&[u8], &str); 5] = [
 ];
 
 fn compression(head: &[u8]) -> Option<Compression> {
-    // Plain text can begin with `BZh` too. So also check the marker that follows, which begins either the
-    // first block or the end of the stream.
+    // Bzip2's magic bytes are `BZh`, but plain text can begin with them too. So also check the marker that
+    // follows, which begins either the first block or the end of the stream.
     if let [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] | [b'B', b'Z', b'h', _, 0x17, b'r', b'E', ..] = head {
         return Some(Compression::Bzip2);
     }

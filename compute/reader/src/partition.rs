@@ -5,7 +5,7 @@ use std::path::Path;
 use percent_encoding::percent_decode_str;
 use quorate_filesystem::below;
 
-/// What Hive writes for a null.
+/// The value that Hive writes in a folder name `NAME=VALUE` to stand for null.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// Returns a column name and a value for each folder named `NAME=VALUE` between `root` and the file at

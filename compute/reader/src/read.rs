@@ -41,7 +41,7 @@ struct Part {
     file: usize,
     text: Buffer<Box<dyn Read + Send>>,
     fields: Fields,
-    /// For each field of a CSV file, its place among the columns of the reader.
+    /// For each field of a CSV record, which of the reader's columns receives its value, if any.
     places: Vec<Place>,
     brackets: Brackets,
 }
@@ -325,7 +325,7 @@ fn push_object(
     columns: &mut [(usize, Column)],
 ) -> Result<(), String> {
     let members = json::members(object).map_err(|error| json::cause(&error))?;
-    // For each column of the table, its value.
+    // The object's value for each column of the table, or `None` if the object lacks that field.
     let mut values = vec![None; layout.columns.len()];
     for (at, (name, value)) in members.iter().enumerate() {
         // Try the column at position `at` first: most JSON objects list their fields in the same order.

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use memchr::{memchr, memchr2};
 use serde::{Deserialize, Serialize};
 
-/// How the records of a file are written.
+/// The syntax of a CSV file: its separator, quoting, escapes and comments.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Dialect {
     pub separator: u8,
@@ -23,7 +23,7 @@ pub struct Dialect {
     pub has_spaces: bool,
 }
 
-/// What is wrong with a record.
+/// A syntax error in a CSV record.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     /// The record's quotes are never closed.
@@ -172,7 +172,7 @@ impl Dialect {
             if is_escape && !matches!(next, Some(next) if *next == self.quote || *next == b'\\') {
                 at = stop + 1;
             } else if is_escape || next == Some(&self.quote) {
-                // The character that follows is taken literally, whatever it is.
+                // Drop the escaping backslash or quote, and take the next character literally.
                 fields.unquoted.extend_from_slice(&data[kept..stop]);
                 (kept, at) = (stop + 1, stop + 2);
             } else if kept == from {

@@ -37,7 +37,7 @@ impl TimestampShape {
         self.digits > 6
     }
 
-    /// Returns the zone's name in Arrow's form.
+    /// Formats the offset from UTC as an Arrow time zone, such as `+02:00`.
     pub fn zone_name(self) -> Option<String> {
         self.zone.map(|minutes| {
             let sign = if minutes < 0 { '-' } else { '+' };

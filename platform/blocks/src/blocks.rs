@@ -22,7 +22,7 @@ use crate::index::{Doubt, Index, Usage};
 use crate::notice::Notice;
 use crate::pack::Pack;
 
-/// The size limits of new packs. Existing packs are read regardless of these options.
+/// The size limits of new pack files. Existing pack files are read regardless of these options.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The maximum size of a pack, at most 1 GiB. A pack accepts its first block even if that exceeds this
@@ -92,7 +92,8 @@ impl<D: Disk> Blocks<D> {
         &self.disk
     }
 
-    /// Returns the notices that loading packs has produced since the last call. The caller should log them.
+    /// Returns what was found while loading pack files (damage, for example) since the last call. The caller
+    /// should log it.
     pub fn take_notices(&self) -> Vec<Notice> {
         std::mem::take(&mut lock(&self.notices))
     }

@@ -135,7 +135,8 @@ impl Directory {
         self.created().and_then(probe).map_err(|error| self.error(error))
     }
 
-    /// Returns the folder if it exists, and locks it against other processes.
+    /// Returns a handle to the folder, or `None` if the folder does not exist. The folder is locked against
+    /// other processes when it is first found.
     fn found(&self) -> io::Result<Option<RealDisk>> {
         let mut known = lock(&self.disk);
         if known.is_none() && self.path.try_exists()? {

@@ -53,7 +53,7 @@ impl PackName {
     }
 }
 
-/// The location of a block.
+/// Where a block is stored: its pack file, its slot in that file's table, and its bytes in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Location {
     pub pack: u32,

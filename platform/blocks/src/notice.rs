@@ -18,11 +18,11 @@ pub enum Finding {
     /// Slots (entries in the pack's table of blocks) that cannot be read or decoded. A slot also counts here
     /// if its block is a duplicate that could not safely be freed.
     Unknown { slots: usize },
-    /// Blocks that cannot be read, fail their check, or cannot be synced.
+    /// The pack has this many blocks that cannot be read, fail their check, or cannot be synced.
     InDoubt { blocks: usize },
     /// A disk operation on the pack has failed during loading, so the pack's unused space has not been freed.
     Failed { cause: String },
-    /// Copies that were freed because another copy of the block is sound and durable.
+    /// This many of the pack's blocks were freed, because each has another copy that is intact and durable.
     Freed { blocks: usize },
     /// The pack was deleted because it had no blocks.
     Deleted,

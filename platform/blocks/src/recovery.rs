@@ -222,7 +222,7 @@ fn pack_names<D: Disk>(disk: &D, expected: u64) -> Result<Vec<PackName>, BlockEr
     files.iter().filter(|file| file.starts_with(PREFIX)).map(parse).collect()
 }
 
-/// Returns the parts of `all` that are not used.
+/// Returns the parts of the range `all` that no range in `used` covers.
 fn gaps(mut used: Vec<Range<u64>>, all: Range<u64>) -> Vec<Range<u64>> {
     used.sort_unstable_by_key(|extent| extent.start);
     let (mut gaps, mut from) = (Vec::new(), all.start);

@@ -27,7 +27,7 @@ pub(crate) struct Table {
     pub is_closed: bool,
     /// The number of the last used slot in the pack file's table, plus one.
     pub end: u32,
-    /// The blocks, newest first.
+    /// The blocks that the pack file's table lists, newest first.
     pub blocks: Vec<(Key, Location)>,
     /// Slots of the pack file's table that have no block, and whose space may not be free yet.
     pub dead: Vec<u32>,

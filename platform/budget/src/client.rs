@@ -31,7 +31,7 @@ pub struct Timeouts {
     pub contended_known: Duration,
     /// How long a connection is safe from eviction after it was opened or its last request was answered.
     pub grace: Duration,
-    /// How long a request waits for memory.
+    /// The longest time that a request waits for room in a memory budget.
     pub queue: Duration,
 }
 
@@ -74,7 +74,7 @@ struct Activity {
     behind_since: [Option<Instant>; 2],
 }
 
-/// The condition of a client at one moment.
+/// A snapshot of a client's activity, used to decide whether its connection may be evicted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Condition {
     /// How long the client has been unauthenticated; `None` for an authenticated client.
@@ -99,7 +99,7 @@ impl Default for Client {
 }
 
 impl Client {
-    /// Creates a client that belongs to no port.
+    /// Creates a standalone client, which does not count towards any port's unauthenticated clients.
     pub fn new(timeouts: Timeouts) -> Client {
         Client::counted(timeouts, Arc::default())
     }
@@ -148,7 +148,7 @@ impl Client {
     /// Completes when the connection is evicted. The task that serves it must then drop the connection and
     /// its buffers.
     pub async fn ended(&self) {
-        // This cannot fail, because `self` holds the sender.
+        // Waiting fails only if the channel's sender is dropped, and `self` holds that sender.
         _ = self.0.is_ended.subscribe().wait_for(|is_ended| *is_ended).await;
     }
 

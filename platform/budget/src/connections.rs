@@ -148,7 +148,7 @@ impl Connections {
         }
     }
 
-    /// Ends up to `count` connections. Returns false if none may be ended.
+    /// Evicts up to `count` connections, unauthenticated ones first. Returns false if none could be evicted.
     fn evict(&self, state: &mut State, count: usize, now: Instant) -> bool {
         let strangers = self.strangers.load(Ordering::Relaxed);
         let takes_known = strangers < (state.limit / NEWCOMERS_DIVISOR).clamp(1, self.max_strangers.max(1));

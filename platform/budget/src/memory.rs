@@ -50,7 +50,7 @@ impl Default for Memory {
     }
 }
 
-/// A limit on bytes in memory. See the [module](self).
+/// A limit on the total memory that requests may hold at a time. See the [module](self).
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Shared>);
 

@@ -9,7 +9,8 @@ use super::Url;
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct FileSettings {
-    /// The directory for the blocks; see [`Config::files_directory`](super::Config::files_directory).
+    /// The directory in which blocks are stored, if not the default. See
+    /// [`Config::files_directory`](super::Config::files_directory).
     pub directory: Option<PathBuf>,
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,

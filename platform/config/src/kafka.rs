@@ -10,9 +10,10 @@ use super::{Config, ConfigError, Url};
 pub struct KafkaSettings {
     /// The URLs that serve Kafka's protocol. With `https`, they use the same certificate as the client ports.
     pub listen_urls: Vec<Url>,
-    /// One URL for each of `listen_urls`, or none: see [`Config::advertised_kafka_urls`].
+    /// The URLs that Kafka clients are told to connect to, one for each of `listen_urls`. If it is empty,
+    /// [`Config::advertised_kafka_urls`] derives them.
     pub advertise_urls: Vec<Url>,
-    /// A topic is created when a client first asks for it.
+    /// If true, a topic is created when a client first asks for it.
     pub creates_topics: bool,
 }
 

@@ -92,7 +92,7 @@ pub enum LogLevel {
     Debug,
     Info,
     Warn,
-    /// Also used for etcd's `panic` and `fatal`.
+    /// Errors only. etcd's log levels `panic` and `fatal` also map to this one.
     Error,
 }
 
@@ -120,7 +120,8 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
     pub kafka: KafkaSettings,
-    /// The bytes of memory that this member gives to all its caches. `None` for a quarter of its memory.
+    /// The bytes of memory that all caches on this member may use together. `None` selects a quarter of the
+    /// member's memory.
     pub cache_memory: Option<u64>,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
@@ -133,12 +134,12 @@ pub struct Config {
     pub has_extensive_metrics: bool,
     /// A warning is logged if applying a batch of entries takes longer than this.
     pub warning_apply_duration: Duration,
-    /// The CORS origins whose pages may read the answers to plain HTTP. Empty allows all.
+    /// The origins from which web pages may call the HTTP endpoints (CORS). An empty list allows all.
     pub cors: Vec<String>,
     /// The host names that HTTP requests without TLS may use. Empty allows all.
     pub host_whitelist: Vec<String>,
     pub listen_peer_urls: Vec<Url>,
-    /// The URLs of this member's entry in `initial_cluster`.
+    /// The URLs at which peers reach this member. They must match its entry in `initial_cluster`.
     pub initial_advertise_peer_urls: Vec<Url>,
     /// The initial members and their peer URLs.
     pub initial_cluster: Vec<(String, Vec<Url>)>,
@@ -174,7 +175,7 @@ pub struct Config {
     /// The interval between two progress notifications of an idle watch.
     pub watch_progress_notify_interval: Duration,
     pub wal_segment_bytes: u64,
-    /// The number of members that share the process and its limit of open files.
+    /// The number of members that run in this process. They share its limit on open files.
     pub nodes_in_process: usize,
     pub log: LogSettings,
     /// The interval between two comparisons of the members' data. Zero disables them.
@@ -183,7 +184,7 @@ pub struct Config {
     pub has_initial_corrupt_check: bool,
     /// Refuse a change of members that could leave the cluster without a quorum.
     pub strict_reconfig_check: bool,
-    /// Serve the API as JSON.
+    /// Serve etcd's gRPC API also as JSON over HTTP.
     pub enable_grpc_gateway: bool,
     /// Serve the web console. It needs `enable_grpc_gateway`.
     pub enable_console: bool,
@@ -346,7 +347,7 @@ impl Config {
         self.files.directory.clone().unwrap_or_else(|| self.data_dir.join("files"))
     }
 
-    /// Returns true if a member has run with this data directory.
+    /// Returns true if the data directory has been used before, that is, if it contains `wal`.
     pub fn has_run(&self) -> bool {
         self.data_dir.join("wal").exists()
     }

@@ -6,12 +6,12 @@ use quorate_tls::{Allowed, ClientSettings, KeyPair, Policy, ServerSettings};
 
 use super::{ConfigError, Url};
 
-/// The TLS flags for client connections, or those for peer connections, which begin with `peer-`.
+/// One set of TLS flags: either for clients (such as `--cert-file`) or for peers (`--peer-cert-file`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tls {
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
-    /// The certificate presented instead of `cert_file` when this member dials.
+    /// The certificate that this member presents on outgoing connections, instead of `cert_file`.
     pub client_cert_file: Option<PathBuf>,
     pub client_key_file: Option<PathBuf>,
     /// Whether the common name of a client's certificate counts as the client's user name.
@@ -26,7 +26,7 @@ pub struct Tls {
     pub skips_address_check: bool,
 }
 
-/// The prefix of the flags' names, for error messages.
+/// The prefix that error messages put before a TLS flag's name: `peer-` for peers, and empty for clients.
 pub(super) struct Prefix(pub &'static str);
 
 impl Prefix {

@@ -19,9 +19,9 @@ pub enum Scheme {
     Http,
     /// HTTP over TLS.
     Https,
-    /// HTTP over a local socket.
+    /// HTTP over a Unix domain socket.
     Unix,
-    /// HTTP over TLS over a local socket.
+    /// HTTPS over a Unix domain socket.
     Unixs,
 }
 
@@ -38,7 +38,7 @@ impl Scheme {
     }
 }
 
-/// One `scheme://host:port`, or one `unix://path`.
+/// A URL of the form `scheme://host:port`, or `unix://path` for a Unix domain socket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Url {
     scheme: Scheme,
@@ -92,7 +92,7 @@ impl Url {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// Returns the file of a local socket, `None` for other URLs.
+    /// Returns the path if this is the URL of a Unix domain socket, and `None` otherwise.
     pub fn socket_path(&self) -> Option<&Path> {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs).then(|| Path::new(&self.host))
     }
@@ -117,7 +117,7 @@ impl Url {
         Url { host: host.to_owned(), ..self.clone() }
     }
 
-    /// Returns `host:port`, ready to be resolved and dialled. For a local socket, returns its path.
+    /// Returns `host:port`, ready to be resolved and dialled. For a Unix domain socket, returns its path.
     pub fn authority(&self) -> String {
         if self.socket_path().is_some() {
             return self.host.clone();

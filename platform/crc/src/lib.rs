@@ -1,7 +1,8 @@
 //! CRC-32C (Castagnoli), the checksum of log frames, records, blocks and messages between members.
 //!
-//! `crc_fast` computes it with the processor's vector instructions. That library is inlined into its callers,
-//! so this crate compiles it once, fully optimised, for all of them. A browser gets a smaller library.
+//! `crc_fast` computes it with the processor's vector instructions. That library's code would be inlined into
+//! every caller, so this crate wraps it and compiles it once, fully optimised. Builds for WebAssembly use the
+//! smaller library `crc32c` instead.
 #![forbid(unsafe_code)]
 
 #[cfg(target_family = "wasm")]
@@ -27,7 +28,7 @@ pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// The library chooses its instructions by length and alignment.
+    /// The CRC library picks different CPU instructions depending on the input's length and alignment.
     #[test]
     fn checksums_equal_those_of_an_independent_library_at_every_length_and_alignment() {
         let data: Vec<u8> = (0..70_000_u32).map(|at| (at.wrapping_mul(0x9e37_79b1) >> 23) as u8).collect();

@@ -1,6 +1,7 @@
-//! What the directory knows about caches beyond their entries, and the memory that members give to them.
+//! The directory's additional settings for caches, and the memory that each member sets aside for caches.
 //!
-//! A cache's `quota_bytes` is its memory. Every replica counts with all of it, since each may come to lead.
+//! A cache's `quota_bytes` is its memory limit. The full amount is charged to every member that has a
+//! replica, since any replica may become the leader.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,7 +23,8 @@ pub struct CacheSettings {
 pub struct Caches {
     /// The settings by group id.
     pub settings: BTreeMap<u32, CacheSettings>,
-    /// The bytes that each member gives to all its caches. Empty until somebody asks for the first cache.
+    /// The memory, in bytes, that each member sets aside for all its caches. Empty until a client first asks
+    /// to create a cache.
     pub memory: BTreeMap<u64, u64>,
 }
 
@@ -37,7 +39,7 @@ impl Directory {
         &self.caches
     }
 
-    /// Restores the records of caches from their stored form.
+    /// Sets the caches' settings and the members' memory for caches, when a stored directory is loaded.
     pub fn set_caches(&mut self, caches: Caches) {
         self.caches = caches;
     }
@@ -47,7 +49,7 @@ impl Directory {
         self.caches.settings.get(&id).copied().unwrap_or_default()
     }
 
-    /// Returns the memory of all caches of which a member has a replica.
+    /// Returns the sum of the memory quotas of all caches that have a replica on `member`.
     pub fn cache_memory_taken(&self, member: u64) -> u64 {
         let held = self.of_kind(GroupKind::Cache).filter(|(_, cache)| cache.is_held_by(member));
         held.fold(0, |sum, (_, cache)| sum.saturating_add(cache.settings.quota_bytes))
@@ -80,7 +82,8 @@ impl Directory {
         let replicas = entry.replicas.clone();
         entry.settings = *settings;
         self.caches.settings.insert(id, cache);
-        // A member may have been restarted with less memory. That must not prevent other changes.
+        // Check the members' memory only if the cache grows. A member may have been restarted with less
+        // memory than its caches need, and that must not block changes of other settings.
         if grows { self.check_cache_memory(&replicas) } else { Ok(()) }
     }
 

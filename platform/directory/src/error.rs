@@ -14,7 +14,7 @@ pub enum Error {
     MemberNotFound,
     /// The change would leave no member that may hold replicas.
     LastReplica,
-    /// The caches of a member would have more memory than it gives to them.
+    /// The memory quotas of a member's caches would add up to more than the member sets aside for caches.
     NoCacheMemory,
 }
 

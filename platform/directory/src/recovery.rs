@@ -12,7 +12,7 @@ use crate::{Directory, DirectoryEntry};
 /// of this number, far above any replica's index.
 const INDEX_STEP: u64 = 1 << 40;
 
-/// An *order*: the instruction to rebuild a group from the replica on one member.
+/// An instruction (also called an *order*) to rebuild a group from the replica on `member`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuild {
     pub member: u64,
@@ -58,7 +58,7 @@ impl Directory {
         &self.recovery
     }
 
-    /// Restores the record of recoveries from its stored form.
+    /// Sets the lost members and the instructions to rebuild groups, when a stored directory is loaded.
     pub fn set_recovery(&mut self, recovery: Recovery) {
         self.recovery = recovery;
     }

@@ -48,7 +48,8 @@ fn names_are_labels_of_host_names() {
         assert_eq!(validate_name(name), Err(Error::BadName), "{name}");
     }
 }
-/// Returns the members with replicas, the joining ones, the leaving ones, and the ones that serve clients.
+/// Returns four lists of members for the keyspace `a`: those with replicas, those joining, those leaving, and
+/// those that serve clients.
 fn whereabouts(directory: &Directory) -> [Vec<u64>; 4] {
     let keyspace = directory.get("a").expect("it is there");
     let DirectoryEntry { replicas, joining, leaving, .. } = keyspace.clone();

@@ -27,7 +27,8 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     Some(total)
 }
 
-/// Returns the unit at the start of `text`, in nanoseconds, and the rest of the text.
+/// Parses a unit such as `ms` at the start of `text`. Returns its value in nanoseconds, and the rest of the
+/// text.
 fn unit(text: &str) -> Option<(u64, &str)> {
     const UNITS: [(&str, u64); 8] = [
         ("ns", 1),

@@ -86,8 +86,8 @@ impl<R: Rules> Commits<R> {
         self.step(state, Event::Drive(context.is_established), context)
     }
 
-    /// Reports a record that the orderer has dropped to the commit protocol's driver, which proposes it again
-    /// a few ticks later.
+    /// Tells the commit protocol's driver that the orderer has dropped a record. The driver proposes the
+    /// record again a few ticks later.
     pub fn on_dropped<S: Resource>(&mut self, state: &State<S>, proposal: &Bytes) {
         if let Some(Ok(record)) = decode_record(proposal) {
             self.driver.step(state, Event::Lost(record), &mut Vec::new());

@@ -54,7 +54,8 @@ pub struct Now {
     pub wall_us: u64,
 }
 
-/// The environment in which a kind takes a step, and the results of that step.
+/// The argument of a `Kind`'s methods that gives them the time and the replica's role, and collects the
+/// proposals and outputs that they produce.
 #[derive(Debug)]
 pub struct Context<O> {
     pub now: Now,

@@ -91,7 +91,7 @@ pub enum Input<I> {
 #[derive(Debug)]
 pub enum Output<O> {
     Kind(Vec<O>),
-    /// Commands of the leader, to be passed to the orderer.
+    /// Commands that this replica itself proposes as the leader of `round`. Pass them to the orderer.
     LeaderCommands {
         round: u64,
         commands: Vec<Bytes>,

@@ -3,7 +3,7 @@
 use quorate_kv::Meta;
 use quorate_protocol::{Ballot, Index, LogId, Membership, NodeId};
 
-/// Returns the membership that a state contains; empty if none was recorded.
+/// Decodes the group's membership from its store's metadata. It is empty if none was recorded.
 pub fn membership(meta: &Meta) -> Membership {
     match meta.membership.is_empty() {
         true => Membership::default(),
@@ -19,7 +19,7 @@ pub fn applied_id(meta: &Meta) -> LogId {
     LogId { ballot: Ballot { round, node: NodeId(node) }, index: Index(meta.applied_index) }
 }
 
-/// Returns an entry's index and ballot in the form that the store takes.
+/// Converts a log entry's id into the plain integers that the store uses: `(index, (round, node))`.
 pub fn position(id: LogId) -> (u64, (u64, u64)) {
     (id.index.0, (id.ballot.round, id.ballot.node.0))
 }

@@ -43,7 +43,7 @@ pub fn group_of(site: SiteId) -> GroupId {
     GroupId::try_from(site.0).unwrap_or(0)
 }
 
-/// A message between members, addressed to a group.
+/// A message about a transaction across groups. It is sent between members, and addressed to a group.
 #[derive(Clone, Debug)]
 pub enum TxnMessage {
     /// A protocol message between the sites of a transaction. The `SiteId` is the sender.
@@ -67,7 +67,7 @@ pub struct Begin {
     pub is_outcome_enough: bool,
 }
 
-/// The answer to a client.
+/// The result of a transaction across groups, as it is reported to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnResult {
     Committed {
@@ -76,7 +76,7 @@ pub enum TxnResult {
         /// The results of each group, if they are known.
         results: Vec<(SiteId, Bytes)>,
     },
-    /// Nothing was done.
+    /// The transaction was aborted, and has changed nothing.
     Aborted(Reason),
     /// The coordinator is being deleted, and has ignored the request. It may have carried out an earlier copy
     /// of the request, though. Needs level 6.
@@ -121,7 +121,7 @@ impl Transactions {
 
     pub fn on_role(&mut self, site: &State<impl Resource>, context: &mut Context<impl From<Outgoing>>) {
         if !context.is_established {
-            // Forget the waiting clients: the members that received their requests will repeat these to the
+            // Forget the waiting clients. The member that received a client's request will resend it to the
             // next leader.
             self.clients.clear();
         }

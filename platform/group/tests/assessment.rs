@@ -18,7 +18,7 @@ fn membership(voters: &[u64]) -> Membership {
     Membership::new(voters.iter().copied().map(NodeId), [])
 }
 
-/// A cluster whose members all report complete replicas, until a test changes that.
+/// A survey of a test cluster. All replicas are reported as up to date until a test edits the reports.
 struct Cluster(Survey);
 
 impl Cluster {
@@ -447,7 +447,7 @@ fn caches_are_placed_by_memory_and_a_volatile_one_keeps_its_leader() {
         });
     }
     assert_eq!(choose(&cluster), None);
-    // Member 4 has room for only one of the two.
+    // Member 4 has room for only one of the two caches.
     assert_eq!(names(cluster.0.against_drain(1)), ["b"]);
     let Survey { members, directory, .. } = &cluster.0;
     let planned = placement::plan(members, directory, GroupKind::Cache, |member| member == 1);

@@ -27,16 +27,16 @@ pub struct KeyRange {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
-    /// The key, as unsigned bytes.
+    /// Sort by key, compared as unsigned bytes.
     #[default]
     Key,
-    /// The number of puts since the key was created.
+    /// Sort by the number of puts since the key was created.
     Version,
-    /// The revision that created the key.
+    /// Sort by the revision that created the key.
     Create,
-    /// The revision that changed the key last.
+    /// Sort by the revision that last changed the key.
     Mod,
-    /// The value, as unsigned bytes.
+    /// Sort by value, compared as unsigned bytes.
     Value,
 }
 
@@ -159,7 +159,7 @@ pub struct Txn {
     pub compare: Vec<Compare>,
     /// The operations that run if all conditions hold.
     pub success: Vec<Op>,
-    /// The operations that run otherwise.
+    /// The operations that run if any condition does not hold.
     pub failure: Vec<Op>,
 }
 

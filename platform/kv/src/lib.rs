@@ -86,5 +86,6 @@ pub type Keyspace = DirectoryEntry;
 pub type KeyspaceSettings = GroupSettings;
 #[deprecated(since = "0.4.0", note = "renamed to `Placement`")]
 pub type Placed = Placement;
-/// Deprecated since 0.4.0: renamed to [`DirectoryChange`]. Variants cannot be imported through a type alias.
+/// Deprecated since 0.4.0: renamed to [`DirectoryChange`]. This is a re-export, not a type alias, because
+/// variants cannot be imported through an alias.
 pub use DirectoryChange as KeyspaceChange;

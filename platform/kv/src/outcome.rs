@@ -68,7 +68,7 @@ pub enum Outcome {
     /// All members after the change.
     Members(Vec<Member>),
     Auth,
-    /// The new token.
+    /// A user has logged in, and has been issued `token`.
     Authenticated {
         token: Secret,
     },
@@ -89,6 +89,6 @@ pub struct Applied {
     pub revision: i64,
     /// The result. An error leaves the state unchanged.
     pub outcome: Result<Outcome, crate::Error>,
-    /// The changes, in order; all share one main revision.
+    /// The changes that the command made to keys, in order. They all have the same main revision.
     pub events: Vec<Event>,
 }

@@ -4,7 +4,7 @@
 
 use crate::command::KeyRange;
 
-/// Where a span ends.
+/// Where a range of keys (a `Span`) ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End<'a> {
     /// The range is a single key.

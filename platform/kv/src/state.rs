@@ -72,7 +72,8 @@ pub struct State<S> {
     index: CountedTree<Versions>,
     leases: BTreeMap<LeaseId, Lease>,
     meta: Meta,
-    /// True if the current entry may have changed more of `meta` than [`Storage::set_applied`] stores.
+    /// True if the log entry being applied may have changed fields of `meta` that [`Storage::set_applied`]
+    /// does not store.
     is_meta_changed: bool,
     compaction: Option<Compaction>,
     loading: Option<Box<Loading>>,
@@ -325,7 +326,7 @@ impl<S: Storage> State<S> {
         &self.meta.auth
     }
 
-    /// Returns the last applied configuration, see [`State::apply_config`]; empty if there was none.
+    /// Returns the encoded consensus configuration last passed to [`State::apply_config`]; empty if none was.
     pub fn membership(&self) -> &Bytes {
         &self.meta.membership
     }

@@ -3,13 +3,16 @@
 //! etcd returns the exact number of live keys in a range, even when it returns only some of those keys
 //! (`docs/etcd/reference.md`, Range), so counting must not visit each key. Each inner node stores, per child,
 //! a *weight*:
-//! - the number of *live* (not deleted) keys below that child, so that a range is counted along its two ends;
-//! - the last revision that created or deleted one of them, so that this number serves reads of the past;
+//! - the number of *live* (not deleted) keys below that child, so that counting a range only descends to the
+//!   range's two ends;
+//! - the last revision that created or deleted a key below that child, so that the number of live keys can
+//!   also be used for reads at past revisions, back to that one;
 //! - the number of *stale* keys, those with versions that a compaction may remove, so that a compaction finds
 //!   them without visiting every key.
 //!
-//! The time of a lookup goes into cache misses. So a node holds what a search compares within itself (see
-//! [`keys`]), and siblings are adjacent in one allocation. An empty tree allocates nothing.
+//! Cache misses dominate the time of a lookup. So the parts of the keys that a search compares are stored
+//! inline in the node (see [`keys`]), and siblings are adjacent in one allocation. An empty tree allocates
+//! nothing.
 //!
 //! Invariants, which the tests check:
 //! 1. keys ascend strictly within a leaf and across leaves, and respect the separators above them;
@@ -34,7 +37,8 @@ use keys::Keys;
 /// The maximum number of entries of a leaf, and of children of an inner node.
 const FANOUT: usize = 32;
 
-/// A node's memory grows by this many entries or children. Doubling would leave a third of it unused.
+/// A node's capacity grows in steps of this many entries or children. Doubling the capacity would leave a
+/// third of it unused.
 const GROWTH: usize = 4;
 
 /// The numbers of live and of stale keys: of one entry (0 or 1 each), or summed over a subtree.
@@ -44,7 +48,7 @@ pub struct Weight {
     pub live: u32,
     /// The number of keys with versions that a compaction may remove.
     pub stale: u32,
-    /// No key was created or deleted after this main revision.
+    /// A main revision after which none of the keys in this entry or subtree was created or deleted.
     pub settled: i64,
 }
 
@@ -221,8 +225,9 @@ impl<V: Weigh> CountedTree<V> {
         Some(removed)
     }
 
-    /// Returns the number of keys in `from..before` that were live at main revision `main`. Besides the ends
-    /// of the range, it visits only the leaves in which a key has been created or deleted since.
+    /// Returns the number of keys in `from..before` that were live at main revision `main`. It visits only
+    /// the leaves at the two ends of the range, and the leaves in which a key was created or deleted after
+    /// `main`.
     pub fn count(&self, from: &[u8], before: Option<&[u8]>, main: i64) -> usize {
         self.root.count(Some(from), before, main)
     }
@@ -270,13 +275,14 @@ impl<V: Weigh> Node<V> {
             Body::Inner(children) => {
                 let at = self.keys.up_to(key);
                 let mut edited = children.nodes[at].upsert(key, len, edit);
-                // Most puts change no weight, and need not fetch its cache line.
+                // Most puts leave the weight unchanged. Skipping the update then saves fetching the cache
+                // line of `weights[at]`.
                 if edited.before != edited.after {
                     children.weights[at].shift(edited.before, edited.after);
                 }
                 if let Some(split) = edited.split.take() {
                     children.adopt(&mut self.keys, at, *split);
-                    // If the new child is the last one, this node stays nearly full.
+                    // If the new child is the last one, split near the end, so this node stays nearly full.
                     let middle = if at == FANOUT - 1 { at } else { FANOUT / 2 };
                     edited.split = (self.size() > FANOUT).then(|| Box::new(self.cut(middle)));
                 }
@@ -404,8 +410,8 @@ impl<V: Weigh> Node<V> {
 }
 
 impl<V: Weigh> Children<V> {
-    /// Inserts the right half of the child at `at`, which has split. There is room for `FANOUT + 1` children,
-    /// because they need only `FANOUT` separators.
+    /// Adds the right half of the child at `at`, which has split, as a new child. This works even in a full
+    /// node: `FANOUT + 1` children need only `FANOUT` separators, which still fit into `separators`.
     fn adopt(&mut self, separators: &mut Keys, at: usize, split: Split<V>) {
         separators.insert(at, &split.separator);
         self.weights[at] = self.nodes[at].weight();
@@ -428,7 +434,8 @@ impl<V: Weigh> Children<V> {
         } else if size < FANOUT / 4 {
             let split = self.nodes[other].cut(other_size / 2);
             self.adopt(separators, other, split);
-            // On whichever side the neighbour is, the child and the nearer half are now at `at` and `at + 1`.
+            // Whichever side the neighbour is on, the child and the neighbour's adjacent half now occupy the
+            // positions `at` and `at + 1`.
             self.merge(separators, at);
         }
     }

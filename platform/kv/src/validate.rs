@@ -96,7 +96,7 @@ pub fn validate_delete_range(delete: &DeleteRange) -> Result<(), Error> {
 pub fn validate_txn(txn: &Txn, max_txn_ops: usize) -> Result<(), Error> {
     check_txn(txn, max_txn_ops, 0)?;
     for ops in [&txn.success, &txn.failure] {
-        // It takes two operations to change a key twice.
+        // A branch can change a key twice only if it has several operations or a nested transaction.
         if matches!(ops[..], [Op::Txn(_)] | [_, _, ..]) {
             footprint(ops)?;
         }

@@ -62,7 +62,8 @@ pub struct Versions {
     create: i64,
     version: i64,
     lease: LeaseId,
-    /// The first `older_len` are the other versions; the rest is room for more. A `Vec` would be larger.
+    /// The first `older_len` elements are the versions before `last`; the rest is spare capacity. A `Vec`
+    /// would make this struct larger.
     older: Box<[Version]>,
     older_len: u32,
 }

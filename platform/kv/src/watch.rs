@@ -103,7 +103,7 @@ impl Hub {
         }
     }
 
-    /// Returns the last published revision.
+    /// Returns the published revision: the latest revision that the host has passed to this `Hub`.
     pub fn revision(&self) -> i64 {
         self.published
     }

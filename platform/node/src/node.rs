@@ -65,7 +65,7 @@ const CREATION_MARGIN: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Descriptors,
-    /// Reported only by members of earlier builds, whose replicas have threads of their own.
+    /// Reported only by members that run an earlier build, in which each replica has its own threads.
     Threads,
 }
 
@@ -111,7 +111,7 @@ pub struct NodeContext {
     pub stop_signal: StopSignal,
     pub readiness: Readiness,
     pub removal: Removal,
-    /// The member's shutdown state, which the first group shares.
+    /// The member's shutdown state. Its replica of the first group uses the same object.
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,
     pub disk_limits: Arc<DiskLimits>,

@@ -68,7 +68,7 @@ pub const MAX_REQUESTS: usize = 20_000;
 /// The maximum number of log entries by which a healthy member is assumed to lag.
 const MAX_LAG: u64 = 10_000;
 
-/// The files of a group's state.
+/// The directory in which a group's state is stored, and the options for opening it.
 pub struct StateFiles {
     pub directory: PathBuf,
     pub options: quorate_storage::Options,
@@ -185,7 +185,8 @@ impl Replica {
         self.first.is_none()
     }
 
-    /// Returns the replica of another group on this member. Called on the first group's replica.
+    /// Returns this member's replica of group `id`. Call this on the first group's replica, which tracks all
+    /// the others.
     pub fn other(&self, id: GroupId) -> Option<Arc<Replica>> {
         self.others.read().get(&id).cloned()
     }

@@ -85,8 +85,9 @@ impl<W: Work> Combiner<W> {
         self.task.wake();
     }
 
-    /// Processes the queue and then `inputs`, which no other thread can take. This waits for a thread that is
-    /// running the value, but never for the pool, whose workers may all be waiting for the caller.
+    /// Processes the queued inputs and then `inputs`, always on the calling thread. If another thread is
+    /// running the value, this call waits for that thread. It never waits for a free worker of the pool,
+    /// because all workers may be waiting for the caller.
     pub fn run_blocking(&self, inputs: impl IntoIterator<Item = W::Input>) {
         let value = self.value.lock();
         self.enqueue(inputs);
@@ -95,12 +96,13 @@ impl<W: Work> Combiner<W> {
         }
     }
 
-    /// Returns true if any thread is running the value, which may be the calling one.
+    /// Returns true if any thread, including the calling thread, is processing this combiner's inputs.
     pub fn is_running(&self) -> bool {
         self.value.is_locked()
     }
 
-    /// Waits until no thread runs the value or will do so. The input that ends it must have been queued.
+    /// Waits until the value has run for the last time. The input that ends the value must already have been
+    /// queued.
     pub fn join(&self) {
         self.run_blocking(None);
         self.task.stop();

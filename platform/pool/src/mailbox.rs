@@ -18,7 +18,7 @@ use crate::Task;
 struct Inner<T> {
     queue: Mutex<Queue<T>>,
     ready: Condvar,
-    /// The task that receives, unless a thread does.
+    /// The task to wake when an item arrives; `None` if the receiver is a thread.
     task: Option<Task>,
 }
 
@@ -41,7 +41,8 @@ pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
     create(None)
 }
 
-/// Returns a mailbox whose items wake `task`, which takes them with [`Receiver::take_ready`].
+/// Returns a mailbox that wakes `task` when an item arrives. The task takes the items with
+/// [`Receiver::take_ready`].
 pub fn mailbox_for<T>(task: &Task) -> (Sender<T>, Receiver<T>) {
     create(Some(task.clone()))
 }

@@ -1,11 +1,13 @@
 //! A queue of tasks, the workers that run them, and a monitor thread.
 //!
 //! Tasks run in the order in which they were woken. The monitor wakes tasks whose timers have expired. It
-//! also notices when all workers are stuck in long turns, and then adds a spare one, as Go's runtime does.
-//! Spare workers end when the pool is idle again. No thread wakes while no task is queued or due.
+//! also notices when all workers are stuck in long *turns* (calls of a task's function), and then adds a
+//! spare worker, as Go's runtime does. Spare workers end when the pool is idle again. All threads sleep as
+//! long as no task is running, queued or due.
 //!
-//! Of the idle workers, the oldest is woken. The allocator keeps freed memory for the thread that allocated
-//! it, so workers that took turns would each hold the peak memory of a task.
+//! To save memory, the pool always wakes its oldest idle worker. The allocator keeps freed memory for the
+//! thread that allocated it. So if a task rotated among the workers, each worker would retain the task's peak
+//! memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -16,7 +18,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::Task;
 
-/// A spare worker is added if tasks are queued, and no turn has begun for this long.
+/// A spare worker thread is added if tasks are queued, but none has begun to run for this long.
 const STALL_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub struct Pool(Arc<Shared>);
@@ -31,17 +33,19 @@ pub(crate) struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// Each task is here at most once, and has at most one timer.
+    /// The tasks that wait for a worker. Each task appears at most once here, and at most once in `timers`.
     queue: VecDeque<Task>,
     timers: BTreeMap<(Instant, usize), Task>,
     workers: usize,
-    /// Includes those that have been woken, but do not run yet.
+    /// The number of workers that are asleep, or have been woken but are not running yet.
     idle_workers: usize,
-    /// The workers that have not been woken, numbered in the order in which they started.
+    /// The condition variable of each sleeping worker, by worker number. Workers are numbered in the order in
+    /// which they started.
     sleeping: BTreeMap<u64, Arc<Condvar>>,
     started_workers: u64,
     turns: u64,
-    /// When the monitor next looks for a stall, and the value of `turns` that means one.
+    /// The time of the monitor's next check for a stall, and the value of `turns` when that check was
+    /// scheduled. If `turns` still has this value at the check, no turn has begun in between.
     stall_check: Option<(Instant, u64)>,
     is_stopped: bool,
 }
@@ -82,7 +86,8 @@ impl Pool {
         self.0.max_workers
     }
 
-    /// Ends the threads after their current turns. To wait for a turn, use [`Task::stop`].
+    /// Makes each thread exit once the task that it is running returns. This does not wait; to wait for a
+    /// running task, use [`Task::stop`].
     pub fn stop(&self) {
         let mut state = self.0.state.lock();
         state.is_stopped = true;
@@ -152,7 +157,8 @@ impl Shared {
             }
         }
         state.workers -= 1;
-        // Dropping an unfinished task may wake another, which takes this lock.
+        // Release the lock before `unfinished` is dropped. Dropping a task may wake another task, and waking
+        // takes this lock.
         drop(state);
     }
 
@@ -188,7 +194,7 @@ impl Shared {
 }
 
 impl State {
-    /// Returns false if no worker sleeps.
+    /// Wakes the oldest sleeping worker. Returns false if no worker is asleep.
     fn wake_worker(&mut self) -> bool {
         let Some((_, wake_up)) = self.sleeping.pop_first() else { return false };
         wake_up.notify_one();

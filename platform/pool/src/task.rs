@@ -15,11 +15,12 @@ use parking_lot::Mutex;
 
 use crate::pool::Shared;
 
-/// The task is queued or running.
+/// A flag: the task is queued or running.
 const ACTIVE: u8 = 1;
-/// Another turn must begin at once.
+/// A flag: the task must run again at once.
 const DUE_NOW: u8 = 2;
-/// Another turn must begin within [`Task::SOON`]. Without `ACTIVE`, that has been arranged.
+/// Another turn must begin within [`Task::SOON`]. If this flag is set and `ACTIVE` is not, a timer or a
+/// wake-up in progress already ensures that turn.
 const DUE_SOON: u8 = 4;
 
 #[derive(Clone)]
@@ -28,7 +29,7 @@ pub struct Task(Arc<Inner>);
 struct Inner {
     pool: Arc<Shared>,
     flags: AtomicU8,
-    /// Locked during a turn.
+    /// The task's function and its timer. The lock is held while the function runs.
     body: Mutex<Body>,
 }
 
@@ -45,8 +46,9 @@ impl Task {
         Task(Arc::new(Inner { pool, flags: AtomicU8::new(0), body: Mutex::default() }))
     }
 
-    /// Has `turn` called now, and after each wake-up. It returns the latest time for the next turn, or `None`
-    /// to sleep until woken. Long work is best done in pieces, each of which returns the present time.
+    /// Makes the pool call `turn` now, and after each wake-up. `turn` returns the deadline for its next call,
+    /// or `None` to sleep until the task is woken. For long work, `turn` should do one piece and return the
+    /// current time, which puts the task at the back of the queue.
     pub fn start(&self, turn: impl FnMut() -> Option<Instant> + Send + 'static) {
         self.0.body.lock().turn = Some(Box::new(turn));
         self.wake();
@@ -66,8 +68,8 @@ impl Task {
         }
     }
 
-    /// Waits for the current turn, and drops the function. This needs no free worker. The task itself must
-    /// not call it.
+    /// Waits for the current turn to end, and drops the task's function. This works even if the pool has no
+    /// free worker. A task must not call this method on itself.
     pub fn stop(&self) {
         let mut body = self.0.body.lock();
         body.turn = None;
@@ -78,10 +80,10 @@ impl Task {
         Arc::as_ptr(&self.0).addr()
     }
 
-    /// Runs one turn. Returns true if the task must be queued again.
+    /// Calls the task's function once (a *turn*). Returns true if the task must be queued again.
     pub(crate) fn run(&self) -> bool {
         let mut body = self.0.body.lock();
-        // Unlike a store, a swap synchronizes with the wake-ups whose flags it clears.
+        // Clear the wake-up flags with `swap`, not `store`, to synchronize with the threads that set them.
         self.0.flags.swap(ACTIVE, SeqCst);
         let next = body.turn.as_mut().and_then(|turn| turn());
         let arranged = match next.map(|at| at.saturating_duration_since(Instant::now())) {

@@ -18,7 +18,7 @@ fn next<T>(reports: &Receiver<T>) -> T {
     reports.recv_timeout(TIMEOUT).expect("a turn")
 }
 
-/// Starts a task that reports the time of each turn, and asks for the next after `delay`.
+/// Starts a task that reports the time of each turn, and schedules its next turn after `delay`.
 fn periodic(pool: &Pool, delay: Duration) -> (Task, Receiver<Instant>) {
     let (report, reports) = channel();
     let task = pool.task();

@@ -11,9 +11,10 @@
 //!
 //! The last step returns the replaced values ([`Retired`]), to be freed after the lock is released.
 //!
-//! redb computes the checksums of pages when it commits. If a transaction exceeds half of its cache, it
-//! writes each page, reads it back, and writes it again. So a checkpoint consists of *slices*: transactions
-//! that fit the cache. Only the last is durable, so a crash keeps all of them or none.
+//! redb computes the checksums of pages when it commits. If a transaction exceeds half of redb's cache, redb
+//! writes each page, reads it back for the checksum, and writes it again. To avoid that, a checkpoint is
+//! split into *slices*: transactions that fit the cache. Only the last slice is committed durably, so a crash
+//! keeps all slices or none.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -76,10 +77,12 @@ impl Checkpoint {
         Ok(Committed { saved: Saved::of(&db, is_copied)?, layer: self.layer, meta: self.meta, durable })
     }
 
-    /// Returns true if the new state is durable and small, so that redb need not stay open.
+    /// Writes the checkpoint's slices. Returns true if the new state is durable and small enough to be copied
+    /// into memory, so that redb need not stay open.
     fn write(&self, db: &Db, durable: bool) -> Result<bool, redb::Error> {
         db.file.adapt(self.layer.bytes);
-        // Pages may be half empty, and redb evicts them only roughly in order.
+        // Keep a slice far smaller than redb's cache: its pages may be half empty, and redb evicts pages only
+        // roughly in order.
         let slice_bytes = (self.file.options.cache_bytes as u64 / 16).max(128 << 10);
         let mut tally = self.tally;
         let mut removed = self.layer.removed.iter().copied();

@@ -41,7 +41,7 @@ pub(crate) const LEASES: TableDefinition<LeaseId, &[u8]> = TableDefinition::new(
 /// The table of metadata. Its name, `facts`, is part of the file format and must not change.
 pub(crate) const METADATA: TableDefinition<u128, &[u8]> = TableDefinition::new("facts");
 
-/// Keys of [`METADATA`].
+/// The keys in [`METADATA`] under which the file stores its format version, its `Meta` and its `Tally`.
 const FORMAT: u128 = 1;
 const META: u128 = 2;
 const TALLY: u128 = 3;
@@ -66,21 +66,21 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns true if a state is kept in memory as a whole: up to 32 KiB by default.
+    /// Returns true if a state is small enough to be kept entirely in memory. The default limit is 32 KiB.
     pub(crate) fn is_small(&self, tally: &Tally) -> bool {
         tally.in_use <= self.cache_bytes as u64 / 128
     }
 }
 
 pub(crate) struct Db {
-    /// The state that new readers get while [`Db::atomically`] runs.
+    /// While [`Db::atomically`] runs, the state from before it began. New readers get this state.
     pinned: Mutex<Option<Arc<Reading>>>,
     pub(crate) engine: Database,
     pub(crate) path: PathBuf,
     pub(crate) file: PacedFile,
 }
 
-/// Fences a file when it is dropped.
+/// A guard that, when dropped, fences the file: all later writes to the file fail.
 struct FenceGuard<'a>(&'a PacedFile);
 
 impl Drop for FenceGuard<'_> {
@@ -113,9 +113,9 @@ impl Db {
         Ok(Db { pinned: Mutex::default(), engine, path: path.to_owned(), file })
     }
 
-    /// Runs several transactions, of which only the last may be durable, as if they were one. No reader sees
-    /// a state in between. After an error or a panic the file takes no more writes, because redb would make
-    /// such a state durable when it closes.
+    /// Runs several transactions as if they were one; only the last may be durable. No reader sees an
+    /// intermediate state. After an error or a panic the file accepts no more writes, because redb would
+    /// otherwise make an intermediate state durable when it closes.
     pub(crate) fn atomically<T>(
         &self,
         write: impl FnOnce() -> Result<T, redb::Error>,
@@ -280,7 +280,7 @@ pub(crate) struct Reading {
     pub(crate) meta: Meta,
     /// The stored tally: the expected number of records and leases, and the sum of their checksums.
     pub(crate) tally: Tally,
-    /// The file's length at that commit.
+    /// The length of the database file in bytes, as of the commit that is being read.
     pub(crate) total: u64,
 }
 

@@ -50,7 +50,7 @@ pub enum StorageError {
     Ambiguous { current: PathBuf, found: Vec<u64> },
     #[error("the snapshot received for {path} is unusable: {source}: it will be asked for again")]
     Image {
-        /// The file under construction.
+        /// The state file that was being built from the received snapshot.
         path: PathBuf,
         source: ImageError,
     },

@@ -9,7 +9,8 @@ use crate::layout;
 
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
-    /// The records added, ascending. One that was removed again leaves `None`, but never at the end.
+    /// The added records, in ascending order of revision. Removing one of them leaves `None` in its place.
+    /// The last element is never `None`.
     added: Vec<(Revision, Option<Record>)>,
     /// The revisions removed from older layers and the file. A record in `added` may reuse one of them.
     pub(crate) removed: BTreeSet<Revision>,
@@ -43,7 +44,8 @@ impl Layer {
         }
     }
 
-    /// Returns `Some(None)` if the record is removed, and `None` if older layers decide.
+    /// Looks up a record. Returns `Some(None)` if this layer marks it as removed, and `None` if the caller
+    /// must look in older layers or the file.
     pub(crate) fn get(&self, revision: Revision) -> Option<Option<&Record>> {
         let added = self.position(revision).and_then(|at| self.added[at].1.as_ref());
         (added.is_some() || self.removed.contains(&revision)).then_some(added)
@@ -61,7 +63,8 @@ impl Layer {
 
     fn position(&self, revision: Revision) -> Option<usize> {
         let (first, _) = self.added.first().filter(|(first, _)| *first <= revision)?;
-        // Most transactions write one record, so the distance usually is the position.
+        // Most transactions write one record, so a record's position is usually the difference between its
+        // main revision and that of the first record.
         let guess = revision.main.abs_diff(first.main) as usize;
         match self.added.get(guess) {
             Some((found, _)) if *found == revision => Some(guess),

@@ -27,25 +27,25 @@ pub(crate) const FORMAT: u32 = 2;
 /// The bytes that a record takes in addition to its body: 16 for its key and 4 for its checksum.
 pub(crate) const RECORD_OVERHEAD: u64 = 16 + 4;
 
-/// The size of a stored lease: its id, its checksum and its granted seconds.
+/// The size of a stored lease: its id, its checksum and its granted time to live.
 pub(crate) const LEASE_BYTES: u64 = 8 + 4 + 8;
 
 /// No revision is less than this one.
 pub(crate) const FIRST: Revision = Revision { main: i64::MIN, sub: i64::MIN };
 
-/// Returns the key of a revision. Keys sort in the same order as revisions.
+/// Returns the database key under which the record of `revision` is stored. Keys sort like their revisions.
 pub(crate) fn key(revision: Revision) -> u128 {
     let half = |part: i64| u128::from((part as u64) ^ (1 << 63));
     half(revision.main) << 64 | half(revision.sub)
 }
 
-/// Returns the revision of a key.
+/// Converts a database key back into its revision; the inverse of `key`.
 pub(crate) fn revision(key: u128) -> Revision {
     let half = |part: u64| (part ^ (1 << 63)) as i64;
     Revision { main: half((key >> 64) as u64), sub: half(key as u64) }
 }
 
-/// Returns the length of a record's body.
+/// Returns the length of a record's body: its encoding without the checksum.
 pub(crate) fn body_len(record: &Record) -> usize {
     match record {
         Record::Put(kv) => 1 + 4 * 8 + 4 + kv.key.len() + kv.value.len(),
@@ -58,7 +58,7 @@ pub(crate) fn record_bytes(record: &Record) -> u64 {
     RECORD_OVERHEAD + body_len(record) as u64
 }
 
-/// Appends a record's body.
+/// Appends the body of `record` (its encoding without the checksum) to `out`.
 pub(crate) fn put_body(out: &mut Vec<u8>, record: &Record) {
     out.reserve(body_len(record));
     match record {
@@ -79,7 +79,7 @@ pub(crate) fn put_body(out: &mut Vec<u8>, record: &Record) {
     }
 }
 
-/// A body's fields, borrowed.
+/// The fields of a stored record, borrowed from its encoded bytes.
 pub(crate) struct Fields<'a> {
     pub(crate) key: &'a [u8],
     /// The create revision, mod revision, version and lease of a put.
@@ -151,7 +151,7 @@ pub(crate) fn seal_lease(out: &mut Vec<u8>, id: LeaseId, ttl: i64) {
     seal(out, lease_key(id), |out| out.extend_from_slice(&ttl.to_le_bytes()));
 }
 
-/// Returns the granted seconds in a lease's stored value.
+/// Decodes a lease's stored value, and returns the granted time to live in seconds.
 pub(crate) fn take_lease(id: LeaseId, value: &[u8]) -> Result<i64, Malformed> {
     let body = unseal(lease_key(id), value)?;
     body.try_into().map(i64::from_le_bytes).map_err(|_| Malformed("lease: not eight bytes"))

@@ -21,13 +21,14 @@ use redb::StorageBackend;
 
 const PAGE_BYTES: usize = 4096;
 
-/// A write that fills the queue to this length flushes it.
+/// The number of queued pages at which a write flushes them all to the disk.
 const MAX_QUEUED_PAGES: usize = 2048;
 
-/// The most pages that one call writes.
+/// The maximum number of adjacent pages that are written to the disk in one call.
 const MAX_RUN_PAGES: usize = 32;
 
-/// An SSD writes this in a few milliseconds. With smaller portions, the syncs themselves delay the log.
+/// The minimum size of a portion, which an SSD writes in a few milliseconds. With smaller portions, the syncs
+/// themselves would delay the log.
 const MIN_PORTION_BYTES: u64 = 2 << 20;
 
 /// The approximate number of portions in which a checkpoint is written. Each portion ends with an fdatasync.
@@ -39,7 +40,7 @@ pub(crate) struct Disk(pub(crate) Box<dyn StorageBackend>);
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // This only releases the lock, as the kernel does anyway.
+        // An error is harmless: `close` only releases the file's lock, which the kernel does anyway.
         let _ = self.0.close();
     }
 }
@@ -59,13 +60,13 @@ struct Shared {
     disk: Arc<Disk>,
     access: Access,
     is_fenced: AtomicBool,
-    /// The pages that are not written yet, by offset. It is never locked during I/O.
+    /// The pages that are not written yet, by offset. This mutex is never held during I/O.
     queue: Mutex<BTreeMap<u64, Arc<[u8]>>>,
     /// Locked for a whole flush, so that an older version of a page never overwrites a newer one.
     portion: Mutex<Portion>,
 }
 
-/// The bytes between two fdatasyncs.
+/// Counts the bytes written since the last fdatasync. The next one is due when `written` reaches `limit`.
 #[derive(Debug)]
 struct Portion {
     written: u64,
@@ -84,7 +85,8 @@ impl PacedFile {
         }))
     }
 
-    /// Adapts the size of the portions to a new checkpoint, which has `changed_bytes` of changes.
+    /// Sets how many bytes are written between two fdatasyncs, for a new checkpoint with `changed_bytes` of
+    /// changes.
     pub(crate) fn adapt(&self, changed_bytes: u64) {
         lock(&self.0.portion).limit = MIN_PORTION_BYTES.max(changed_bytes / PORTIONS);
     }
@@ -121,7 +123,7 @@ impl PacedFile {
             self.disk().write(run[0].0, &bytes)?;
             portion.written += bytes.len() as u64;
         }
-        // Pages that were queued in the meantime stay.
+        // Remove the written pages from the queue, but keep pages that were queued during the writes.
         lock(&self.0.queue).retain(|offset, page| {
             let written = pages.binary_search_by_key(offset, |(offset, _)| *offset);
             !written.is_ok_and(|at| Arc::ptr_eq(&pages[at].1, page))
@@ -157,7 +159,8 @@ impl StorageBackend for PacedFile {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         check_alignment(offset)?;
-        // The queue comes first, because a page leaves it only after the disk has it.
+        // Look in the queue before reading the disk. A page leaves the queue only after it has been written,
+        // so in this order a concurrent flush cannot make the read miss a page.
         let end = offset.saturating_add(out.len() as u64);
         let queued = self.queued(offset, end);
         let covered: usize = queued.iter().map(|(at, page)| page.len().min((end - at) as usize)).sum();
@@ -202,7 +205,8 @@ impl StorageBackend for PacedFile {
     }
 }
 
-/// redb always begins at the start of a page, and the queue relies on that.
+/// Checks that an access begins at the start of a page. redb's accesses always do, and the queue relies on
+/// that.
 fn check_alignment(offset: u64) -> io::Result<()> {
     match offset.is_multiple_of(PAGE_BYTES as u64) {
         true => Ok(()),

@@ -4,8 +4,9 @@
 //! may have thousands of groups that hold almost nothing. So the content of a [small](Options::is_small) file
 //! is copied into memory, and redb is opened only for a checkpoint, an image or a view.
 //!
-//! redb is released only when all its commits are durable, and without the commit that it makes to close a
-//! file. That commit would save the state of the allocator, which a small checkpoint includes instead.
+//! The database is *released* (dropped) only when all its commits are durable. The extra commit that redb
+//! normally makes on closing a file is suppressed. That commit would save the state of redb's page allocator,
+//! so the checkpoint of a small file saves that state instead.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
@@ -19,10 +20,11 @@ use crate::layout;
 use crate::paced::{Access, Disk, lock};
 use crate::tally::Tally;
 
-/// A longer file is not expected to have a small content, so it gets no dry run.
+/// A file of up to this length is first opened in a *dry run*, which writes nothing, to see whether its
+/// content is small enough to copy into memory. A longer file is not expected to qualify.
 const MAX_DRY_RUN_BYTES: u64 = 2 << 20;
 
-/// redb's header is within the first sector.
+/// How many bytes at the start of the file contain redb's header: one sector.
 const HEADER_BYTES: usize = 512;
 
 pub(crate) struct StateFile {
@@ -32,7 +34,8 @@ pub(crate) struct StateFile {
     disk: Arc<Disk>,
 }
 
-/// Calls [`StateFile::release`] when it is dropped. It must be declared after the fields that use redb.
+/// A guard that calls [`StateFile::release`] when dropped. In a struct, declare it after the fields that use
+/// redb, so that they are dropped first.
 pub(crate) struct ReleaseGuard(pub(crate) Weak<StateFile>);
 
 impl Drop for ReleaseGuard {
@@ -54,7 +57,8 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
-    /// Returns the last checkpoint of `db`, without a reference to `db` if `is_copied`.
+    /// Returns the last checkpoint of `db`. If `is_copied` is true, the content is copied into memory, and
+    /// the result holds no reference to `db`.
     pub(crate) fn of(db: &Arc<Db>, is_copied: bool) -> Result<Saved, StorageError> {
         let reading = db.reading()?;
         let mut saved = Saved { tally: reading.tally, total: reading.total, ..Saved::default() };
@@ -89,12 +93,13 @@ impl StateFile {
         if len == 0 && !may_be_blank {
             return Err(StorageError::damaged(&self.path, "it is empty"));
         }
-        // If the dry run fails, the real one below reports the reason.
+        // Ignore an error of the dry run (`copy_if_small`): the regular open below reports the cause.
         if len <= MAX_DRY_RUN_BYTES
             && let Ok(Some(loaded)) = self.copy_if_small()
         {
-            // The last process may have ended before its last sync, or because that sync failed. The header
-            // is then in the page cache only, possibly marked as clean.
+            // Write redb's header again, and sync it. The previous process may have ended before its last
+            // sync, or because that sync failed. The header is then only in the page cache, and may be marked
+            // as clean, so a sync alone would skip it.
             let mut header = [0; HEADER_BYTES];
             disk.read(0, &mut header).map_err(failed)?;
             disk.write(0, &header).and_then(|()| disk.sync_data()).map_err(failed)?;
@@ -140,8 +145,9 @@ impl StateFile {
 
     fn reopen(&self) -> Result<Arc<Db>, StorageError> {
         database::guarded(&self.path, || {
-            // redb trusts the saved state of its allocator, and would overwrite pages in use if that has been
-            // damaged in the meantime. A dry run verifies it without the fsyncs of a repair.
+            // redb trusts the allocator state that is saved in the file. If that state was damaged while redb
+            // was closed, redb would overwrite pages that are in use. So verify the file first, in a dry run,
+            // which avoids the fsyncs of a repair.
             if self.options.verify {
                 self.open(Access::DryRun, true)?.file.fence();
             }
@@ -149,7 +155,7 @@ impl StateFile {
         })
     }
 
-    /// Frees the database, unless it is in use.
+    /// Drops the open redb database, unless it is in use. `db` reopens it when it is needed again.
     pub(crate) fn release(&self) {
         let mut slot = lock(&self.db);
         if let Some(db) = slot.take_if(|db| Arc::get_mut(db).is_some()) {

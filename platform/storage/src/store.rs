@@ -246,12 +246,13 @@ impl Store {
         result.unwrap_or_else(|error| (self.file.options.fatal)(error))
     }
 
-    /// Returns what is in memory, newest first.
+    /// Returns the in-memory layers, newest first.
     fn layers(&self) -> impl DoubleEndedIterator<Item = &Layer> {
         [Some(&self.pending), self.frozen.as_deref(), Some(&self.saved.copy)].into_iter().flatten()
     }
 
-    /// Returns `Some(None)` if the record is removed, and `None` if the file decides.
+    /// Looks up a record in memory. Returns `Some(None)` if it is marked as removed, and `None` if the caller
+    /// must look in the file.
     fn in_memory(&self, revision: Revision) -> Option<Option<&Record>> {
         self.layers().find_map(|layer| layer.get(revision))
     }
@@ -261,7 +262,8 @@ impl Store {
         self.layers().any(|layer| layer.removed.contains(&revision))
     }
 
-    /// Returns the records in memory from `from` on, ascending. They follow all that remain in the file.
+    /// Returns the records in memory from `from` on, ascending. They come after every record of the file that
+    /// has not been removed.
     fn range_in_memory(&self, from: Revision) -> impl Iterator<Item = (Revision, &Record)> {
         let copied = self.saved.copy.range(from).filter(|(revision, _)| !self.is_removed(*revision));
         let frozen = self.frozen.iter().flat_map(move |layer| layer.range(from));

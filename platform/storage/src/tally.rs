@@ -46,7 +46,7 @@ impl Tally {
         }
     }
 
-    /// Adds a stored value.
+    /// Counts a stored record or lease in this tally. `seal` is its checksum, and `bytes` its size.
     pub(crate) fn add(&mut self, kind: Kind, key: u128, seal: u32, bytes: u64) {
         *self.count(kind) += 1;
         self.in_use += bytes;

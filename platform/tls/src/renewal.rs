@@ -23,7 +23,7 @@ pub struct Renewed<T> {
 }
 
 struct State<T> {
-    /// The fingerprints of the files at the last attempt to load the value.
+    /// A fingerprint of each source file, taken at the last attempt to load `value` from them.
     seen: Vec<Option<Stamp>>,
     value: Arc<T>,
 }

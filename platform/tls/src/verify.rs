@@ -61,7 +61,7 @@ impl Rules {
     }
 }
 
-/// The methods that the verifiers of clients and of servers have in common.
+/// Defines the methods for handshake signatures, which the verifiers `Clients` and `Servers` share.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(

@@ -79,7 +79,7 @@ pub fn reached(bases: &Bases, voters: usize) -> Option<i64> {
 pub struct ClusterTime {
     /// The timestamp for a write.
     pub stamp_us: u64,
-    /// The time by which things expire.
+    /// The current time for the purpose of expiry: deadlines are compared with this value.
     pub reached_us: u64,
 }
 
@@ -101,7 +101,8 @@ pub struct Clocks {
     /// The voting members whose clocks differed from the cluster's time by more than `TOLERANCE_MS` when last
     /// read.
     far_off: BTreeSet<u64>,
-    /// A service has asked for the [time](Self::time) since the clocks were last read in the background.
+    /// True if a service has asked for the [time](Self::time) since the clocks were last read in the
+    /// background.
     pub is_wanted: bool,
 }
 
@@ -169,7 +170,8 @@ impl Clocks {
         Some(if is_own_used { wall_ms } else { wall_ms.saturating_sub_signed(ahead_ms) })
     }
 
-    /// Returns the cluster's time by the last readings, or `None` where [`stamp_ms`](Self::stamp_ms) does.
+    /// Returns the cluster's time according to the last readings of the clocks. Returns `None` whenever
+    /// [`stamp_ms`](Self::stamp_ms) returns `None`.
     pub fn time(&self, now: Now) -> Option<ClusterTime> {
         let stamp_ms = self.stamp_ms(now)?;
         let reached_ms = now.monotonic_ms.saturating_add_signed(reached(&self.bases, self.voters)?);

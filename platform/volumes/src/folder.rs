@@ -71,7 +71,8 @@ pub enum Origin {
     Restarted { has_volumes: bool },
 }
 
-/// The operator's overrides of the folder check, which are given as flags for this start.
+/// The command-line flags with which the operator overrides, for this start, the check that the folder of
+/// blocks belongs to this member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consent {
     /// The member's folder of blocks is lost, and the member may start with an empty one.

@@ -98,7 +98,7 @@ pub enum Response {
     Health(Health),
 }
 
-/// The state of a member. Event counters start at 0 when the member starts.
+/// A member's statistics on its blocks, repair and scrub. Event counters start at 0 when the member starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The number of blocks on the member's disk.
@@ -128,7 +128,8 @@ pub struct Health {
     pub report: Report,
     /// Block reads that have failed on the member's disk since the member started.
     pub unreadable: u64,
-    /// For `used_bytes` and `disk_failure`, see [`DiskState`](crate::DiskState).
+    /// The disk space that the block files use. This field and `disk_failure` come from
+    /// [`DiskState`](crate::DiskState).
     pub used_bytes: u64,
     pub disk_failure: Option<String>,
     /// Some of the owners that did not answer the member's last round of repair.

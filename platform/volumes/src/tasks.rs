@@ -28,7 +28,7 @@ pub async fn for_each_concurrent<T, F: Future>(
     results
 }
 
-/// Returns the result of a future, or `None` if `limit` ends first.
+/// Returns the result of `future`, or `None` if the future `limit` (a timer, for example) completes first.
 pub async fn within<T>(future: impl Future<Output = T>, limit: impl Future<Output = ()>) -> Option<T> {
     let mut result = None;
     race(async { result = Some(future.await) }, limit).await;

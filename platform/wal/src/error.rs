@@ -78,7 +78,7 @@ pub enum WalError {
         file: String,
         /// The offset in the file, in bytes.
         offset: u64,
-        /// The sequence number of the frame that should be there.
+        /// The sequence number of the frame that was expected at `offset`.
         sequence: u64,
         /// What is wrong with the frame, and why it cannot just be a last write torn by a crash.
         why: String,
@@ -116,11 +116,11 @@ pub enum WalError {
     )]
     Foreign {
         dir: String,
-        /// "cluster", "node" or "protocol".
+        /// Which part of the log's identity differs: "cluster", "node" or "protocol".
         what: &'static str,
-        /// The value in the log.
+        /// The cluster, node or protocol that the log records.
         found: String,
-        /// The value in the configuration.
+        /// The cluster, node or protocol that this member is configured with.
         wanted: String,
     },
     /// The protocol's name is empty, or too long for the superblock. Nothing was changed.

@@ -70,7 +70,7 @@ impl Kind {
     }
 }
 
-/// A header, without its own checksum.
+/// The fields of a frame's header, except the header's own checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub kind: Kind,

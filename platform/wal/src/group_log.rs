@@ -21,7 +21,7 @@ use quorate_protocol::{Ballot, Entry, Index, LogId, WriteOp};
 /// The value of `lowest_truncated` if the group's log was not truncated in the current segment.
 const NO_TRUNCATION: Index = Index(u64::MAX);
 
-/// How a log's entries are written.
+/// How a log's entries are written: appended in order (Raft, Zab), or slot by slot (Paxos).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Form {
     /// The log never had any entries.
@@ -178,7 +178,7 @@ impl GroupLog {
         }
     }
 
-    /// Checks that `entries` are the whole log, as a rewrite requires, as far as this state can tell.
+    /// Checks that `entries`, given for a rewrite, are the whole log, as far as its metadata can show.
     pub fn check_rewrite(&self, entries: &[Entry], ballots: &BallotStarts) -> Result<(), String> {
         if self.form == Form::Put {
             return self.check_put(entries);
@@ -339,7 +339,7 @@ impl GroupLog {
         covers(self.held_before_damage, possible_loss)
     }
 
-    /// Returns the value for [`Recovered::held`](crate::Recovered::held).
+    /// Returns the high-water mark that recovery reports in [`Recovered::held`](crate::Recovered::held).
     pub fn reported_held(&self) -> LogId {
         match self.form {
             Form::Put => self.held_before_damage,

@@ -21,7 +21,7 @@ pub type GroupLogs = BTreeMap<GroupId, GroupLog>;
 /// state of thousands of groups.
 const SUMMARY_GROUPS: usize = 64;
 
-/// The state of the groups' logs before a frame.
+/// The part of a frame that records the state of the groups' logs just before that frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The summary covers every group that was changed by the frame with this sequence number, or by a later

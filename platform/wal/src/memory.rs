@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::disk::Disk;
 use crate::memory_file::{Inode, MemoryFile};
 
-/// An operation that can fail.
+/// A kind of disk operation into which a test can inject a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Operation {
     /// [`Disk::list`]
@@ -54,7 +54,7 @@ pub enum Operation {
     Punch,
 }
 
-/// The outcome of an operation.
+/// The fault, if any, that a test injects into a disk operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Injection {
     /// The operation succeeds.
@@ -126,7 +126,7 @@ impl State {
         }
     }
 
-    /// Like `judge`, for an open file, whatever its current name is.
+    /// Like `judge`, but identifies the file by its inode, because an open file may have been renamed.
     pub(crate) fn judge_inode(
         &mut self,
         operation: Operation,
@@ -224,7 +224,7 @@ impl MemoryDisk {
         self.lock().hook = None;
     }
 
-    /// Applies an injection once, to the `nth` (from 0) future operation of the kind `operation`.
+    /// Injects the fault `injection` once, into the `nth` (from 0) future operation of the kind `operation`.
     pub fn strike(&self, operation: Operation, nth: u64, injection: Injection) {
         let mut left = Some(nth);
         self.set_hook(move |seen, _, _| match left {

@@ -18,7 +18,8 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
 use crate::segment::{NEXT, file_name};
 
-/// Prepares segments, on any thread. The directory stays locked as long as a preparer exists.
+/// Gets the log's next segment file ready in advance, on any thread. The log's directory stays locked as long
+/// as a `Preparer` exists.
 #[derive(Clone)]
 pub struct Preparer<D: Disk> {
     disk: D,

@@ -26,10 +26,10 @@ use rustix::fs::{FlockOperation, flock};
 use crate::disk::{Disk, DiskFile};
 use crate::error::WalError;
 
-/// The buffer for one write of zeros.
+/// The zeros that `allocate` writes, one buffer at a time, to fill the new part of a file.
 static ZEROS: [u8; 1 << 18] = [0; 1 << 18];
 
-/// The number of zero bytes written between two syncs.
+/// While `allocate` fills a file with zeros, it syncs each time it has written this many bytes.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
 /// The kernel refuses more slices than this in one call (IOV_MAX).
@@ -59,7 +59,7 @@ impl RealDisk {
         let refuse = |error: io::Error| WalError::Directory { dir: dir.clone(), error: Arc::new(error) };
         if !path.try_exists().map_err(refuse)? {
             DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(refuse)?;
-            // The directory's own name must be durable too.
+            // Sync the parent, so that the entry for the new directory is durable too.
             let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
             let parent = File::open(parent.unwrap_or(Path::new("."))).map_err(refuse)?;
             parent.sync_all().map_err(refuse)?;

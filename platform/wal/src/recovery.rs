@@ -109,7 +109,7 @@ pub fn make_durable<D: Disk>(disk: &D, salt: u32, found: &RecoveredLog<D>) -> Re
     sync()
 }
 
-/// Returns the bytes of a seal at `tip`.
+/// Encodes a seal to be written at `tip`, the end of the log. Returns its header, summary and padding.
 pub fn seal(salt: u32, tip: Tip, summary: &Summary) -> [Bytes; 3] {
     let place = FrameAddress { salt, segment: tip.segment, offset: tip.offset };
     let (header, summary, _) = frame(place, Kind::Seal, tip, summary, &[]);

@@ -11,7 +11,7 @@ use crate::frame::SECTOR;
 use crate::group_log::Change;
 use crate::groups::GroupLogs;
 
-/// The name of a segment under construction.
+/// The temporary file name of a segment while it is being created.
 pub const NEXT: &str = "wal-next.tmp";
 
 /// Returns the file name of segment `number`.
@@ -82,7 +82,7 @@ impl Segment {
     }
 }
 
-/// The extent of the log, as known before any segment has been read.
+/// Which segments the log consists of, as far as is known before any of them has been read.
 pub struct Extent {
     /// The numbers of the existing segments, in ascending order.
     pub numbers: Vec<u64>,

@@ -29,7 +29,7 @@ const MAGIC: [u8; 8] = *b"QUORATE\0";
 const BYTES: usize = 512;
 const PROTOCOL_BYTES: usize = 64;
 
-/// The file name of a copy under construction.
+/// The temporary file name of a copy of the superblock while it is being created.
 pub const NEXT: &str = "superblock.tmp";
 
 const FILES: [&str; 2] = ["superblock-b", "superblock-a"];
@@ -125,7 +125,8 @@ pub struct Superblock<D> {
     disk: D,
     current: Copy,
     exists: [bool; 2],
-    /// True if one of the two copies is lost, so that `newest` may be too low by one.
+    /// True if one of the superblock's two copies is lost, so that the segment number returned by `newest`
+    /// may be too low by one.
     pub doubtful: bool,
     pub damage: Option<Damage>,
 }
@@ -201,7 +202,7 @@ impl<D: Disk> Superblock<D> {
         self.current.newest
     }
 
-    /// Records durably that segment `newest` is in use. Overwrites the older copy.
+    /// Records durably that segment `newest` is in use. Overwrites the older of the superblock's two copies.
     pub fn save(&mut self, newest: u64) -> Result<(), WalError> {
         let next = Copy { counter: self.current.counter + 1, newest, ..self.current.clone() };
         let slot = (next.counter % 2) as usize;
@@ -233,7 +234,7 @@ fn lost<D: Disk>(disk: &D, valid: &Copy, exists: [bool; 2]) -> Damage {
     Damage { file: disk.path(FILES[slot]), offset: 0, sequence: 0, frames: 0, why }
 }
 
-/// Reads one copy, and returns it if it is valid.
+/// Reads the copy of the superblock in `file`, and returns it if it is valid.
 fn read<D: Disk>(disk: &D, file: &str) -> Result<Option<Copy>, WalError> {
     let fail = |error| WalError::io("read", disk.path(file), error);
     let handle = disk.open(file).map_err(fail)?;

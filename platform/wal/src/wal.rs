@@ -255,7 +255,7 @@ impl<D: Disk> Wal<D> {
         self.keep_failure(written)
     }
 
-    /// Makes the frame durable: the second half of [`commit`](Self::commit).
+    /// Makes the frame that `write` has written durable: the second half of [`commit`](Self::commit).
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_failure()?;
         let Some(in_flight) = self.in_flight.take() else { return Ok(()) };

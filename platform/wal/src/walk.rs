@@ -85,7 +85,7 @@ pub struct Walk<'a, D: Disk> {
 }
 
 impl<'a, D: Disk> Walk<'a, D> {
-    /// Starts at the oldest segment.
+    /// Creates a reader of the log's frames, positioned at the start of the oldest segment.
     pub fn new(disk: &'a D, salt: u32, extent: &'a Extent) -> Result<Self, WalError> {
         let oldest = extent.oldest(disk)?;
         let window = open(disk, oldest)?;
@@ -348,7 +348,7 @@ impl<'a, D: Disk> Walk<'a, D> {
         Ok(Tip { segment: place.segment, offset, sequence: header.sequence, previous })
     }
 
-    /// Continues in a later segment.
+    /// Moves on to `tip` in a later segment, which `window` reads. Adds `passed` to `segments`.
     fn enter_segment(&mut self, window: Window<D::File>, passed: Vec<Segment>, tip: Tip) {
         self.damage.extend(self.short.take());
         for number in self.tip.segment + 1..tip.segment {
@@ -441,7 +441,7 @@ impl Unreadable {
     }
 }
 
-/// A later frame's header: proof that the frames before it had been durable.
+/// The header of a frame found after an unreadable one. It proves that the earlier frames had been durable.
 #[derive(Clone, Copy)]
 struct Witness {
     place: FrameAddress,

@@ -24,7 +24,7 @@ use quorate_protocol::{Levels, NodeId, layout};
 /// In the old format of level 3, a hello begins with this number instead of the sender's levels.
 const WITHOUT_LEVELS: u32 = 3;
 
-/// The first packet in each direction.
+/// The handshake: the first packet that each end sends on a connection between members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The range of levels that the sender supports. `None` in the old format of level 3, which omits it.

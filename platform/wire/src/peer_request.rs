@@ -13,7 +13,7 @@ use quorate_kv::Member;
 use quorate_protocol::codec::{Malformed, Reader};
 use quorate_protocol::{Levels, layout};
 
-/// A question to a member.
+/// A request that is sent to a member's peer port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRequest {
     LeaseRenew {
@@ -73,7 +73,7 @@ pub enum PeerRequest {
     Progress,
     /// Tells a keyspace to refuse new transactions across groups, before its deletion. Needs cluster level 6.
     Retire,
-    /// A question to a group other than the first. It cannot be nested.
+    /// Addresses the request `ask` to a group other than the first. `ask` must not be an `InGroup` itself.
     InGroup {
         group: u32,
         ask: Box<PeerRequest>,
@@ -119,7 +119,7 @@ pub enum PeerResponse {
         /// The release, as `1.2.3`.
         version: String,
     },
-    /// This release does not know the question.
+    /// The answering member's release does not know this kind of request.
     Unsupported,
     /// The answer to [`PeerRequest::Members`].
     Members(Roster),
@@ -162,7 +162,8 @@ pub enum PeerResponse {
     /// The answer to [`PeerRequest::Retire`], once the keyspace refuses new transactions. Until then the
     /// answer is `NotLeader`.
     Retiring {
-        /// True if the keyspace has finished all its earlier transactions.
+        /// True if the keyspace has finished all transactions that began before it started to refuse new
+        /// ones.
         is_complete: bool,
     },
     /// The request is refused.

@@ -25,7 +25,8 @@ const PROPERTY: &str = "Acknowledged";
 /// The number of events for each key, revision and value (`None` for a delete).
 type EventCounts<'a> = BTreeMap<(&'a Bytes, u64, Option<&'a Bytes>), u64>;
 
-/// Checks the operations of all clients against the store's full history.
+/// Checks against `events`, the store's full history, that no acknowledged write was lost, no write was
+/// applied twice, and no failed write took effect.
 pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation> {
     let mut found: EventCounts<'_> = BTreeMap::new();
     let mut applied: BTreeMap<(&Bytes, &Bytes), u64> = BTreeMap::new();

@@ -19,7 +19,7 @@ pub enum Outcome {
     Unknown,
     /// The client was told that the transaction had no effect.
     Refused,
-    /// The leader of this round has answered.
+    /// The client got its answer at the time `at`, from the leader of `round`.
     Done { at: u64, round: u64 },
 }
 
@@ -34,7 +34,7 @@ pub struct Transaction {
     pub outcome: Outcome,
 }
 
-/// Checks what holds under every durability.
+/// Checks the properties that must hold whatever the cache's durability setting is.
 ///
 /// # Errors
 /// Returns a violation of AtMostOnce or DeposedSilent.
@@ -42,7 +42,7 @@ pub fn check_any_durability(history: &[Transaction]) -> Result<(), Violation> {
     let possible = history.iter().filter(|txn| txn.outcome != Outcome::Refused);
     let sent: BTreeSet<_> = possible.flat_map(|txn| &txn.appends).collect();
     let mut reads: Vec<_> = history.iter().flat_map(|txn| &txn.reads).collect();
-    // A value need not be checked if it is a prefix of another.
+    // Skip a list that is a prefix of another read of the same key: checking the longer list covers it.
     reads.sort_by(|a, b| b.cmp(a));
     reads.dedup_by(|shorter, longer| shorter.0 == longer.0 && longer.1.starts_with(&shorter.1));
     for (key, list) in reads {
@@ -119,7 +119,8 @@ fn longest_lists(history: &[Transaction]) -> Result<BTreeMap<Key, &[Element]>, V
     Ok(lists)
 }
 
-/// Gives each transaction the earliest moment that its predecessors allow, which must precede its answer.
+/// Checks that the order in `edges` has no cycle and agrees with real time. A transaction can take effect
+/// only once it and all its predecessors have been sent, and must not be answered before that moment.
 fn check_order(history: &[Transaction], edges: &[(usize, usize)]) -> Result<(), Violation> {
     let mut successors = vec![Vec::new(); history.len()];
     let mut predecessors = vec![0; history.len()];

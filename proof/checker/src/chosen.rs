@@ -28,7 +28,7 @@ struct Slot {
     accepted: Vec<(u64, Entry)>,
 }
 
-/// The checker of ChosenStays. It keeps the chosen and the accepted values of each slot.
+/// Checks that once a value is chosen in a slot, no node accepts another one there under a later ballot.
 #[derive(Clone, Debug, Default)]
 pub struct ChosenStays {
     slots: BTreeMap<u64, Slot>,

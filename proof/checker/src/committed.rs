@@ -21,7 +21,7 @@ struct First {
     digest: u64,
 }
 
-/// The entries that any node has committed, by index.
+/// Checks that all nodes commit the same entry at each index.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
     entries: BTreeMap<u64, First>,

@@ -15,7 +15,7 @@ use alloc::format;
 
 const PROPERTY: &str = "ElectionSafety";
 
-/// The leader of each round.
+/// Checks that no round has more than one leader.
 #[derive(Clone, Debug, Default)]
 pub struct Elections {
     leaders: BTreeMap<Ballot, u64>,

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "LocalPrimaryOrder";
 
-/// The proposals of each leader, and the entries that were delivered (committed).
+/// Checks that each leader's proposals are delivered (committed) in the order it made them, without gaps.
 #[derive(Clone, Debug, Default)]
 pub struct LocalPrimaryOrder {
     proposed: BTreeMap<Ballot, Vec<Entry>>,

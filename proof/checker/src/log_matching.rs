@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "LogMatching";
 
-/// Checks the current logs of all nodes, pair by pair.
+/// Checks that if two logs have an entry with the same index and ballot, they agree up to that entry.
 pub fn check(logs: &[Log]) -> Result<(), Violation> {
     for log in logs {
         well_formed(log)?;

@@ -143,7 +143,7 @@ fn list(objects: &Objects, prefix: &str, has_folders: bool) -> Vec<(String, Opti
     entries
 }
 
-/// Checks the operations on one bucket.
+/// Checks that the operations on one bucket are linearizable.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     // Each stack entry is a pair: the operations that are not ordered yet, and the bucket's objects after the
     // operations that are.

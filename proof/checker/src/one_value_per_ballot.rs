@@ -16,7 +16,7 @@ use alloc::format;
 
 const PROPERTY: &str = "OneValuePerBallot";
 
-/// The value written under each ballot, with the first node that wrote it.
+/// Checks that all nodes that write to the same slot under the same ballot write the same value.
 #[derive(Clone, Debug, Default)]
 pub struct OneValuePerBallot {
     /// Maps (index, the ballot's round, the ballot's node) to the digest of the entry and the first node that

@@ -26,7 +26,7 @@ pub struct Promise {
     pub joined: Ballot,
 }
 
-/// The promises of all nodes.
+/// Checks that no node goes back on the ballot that it has promised.
 #[derive(Clone, Debug, Default)]
 pub struct PromiseKept {
     last: BTreeMap<u64, Promise>,

@@ -21,7 +21,7 @@ const PROPERTY: &str = "Replay";
 /// The events of each key, in the order of their revisions.
 type Changes<'a> = BTreeMap<&'a Bytes, Vec<&'a Event>>;
 
-/// Checks every response against the history at its revision.
+/// Checks that every response matches the state that `events` give its key at the response's revision.
 pub fn check(operations: &[Operation], events: &[Event]) -> Result<(), Violation> {
     let changes = changes(events);
     for operation in operations {

@@ -22,7 +22,8 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "RevisionOrder";
 
-/// Checks the module's three rules of revision order, over the operations on all keys.
+/// Checks, across all keys, that revisions agree with real time, that no two transactions write at the same
+/// revision, and that no response has a key that is newer than its header.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     let answered: Vec<(&Operation, &Return)> =
         operations.iter().filter_map(|operation| Some((operation, operation.answer()?))).collect();

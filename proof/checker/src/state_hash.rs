@@ -11,7 +11,7 @@ use alloc::format;
 
 const PROPERTY: &str = "StateHash";
 
-/// For each applied index, the first hash that was reported, and the node that reported it.
+/// Checks that all nodes have the same state hash after applying the log up to the same index.
 #[derive(Clone, Debug, Default)]
 pub struct StateHash {
     hashes: BTreeMap<u64, (u64, u64)>,

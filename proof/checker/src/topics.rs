@@ -311,7 +311,8 @@ impl Partition {
 
     fn check_commit(&self, read: &Operation, group: u64, found: Option<Commit>) -> Result<(), Violation> {
         let fail = |detail| Err(Violation::new("CommitKept", detail));
-        // The commits that may have taken effect, each with the time of its invocation.
+        // The consumer group's offset commits that `read` may have seen, each with the time of its
+        // invocation.
         let invoked: BTreeMap<Commit, u64> = (self.not_after(read))
             .filter_map(|other| match other.step {
                 Step::Commit { group: of, commit, .. } if of == group => Some((commit, other.invoked)),

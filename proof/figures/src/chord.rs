@@ -32,7 +32,7 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     churning(effort, report);
 }
 
-/// Measures path lengths (§6.3, figure 10).
+/// Measures how many hops a lookup takes (the Chord paper, §6.3, figure 10).
 fn path_lengths(effort: Effort, report: &mut Report) {
     let lookups = effort.of(20_000).max(2_000) as usize;
     let (mut fingers, mut both) = (Vec::new(), Vec::new());
@@ -110,7 +110,7 @@ fn mean(draw: impl Fn(u64) -> Loads) -> Loads {
     Loads { p99: sum.0 / DRAWS as f64, most: sum.1 / DRAWS as f64 }
 }
 
-/// Measures the load balance (§6.2, figures 8 and 9).
+/// Measures how evenly keys are spread over the nodes (the Chord paper, §6.2, figures 8 and 9).
 fn load(effort: Effort, report: &mut Report) {
     let (nodes, keys) = if effort == Effort::Full { (10_000, 500_000) } else { (2_000, 100_000) };
     let one = mean(|seed| loads(nodes, keys, seed));
@@ -155,7 +155,7 @@ fn load(effort: Effort, report: &mut Report) {
     );
 }
 
-/// Measures lookups after simultaneous failures (§6.4, figure 11).
+/// Measures lookups after many nodes have failed at once (the Chord paper, §6.4, figure 11).
 fn sudden_failures(effort: Effort, report: &mut Report) {
     let (nodes, lookups) = if effort == Effort::Full { (10_000, 10_000) } else { (400, 1_000) };
     let mut points = Vec::new();
@@ -192,7 +192,7 @@ fn sudden_failures(effort: Effort, report: &mut Report) {
     );
 }
 
-/// Measures lookups under churn (§6.5, figure 12).
+/// Measures failed lookups while nodes keep joining and failing (the Chord paper, §6.5, figure 12).
 fn churning(effort: Effort, report: &mut Report) {
     let seconds = effort.of(10_000);
     let share = |churn: Churn| 100.0 * churn.failed as f64 / churn.lookups.max(1) as f64;

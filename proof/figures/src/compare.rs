@@ -38,7 +38,7 @@ use crate::report::Drawing;
 use crate::stats::Times;
 use crate::svg::{Axis, Chart, Line, Stroke};
 
-/// A protocol and its experiments.
+/// A consensus protocol in the comparison: its name, and the functions that run each experiment on it.
 pub(crate) struct Contender {
     name: &'static str,
     cost: fn(&cost::Setting) -> cost::Cost,
@@ -49,7 +49,7 @@ pub(crate) struct Contender {
 }
 
 impl Contender {
-    /// Creates the contender for this core's protocol.
+    /// Instantiates all experiments for the consensus core `C`.
     pub fn of<C: Consensus>() -> Self {
         Contender {
             name: C::NAME,

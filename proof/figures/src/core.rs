@@ -59,12 +59,12 @@ fn spread(least: u32, spread: u32, random: &mut Random) -> u32 {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Variant {
-    /// The algorithm of the papers.
+    /// Raft's basic algorithm as published, without PreVote.
     Basic,
     PreVote,
 }
 
-/// Runs one election with timeouts spread over `ticks`.
+/// Runs one election. Each node's timeout is the shortest one plus a random time of less than `ticks` ticks.
 pub(crate) fn election(ticks: u32, variant: Variant, setup: &Election, seed: u64) -> ElectionResult {
     SPREAD.set(ticks);
     match variant {

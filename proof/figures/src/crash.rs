@@ -98,7 +98,8 @@ const LOWER: [Timeouts; 5] = [
     timeouts("150–300 ms", 600, 600),
 ];
 
-/// Measures downtimes, in milliseconds.
+/// Runs `n` trials, and returns the times from the leader's crash until a new one is elected, in
+/// milliseconds. `arrival` is the one-way delay of a request.
 fn downtimes(timeouts: Timeouts, variant: Variant, arrival: Time, n: u64) -> Times {
     let setup = Election {
         nodes: 5,

@@ -11,9 +11,9 @@ use crate::world::{Delay, Environment, Time, World};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
-    /// The number of voters, including node 1.
+    /// The number of voters, including the crashed leader (node 1).
     pub nodes: u64,
-    /// The number of other nodes that are down.
+    /// The number of nodes that are down in addition to the crashed leader.
     pub also_down: u64,
     /// The length of a tick.
     pub tick: Time,
@@ -32,7 +32,7 @@ pub(crate) struct Election {
 pub(crate) struct ElectionResult {
     /// The time at which a leader was elected; `None` if none was elected within the time limit.
     pub elected: Option<Time>,
-    /// True if the first new term had no leader.
+    /// True if the vote was split: the first term after the crash elected no leader.
     pub split: bool,
 }
 

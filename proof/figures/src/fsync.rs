@@ -24,7 +24,7 @@ pub(crate) struct Timing {
     pub syncs_before_sending: bool,
 }
 
-/// Measures the mean time of an operation in nanoseconds.
+/// Runs `ops` operations one after the other on three nodes. Returns their mean latency in nanoseconds.
 pub(crate) fn one_at_a_time<C: ExperimentCore>(timing: &Timing, ops: u64, seed: u64) -> f64 {
     let mut random = Random::new(seed);
     let voters: Vec<NodeId> = (1..=3).map(NodeId).collect();

@@ -59,7 +59,7 @@ pub enum Effort {
 }
 
 impl Effort {
-    /// Scales a number of trials.
+    /// Returns how many trials to run at this effort, given that a full run has `trials`.
     fn of(self, trials: u64) -> u64 {
         match self {
             Effort::Full => trials,

@@ -15,7 +15,7 @@ use crate::report::{Report, Row};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 use crate::world::{Delay, Time, US};
 
-/// Half a round trip over loopback.
+/// The one-way delay of a message: half a round trip over loopback.
 const DELAY: Time = 6_500;
 
 /// The time for a context switch to the log thread and back.

@@ -1,6 +1,6 @@
-//! Chord's overlay at the size of a fleet: a crowd that starts at once, and a large ring under churn.
+//! Measures the Chord overlay at scale: many nodes that start at once (a *crowd*), and a ring under churn.
 //!
-//! No paper has these numbers. The bounds are those that the mirror needs.
+//! There are no published numbers to compare with, so the results are checked against the mirror's needs.
 
 mod network;
 #[cfg(test)]
@@ -38,7 +38,8 @@ pub(crate) fn measure(effort: Effort, report: &mut Report) {
     row(format!("{what}: lookups that find the owner"), "≥ 98 %", format!("{right:.1} %"), right >= 98.0);
 }
 
-/// Returns the seconds from the first start until 90 % and until all of the nodes have the right successor.
+/// Starts `count` nodes within one second. Returns how many seconds it takes until 90 % of them have the
+/// right successor, and until all do. Each time is the worst of `runs` runs.
 fn slowest_start(count: usize, seeds: &[usize], runs: u64) -> [f64; 2] {
     (0..runs).fold([0.0; 2], |[most, all], seed| {
         let mut network: Network = Network::new(seeds, seed);
@@ -47,8 +48,8 @@ fn slowest_start(count: usize, seeds: &[usize], runs: u64) -> [f64; 2] {
     })
 }
 
-/// Replaces random nodes without warning, and looks up keys during the second half of the time. By then every
-/// finger of the initial ring has been refreshed.
+/// Runs a ring for `ms` milliseconds, while random nodes crash and are replaced. Keys are looked up only in
+/// the second half of the run, when every finger of the initial ring has been refreshed.
 fn churn(count: usize, ms: u64) -> Lookups {
     let mut network: Network = Network::ring(count, &[BALANCER], 1);
     for now in 0..ms {

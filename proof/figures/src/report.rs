@@ -10,7 +10,7 @@ pub struct Row {
     pub what: String,
     /// The number as published.
     pub published: String,
-    /// The allowed deviation.
+    /// How far `measured` may deviate from `published`, as text for the table.
     pub tolerance: &'static str,
     /// The result with the algorithm exactly as in the paper: Raft runs without PreVote, and Chord's lookups
     /// use only the finger table.

@@ -31,7 +31,7 @@ pub(crate) fn trials<T: Send>(n: u64, trial: impl Fn(u64) -> T + Sync) -> Vec<T>
     chunks.into_iter().flat_map(|(_, results)| results).collect()
 }
 
-/// Measured times, and the number of trials in which the event never happened.
+/// The time that each trial took to reach its goal, such as a new leader, and how many never reached it.
 #[derive(Clone, Debug)]
 pub(crate) struct Times {
     sorted: Vec<f64>,

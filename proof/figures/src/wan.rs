@@ -14,13 +14,13 @@ use crate::stats::{Times, trials};
 use crate::svg::{Axis, Chart, Line, Scale, Stroke};
 use crate::world::{Delay, MS, Time};
 
-/// The shortest timeout in ticks, and also the width of the range of timeouts.
+/// The shortest election timeout, in ticks. Timeouts are drawn from `RANGE..2 * RANGE`.
 const RANGE: u32 = 150;
 
 /// The length of a tick.
 const TICK: Time = 2 * MS;
 
-/// Measures the durations of elections, in milliseconds.
+/// Returns the durations of `n` elections in milliseconds, with `down` of the five voters down.
 pub(crate) fn times(variant: Variant, down: u64, n: u64) -> Times {
     let delay = Delay::Uniform(30 * MS, 40 * MS);
     let setup = Election {

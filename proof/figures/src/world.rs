@@ -54,7 +54,7 @@ impl Delay {
     }
 }
 
-/// The properties of the simulated hosts.
+/// The timing of the simulated clocks, network and disks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Environment<M> {
     /// The length of a tick.
@@ -352,7 +352,7 @@ impl<C: Consensus> World<C> {
         }
     }
 
-    /// Sends the messages that waited for this sync.
+    /// Completes a sync of the node `at` up to write `seq`, and sends the messages that waited for it.
     fn synced(&mut self, at: usize, seq: Seq) {
         let node = &mut self.nodes[at].1;
         (node.syncing, node.durable) = (None, seq);

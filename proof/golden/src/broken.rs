@@ -26,7 +26,7 @@ fn assert_names(violation: Option<String>, properties: &[&str]) {
     assert!(properties.iter().any(|property| what.contains(property)), "caught, but as: {what}");
 }
 
-/// Reads a script of the crate under test.
+/// Reads the file `tests/scripts/<name>` of the crate under test.
 pub fn read_script(name: &str) -> String {
     std::fs::read_to_string(format!("tests/scripts/{name}")).expect("the script is there")
 }

@@ -18,7 +18,7 @@ use crate::{CoreAdapter, Detail};
 /// The number of steps during which a run injects faults.
 const STEPS: usize = 2_000;
 
-/// The number of ticks within which the cluster must recover.
+/// The number of ticks within which the cluster must recover once the faults have ended.
 const RECOVERY_TICKS: usize = 400;
 
 /// The number of transcript lines that a failure shows.

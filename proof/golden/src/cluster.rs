@@ -20,7 +20,7 @@ pub(crate) type MessageOf<D> = <<D as CoreAdapter>::Core as Consensus>::Message;
 /// The number of deliveries after which a cluster that is still busy is considered to be in a loop.
 const QUIET_WITHIN: usize = 20_000;
 
-/// The number of ticks within which an election timer must run out.
+/// The maximum number of ticks that `campaign` waits for a replica's election timer to run out.
 const CAMPAIGN_WITHIN: usize = 10_000;
 
 /// A bug planted in the host, to prove that the checks notice.
@@ -41,17 +41,17 @@ pub struct Settings {
     /// Seeds the replicas' randomness.
     pub seed: u64,
     pub detail: Detail,
-    /// As in [`Config`].
+    /// The minimum election timeout, as in [`Config`].
     pub election_ticks: u32,
-    /// As in [`Config`].
+    /// The interval between a leader's heartbeats, as in [`Config`].
     pub heartbeat_ticks: u32,
-    /// As in [`Config`].
+    /// The maximum total size of the entries in one message, as in [`Config`].
     pub max_message_bytes: usize,
-    /// As in [`Config`].
+    /// The maximum number of messages with entries in flight to one peer, as in [`Config`].
     pub max_inflight: usize,
-    /// As in [`Config`].
+    /// The maximum total size of the entries that are proposed but not committed, as in [`Config`].
     pub max_uncommitted_bytes: usize,
-    /// As in [`Config`].
+    /// If set, enables reads by lease with this bound on clock drift, as in [`Config`].
     pub lease_drift_percent: Option<u8>,
     /// The replicas' priorities for leadership, as in [`Config`]. A replica that is not listed has 0.
     pub priority: BTreeMap<NodeId, u8>,

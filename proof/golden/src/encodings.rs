@@ -11,7 +11,7 @@ use std::path::Path;
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 
-/// How values are written and read.
+/// The functions with which a test of recorded encodings classifies, encodes and decodes a `T`.
 pub struct Form<T> {
     /// Returns the name of a value's category, usually its [`variant`].
     pub kind: fn(&T) -> String,

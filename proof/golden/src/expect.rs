@@ -30,7 +30,7 @@ use crate::report::{show_data, show_membership};
 use crate::script::{Failure, node, number};
 use crate::verb::Pick;
 
-/// Checks an assertion. The error describes the actual state.
+/// Runs a script's `expect` command, such as `expect leader 1`. The error describes the actual state.
 pub(crate) fn expect<D: CoreAdapter>(
     cluster: &Cluster<D>,
     words: &[String],
@@ -64,7 +64,7 @@ pub(crate) fn expect<D: CoreAdapter>(
     }
 }
 
-/// Returns the value that an assertion expects.
+/// Extracts the expected value from the script command `expect <what> <node> <rest>`.
 fn wanted(what: &str, rest: &[&str]) -> String {
     match what {
         "read" | "matched" | "next" => rest.get(1..).unwrap_or_default().join(" "),

@@ -272,7 +272,8 @@ impl<D: CoreAdapter> Cluster<D> {
         }
     }
 
-    /// Checks a replica after a step.
+    /// Checks a replica after a step: its core's invariants hold, its promise and commit index have not
+    /// decreased, and its status matches what it has written and applied.
     fn check_node(&mut self, id: NodeId) -> Result<(), String> {
         let node = self.nodes.get_mut(&id).expect("the cluster has this node");
         let core = node.core.as_ref().expect("the core has just been stepped");

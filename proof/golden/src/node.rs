@@ -23,7 +23,7 @@ pub struct Node<C: Consensus> {
     pub life: u64,
     /// Whether writes become durable at once.
     pub autosync: bool,
-    /// Whether snapshots are made at once.
+    /// Whether a snapshot is made as soon as the core asks for one.
     pub autoimage: bool,
     /// Writes not yet durable.
     pub pending: VecDeque<(Seq, Vec<WriteOp>)>,
@@ -32,7 +32,7 @@ pub struct Node<C: Consensus> {
     /// The promise and the log as the core sees them, that is, including the pending writes.
     pub believed: LogView,
     pub state: Image,
-    /// Peers for which a snapshot was requested.
+    /// The peers for which the core has asked the host to make a snapshot.
     pub wanted: BTreeSet<NodeId>,
     /// Snapshots made for peers, not yet sent.
     pub images: BTreeMap<NodeId, Image>,

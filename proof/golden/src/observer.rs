@@ -38,7 +38,7 @@ pub struct Observer {
     written: BTreeMap<LogId, (LogId, Entry)>,
     /// The entries written to sparse logs (those of Paxos, which may have holes).
     slots: Slots,
-    /// The candidate of each vote that was sent, by voter and round.
+    /// Maps a voter and a round to the candidate to which that voter sent its vote.
     votes: BTreeMap<(NodeId, u64), NodeId>,
     /// The commit index at the time each read was requested, by node, incarnation and read.
     floors: BTreeMap<(NodeId, u64, ReadId), Index>,
@@ -159,7 +159,7 @@ impl Observer {
         Ok(())
     }
 
-    /// Records that a vote is sent.
+    /// Records that `voter` sends a vote. Fails if it has voted for another node in the same round.
     pub fn votes(&mut self, voter: NodeId, vote: Ballot) -> Result<(), String> {
         let first = *self.votes.entry((voter, vote.round)).or_insert(vote.node);
         match first == vote.node {
@@ -180,7 +180,8 @@ impl Observer {
         }
     }
 
-    /// Checks that a read may be served at `index`.
+    /// Checks that a read is answered only once, and that `index` covers everything that was committed when
+    /// the read was requested.
     pub fn answered(&mut self, node: NodeId, life: u64, read: ReadId, index: Index) -> Result<(), String> {
         let Some(floor) = self.floors.remove(&(node, life, read)) else {
             return Err(format!("{node} answers the read {} twice or unasked", read.0));

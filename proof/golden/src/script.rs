@@ -17,7 +17,7 @@ use crate::{CoreAdapter, expect};
 
 pub(crate) type Failure = Box<dyn Error>;
 
-/// The number of campaigns within which `elect` must succeed.
+/// The maximum number of campaigns that the script command `elect` tries before it fails.
 const ELECT_WITHIN: u32 = 5;
 
 pub(crate) fn number(pick: &Pick, name: &str) -> Result<Option<u64>, Failure> {
@@ -185,7 +185,8 @@ fn elect<D: CoreAdapter>(cluster: &mut Cluster<D>, id: NodeId) {
     }
 }
 
-/// Returns the selected packets: their links, and their positions in the queues.
+/// Returns the sender, receiver and queue position of each packet in flight that matches `pick`, a script
+/// command's filter such as `from=1 to=2`.
 fn picked<D: CoreAdapter>(
     cluster: &Cluster<D>,
     pick: &Pick,
@@ -366,7 +367,7 @@ fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(),
     Ok(())
 }
 
-/// Returns the ballot of a round in a preset log. Its leader is derived from the number of the round.
+/// Returns a ballot for `round`, with a leader derived from that number: `preset` gives only rounds.
 fn named(voters: u64, round: u64) -> Ballot {
     Ballot { round, node: NodeId(1 + round % voters) }
 }

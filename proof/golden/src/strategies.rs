@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-/// Samples a strategy, with the same values in each run.
+/// Returns 2,000 values from a `proptest` strategy. They are the same in each run.
 pub fn samples<S: Strategy>(strategy: S) -> impl Iterator<Item = S::Value> {
     let mut runner = TestRunner::deterministic();
     (0..2_000).map(move |_| strategy.new_tree(&mut runner).expect("a sample").current())

@@ -85,7 +85,7 @@ pub enum Verb {
     Campaign(u64),
     /// Let a node campaign until it is elected. After each attempt, deliver all messages.
     Elect(u64),
-    /// Deliver the messages in flight, oldest first.
+    /// Deliver the messages in flight, oldest first. Filters such as `from=1 to=2` select some of them.
     Deliver(#[arg(key, many, optional)] Pick),
     /// Drop the messages in flight, if any.
     Drop(#[arg(key, many, optional)] Pick),
@@ -138,7 +138,7 @@ pub enum Verb {
     Log(u64),
     /// Show the commands that a node has applied.
     State(u64),
-    /// Assert something: see `expect.rs`.
+    /// Assert a fact about the cluster, such as `expect leader 1`. See `expect.rs` for all assertions.
     Expect(#[arg(pos, many)] Vec<String>, #[arg(key, many, optional)] Pick),
 }
 

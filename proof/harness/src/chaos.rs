@@ -33,7 +33,7 @@ use crate::follow::{self, Watcher};
 use crate::load::{Load, Writer};
 use crate::{Cluster, TIMEOUT, records};
 
-/// The result of a run.
+/// The statistics of a run in which writers loaded test records while faults were injected.
 #[derive(Debug)]
 pub struct Report {
     /// The number of test records loaded. Each was found in the store exactly once.
@@ -60,7 +60,7 @@ pub fn run(cluster: &mut Cluster, records: Vec<records::Record>, writers: u64) -
     run_while(cluster, records, writers, break_things)
 }
 
-/// The progress of a load.
+/// Lets the code that injects faults wait until the writers have got through a share of their test records.
 pub struct Progress<'a> {
     load: &'a Load,
     records: usize,

@@ -37,7 +37,8 @@ pub struct Setup {
     pub s3_scheme: Option<&'static str>,
     /// The scheme of the Kafka ports; `None` if the members have none.
     pub kafka_scheme: Option<&'static str>,
-    /// If true, each member serves a cache or a keyspace on a port of its own.
+    /// If true, each member adds its own offset to the port of a cache or keyspace, so that members on one
+    /// host do not conflict.
     pub shifts_ports: bool,
     /// The level that [`Cluster::start`] and [`Cluster::found`] wait for. A new cluster begins at the lowest
     /// level, and raises it only while all members answer. So a test that stops a member too early would
@@ -64,7 +65,8 @@ impl Setup {
         }
     }
 
-    /// Makes the start of the cluster wait for the highest level of this release.
+    /// Makes starting the cluster wait until it has reached the highest cluster level that this release
+    /// supports.
     pub fn at_highest_level(self) -> Setup {
         Setup { level: Some(Levels::OWN.max), ..self }
     }
@@ -291,7 +293,7 @@ impl Cluster {
         self.bury(at);
     }
 
-    /// Stops the process (SIGSTOP), or continues it.
+    /// Pauses member `at` with SIGSTOP if `hang` is true, and otherwise resumes it with SIGCONT.
     pub fn hang(&self, at: usize, hang: bool) {
         self.member(at).signal(if hang { Signal::STOP } else { Signal::CONT });
     }

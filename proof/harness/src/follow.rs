@@ -35,7 +35,8 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Follows all keys after a revision (1 for the whole history), starting at `endpoints[first]`.
+    /// Starts watching all keys for changes after revision `after` (1 for the whole history). The watcher
+    /// connects to `endpoints[first]` first.
     pub fn start(runtime: &Handle, endpoints: Vec<String>, first: usize, after: u64) -> Watcher {
         let seen = Arc::new(Seen { revision: after.into(), ..Seen::default() });
         Watcher { task: runtime.spawn(everything(endpoints, first, Arc::clone(&seen))), seen }

@@ -41,9 +41,9 @@ pub enum How {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Round {
-    /// Time until a survivor reported another leader.
+    /// The time from the leader's failure until a surviving member reported a new leader.
     pub elected: Duration,
-    /// Time until a write was acknowledged.
+    /// The time from the leader's failure until a write was acknowledged again.
     pub writes_back: Duration,
 }
 

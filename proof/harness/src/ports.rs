@@ -14,8 +14,8 @@ pub fn free_pairs(pairs: u16) -> u16 {
     for _ in 0..200 {
         // Processes with consecutive ids begin their search at ports that are far apart.
         let block = (std::process::id() % 200 * 77 + NEXT.fetch_add(1, Ordering::Relaxed)) % 200;
-        // `quorate dev` has its cache 4,000 above its client ports. The shift puts that between the members
-        // of the block there.
+        // `quorate dev` serves its cache 4,000 ports (40 blocks) above its client ports. Shift every other
+        // run of 40 blocks by 5, so that those cache ports fall into the gaps between another test's members.
         let base = (10_000 + 100 * block + block / 40 % 2 * 5) as u16;
         if (0..pairs).all(|at| (0..5).all(|offset| is_free(base + at * 10 + offset))) {
             return base;

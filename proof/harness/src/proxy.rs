@@ -45,7 +45,7 @@ const GREETING: Duration = Duration::from_secs(5);
 /// Maximum size of the first frame of a connection, which names the sender.
 const MAX_HELLO_BYTES: usize = 1024;
 
-/// The rule of a directed link.
+/// The faults that a proxy applies to the traffic from one member to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     pub cut: bool,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_checker::digest;
 
-/// Prefix of every key.
+/// The prefix of every test record's key.
 pub const PREFIX: &[u8] = b"file:";
 
 /// Maximum number of bytes hashed per file. The limit keeps tests from spending their time on reading large

@@ -138,7 +138,8 @@ impl Field {
         }
     }
 
-    /// Writes and compacts while all members run, then stops a follower.
+    /// Writes keys and compacts while all members run. Then picks a follower as the next `victim`, and kills
+    /// it.
     fn next_phase(&mut self, phase: usize) {
         self.cluster.start_all();
         self.leader = self.runtime.block_on(self.cluster.leader());

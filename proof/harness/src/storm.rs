@@ -66,7 +66,7 @@ pub struct Options {
     pub flags: Vec<String>,
 }
 
-/// A violation, with its context.
+/// A failed fault-injection run: the guarantee that was violated, and the context needed to debug it.
 #[derive(Debug)]
 pub struct Broken {
     pub violation: Violation,

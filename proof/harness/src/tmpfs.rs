@@ -63,7 +63,7 @@ impl Tmpfs {
         }
     }
 
-    /// Frees the space again.
+    /// Frees the space that `fill` has taken.
     pub fn free(&self) {
         // Truncate the file first. A child process that another thread has forked may still hold the file
         // open, and then removing it would not free its space.

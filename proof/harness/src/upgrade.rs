@@ -23,7 +23,7 @@ struct Upgrade<'a> {
     runtime: &'a Runtime,
     progress: &'a Progress<'a>,
     old: &'a Path,
-    /// The release of each member.
+    /// For each member, the path of the release binary that it currently runs.
     releases: Vec<PathBuf>,
     keyspaces: Vec<String>,
     steps: usize,

@@ -42,7 +42,7 @@ pub fn run(cluster: &mut Cluster, rounds: usize, keys: u64) -> Result<Vec<Durati
         cluster.kill(lost);
         cluster.restart(lost);
         runtime.block_on(all_vote(cluster, without, lost)).map_err(|why| format!("round {round}: {why}"))?;
-        // Now the cluster needs the replaced member's vote and its acknowledgements.
+        // Kill another member, so that the cluster needs the replaced member's vote and acknowledgements.
         cluster.kill(without);
         let leader = runtime.block_on(cluster.leader());
         runtime.block_on(write(cluster, leader, &format!("wipe/{round}/with/"), 10))?;

@@ -85,7 +85,7 @@ enum Fault {
 }
 
 impl Faults {
-    /// Returns the exit code.
+    /// Runs the selected fault test on real processes. Returns the exit code: 0 if it passed, or else 1.
     pub(crate) fn run(&self) -> u8 {
         println!("three members of {} {}", self.binary().display(), self.flags().join(" "));
         let passed = match self.fault {

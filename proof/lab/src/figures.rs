@@ -19,7 +19,8 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Returns the exit code.
+    /// Runs the papers' experiments and prints the results. Returns the exit code: 2 if the charts cannot be
+    /// written, 1 if a full run disagrees with the published numbers, and otherwise 0.
     pub(crate) fn run(&self) -> u8 {
         let report = measure(effort(self.brief), |name| eprintln!("{name}"));
         print!("{report}");

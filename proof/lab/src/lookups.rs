@@ -40,7 +40,7 @@ struct Virtual {
     _number: u32,
 }
 
-/// Prints the table. Returns the exit code.
+/// Prints a table of the lookups per second of each placement function. Returns the exit code.
 pub(crate) fn main() -> u8 {
     let nodes: Vec<Node> = (1..=NODES).map(Node::new).collect();
     println!("| method | Mop/s, placed | Mop/s, hashed | Mop/s, other | other |");

@@ -75,7 +75,7 @@ impl Search {
         names.into_iter().map(|name| Ok((named(name)?, plant))).collect()
     }
 
-    /// Searches one scenario, and prints a row of the table and any violation.
+    /// Searches one scenario, and prints its statistics and any violation. Returns 1 for a violation, else 0.
     fn search(&self, protocol: &Searched, scenario: &Scenario, plant: Option<Plant>) -> u8 {
         let began = Instant::now();
         let person = stderr().is_terminal();

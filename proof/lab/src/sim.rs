@@ -82,7 +82,7 @@ fn classes(is_files: bool) -> String {
     list
 }
 
-/// Lists the settings and their values in this run.
+/// Lists the settings that `--set` can change, each with its value in this run and its allowed range.
 fn numbers(options: &Options) -> String {
     let swarm = options.swarm();
     let mut list = String::new();

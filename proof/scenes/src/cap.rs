@@ -1,6 +1,7 @@
-//! CAP: the same requests and the same partition, for a Raft group and for the mirror's store.
+//! The CAP theorem: a Raft group and the mirror's store get the same requests under the same partition.
 //!
-//! Requests do not overlap, so a read is stale exactly if it misses a write that its system has acknowledged.
+//! Requests do not overlap, so a read is stale if and only if it misses a write that the same system (the
+//! group or the store) has acknowledged.
 
 use quorate_protocol::{Event, Index, ReadId};
 use serde_json::{Value, json};
@@ -10,14 +11,15 @@ use crate::raft::Group;
 use crate::{Scene, number};
 
 const NODES: usize = 5;
-/// The time that passes after a request, and after a change of the network.
+/// The simulated time that passes after each request.
 const PAUSE_MS: usize = 500;
+/// The simulated time that passes after a partition begins or heals.
 const SETTLE_MS: usize = 60_000;
 
 pub struct Cap {
     group: Group,
     store: Store,
-    /// The n-th write writes the number n.
+    /// The number of writes so far. The n-th write stores the value n.
     writes: u32,
     acknowledged_by_group: Index,
     acknowledged_by_store: u32,

@@ -1,5 +1,5 @@
-//! Failure detection: one election timeout in two runs. In one the leader crashes; in the other the network
-//! is slow for a while. A client keeps writing to whichever replica leads.
+//! Failure detection: shows the effect of the same election timeout in two runs. In the first run the leader
+//! crashes; in the second the network is slow for a while. A client keeps writing to whichever replica leads.
 
 use serde_json::{Value, json};
 
@@ -17,11 +17,11 @@ pub struct Detection {
     delay_ms: usize,
 }
 
-/// What a replica was at each tick.
+/// The timeline of one replica: its role and its election timer at each tick.
 #[derive(Default)]
 struct Lane {
     roles: Vec<&'static str>,
-    /// How much of its election timeout had passed, in percent.
+    /// How much of the replica's election timeout had passed at each tick, in percent.
     timers: Vec<u32>,
 }
 

@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 
 thread_local! {
-    /// The request, and then its answer or the message of a panic.
+    /// The buffer shared with JavaScript. It holds a request, and later the answer or a panic message.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Returns the address at which to write a request of this length.
+/// Allocates `len` bytes for a request, and returns the address at which JavaScript must write it.
 #[unsafe(no_mangle)]
 pub extern "C" fn input(len: usize) -> *mut u8 {
     BUFFER.set(vec![0; len]);

@@ -1,4 +1,5 @@
-//! Consistent hashing beside `hash mod N`: where the same keys lie before and after a node joins or leaves.
+//! Compares consistent hashing with `hash mod N`: shows which node owns each key before and after a node
+//! joins or leaves.
 
 use quorate_ring::{Bounded, Factor, Key, Node, Placement, Ring};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ const MAX_NODES: usize = 8;
 pub struct Hashing {
     keys: Vec<Key>,
     nodes: Vec<u64>,
-    /// The nodes before the last one joined or left.
+    /// The value of `nodes` before the most recent addition or removal of a node.
     former: Vec<u64>,
     virtual_nodes: u32,
     /// The limit of a node's load, as a percentage of the mean; 0 for none.

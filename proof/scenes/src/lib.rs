@@ -1,8 +1,8 @@
 //! The scenes of the lab (`web/lab/scenes`). Each is a small host of the product's code that shows one idea.
 //!
-//! A request is the name of a scene and all that was done in it, separated by commas:
+//! A request is the name of a scene and all the user's actions (*acts*) in it so far, separated by commas:
 //! `cap,write 1,split 2,read 1`. The answer is the resulting state, as one line of JSON. Nothing is kept
-//! between requests and nothing is random, so the page goes back by asking with fewer acts.
+//! between requests and nothing is random, so the page undoes an act by sending the request without it.
 //!
 //! | scene | what runs | acts |
 //! |---|---|---|
@@ -28,11 +28,13 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
-/// Requests come from links, so their work is bounded.
+/// The maximum number of user actions in a request. A request can come from a URL, so its work must be
+/// bounded.
 const MAX_ACTS: usize = 300;
 
 trait Scene {
-    /// Carries out an act. Returns `None` if it is impossible.
+    /// Carries out a user action, given as words such as `["toggle", "1"]`. Returns `None` if it is
+    /// impossible.
     fn act(&mut self, words: &[&str]) -> Option<()>;
 
     fn state(&self) -> Value;

@@ -1,4 +1,5 @@
-//! A ring of the mirror's nodes, whose store holds one number. Nodes see no bytes, so the digest carries it.
+//! A ring of mirror nodes whose store holds a single number. A `Mirror` never sees the bytes of a value, so
+//! the number is encoded in the value's digest.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,15 +15,15 @@ const SIZE: u64 = 4;
 
 pub struct Store {
     nodes: Vec<Mirror>,
-    /// The number on each node's disk; 0 for none.
+    /// Each node's copy of the single number that the store holds; 0 if the node has no copy.
     pub values: Vec<u32>,
-    /// The nodes before this index cannot reach the others.
+    /// Partitions the network: nodes with an index below this value are cut off from the remaining nodes.
     pub split: usize,
     now_ms: u64,
-    /// The events of the next hop, with their nodes.
+    /// The events to deliver after the next `HOP_MS`, each with the index of the node that receives it.
     due: Vec<(usize, Event)>,
     request: RequestId,
-    /// The answer to that request: the number found, or else 0.
+    /// The answer to `request`, once it has arrived: the number that a get has found, or else 0.
     answer: Option<u32>,
 }
 
@@ -54,7 +55,8 @@ impl Store {
         }
     }
 
-    /// Returns the milliseconds until the put is acknowledged.
+    /// Stores `value` through the node `at`. Returns the milliseconds until the put is acknowledged, or
+    /// `None` after a timeout.
     pub fn put(&mut self, at: usize, value: u32) -> Option<usize> {
         let mut digest = Digest([0; 32]);
         digest.0[..4].copy_from_slice(&value.to_le_bytes());
@@ -64,7 +66,8 @@ impl Store {
         self.wait(at).map(|(_, ms)| ms)
     }
 
-    /// Returns the number, and the milliseconds until it is found.
+    /// Reads the stored number through the node `at`. Returns the number and the milliseconds that the read
+    /// took, or `None` after a timeout.
     pub fn get(&mut self, at: usize) -> Option<(u32, usize)> {
         self.step(at, Event::Get { request: self.request, name: NAME, pieces: ALL_PIECES });
         self.wait(at)

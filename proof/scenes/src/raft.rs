@@ -1,4 +1,5 @@
-//! A group of the server's orderers with Raft, which replicates one number. Disks take no time.
+//! A Raft group that replicates a single number. Each replica runs the server's `Orderer`, and its writes are
+//! durable at once.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ type Message = <Raft as Consensus>::Message;
 pub struct Replica {
     orderer: Orderer<Raft>,
     pub is_down: bool,
-    /// The last number applied; 0 for none.
+    /// The replica's state: the number written by the last command that it applied, or 0 if there is none.
     pub value: u32,
     pub applied: Index,
     /// The last read that was confirmed, and the index from which it may be served.
@@ -50,16 +51,16 @@ struct Packet {
 
 pub struct Group {
     pub replicas: Vec<Replica>,
-    /// The replicas before this index cannot reach the others.
+    /// Partitions the network: replicas with an index below this value are cut off from the remaining ones.
     pub split: usize,
     pub delay_ms: usize,
     now_ms: usize,
-    /// No packet overtakes another, as with TCP.
+    /// The packets in flight. They arrive in the order in which they were sent, as with TCP.
     network: VecDeque<Packet>,
 }
 
 impl Group {
-    /// Starts a group, and lets it elect its first replica.
+    /// Starts a group, and runs it long enough for the first replica to become the leader.
     pub fn new(size: u64, timeout_ms: usize) -> Self {
         let election_ticks = (timeout_ms / TICK_MS) as u32;
         let replica = |id| {
@@ -90,7 +91,8 @@ impl Group {
         }
     }
 
-    /// Returns the milliseconds until a replica is done, or `None` after the server's timeout for requests.
+    /// Runs the group until `is_done` holds for the replica `at`. Returns the milliseconds that this took, or
+    /// `None` if the server's request timeout expires first.
     pub fn wait(&mut self, at: usize, is_done: impl Fn(&Replica) -> bool) -> Option<usize> {
         (1..=Limits::default().request_ticks as usize).map(|ticks| ticks * TICK_MS).find(|_| {
             self.run(TICK_MS);

@@ -1,4 +1,5 @@
-//! Paxos for one value. The visitor is the network: a message waits until it is delivered or lost.
+//! Single-decree Paxos. The user of the page plays the network: each message waits until the user delivers or
+//! drops it.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ const ACCEPTORS: usize = 3;
 const LEARNER: usize = 5;
 const WANTED: [Drink; 2] = ["tea", "coffee"];
 
-/// Any set of this many acceptors is a quorum. Unlike the product's memberships, it may be unsafe.
+/// Any set of this many acceptors is a quorum. Unlike the product's quorums, these need not intersect, so
+/// they may be unsafe.
 struct AtLeast(usize);
 
 impl Quorums for AtLeast {
@@ -41,7 +43,8 @@ pub struct Synod {
     acceptors: [Acceptor<Drink>; ACCEPTORS],
     proposers: [Proposer<Drink>; 2],
     learner: Learner<Drink>,
-    /// A learner for each ballot that misses no acceptance. They know what is chosen before any node does.
+    /// One extra learner for each ballot. These learners see every acceptance at once, bypassing the network,
+    /// so they know the chosen value before any node does.
     observers: BTreeMap<Ballot, Learner<Drink>>,
     is_down: [bool; NAMES.len()],
     sent: usize,
@@ -145,7 +148,8 @@ impl Scene for Synod {
 }
 
 impl Packet {
-    /// A pattern is an id, or the names of senders and of receivers, such as `A 12`. The empty one fits all.
+    /// Returns true if `pattern` selects this packet. A pattern is a packet's id, or the names of senders and
+    /// of receivers: `A 12` selects the packets from A to 1 or 2. An empty pattern selects all packets.
     fn matches(&self, pattern: &[&str]) -> bool {
         match pattern {
             [] => true,

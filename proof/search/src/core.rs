@@ -83,7 +83,7 @@ enum Bug {
     EstablishesAlone,
 }
 
-/// Searches a scenario with one core.
+/// A function that searches the states of a scenario, for one particular consensus core.
 type Run = fn(&Scenario, HostBugs, Bounds, &mut dyn FnMut(usize, usize)) -> SearchReport;
 
 /// A protocol that can be searched.

@@ -217,7 +217,7 @@ mod tests {
         assert_eq!(complete.violation, None);
         history.leads(&view(3, 2, true, &[]), 2, name);
         wrong(&history, "LeaderCompleteness");
-        // The reverse: an old leader commits an entry that a later leader does not have.
+        // It is also a violation if an old leader commits an entry that an existing later leader lacks.
         let nodes = [view(1, 1, true, &[7]), view(2, 1, false, &[7]), view(3, 2, true, &[])];
         let mut history = History::default();
         history.commits(0, 1, 7, &nodes.iter().collect::<Vec<_>>(), name);

@@ -33,7 +33,7 @@ impl<K: Eq + Hash, V> Interner<K, V> {
         number
     }
 
-    /// Returns the number of a known key.
+    /// Returns the number assigned to `key`, or `None` if the key has not been interned.
     pub fn find(&self, key: &K) -> Option<u32> {
         self.numbers.get(key).copied()
     }

@@ -51,8 +51,8 @@ pub(crate) fn describe_entry(entry: &Entry) -> String {
     }
 }
 
-/// Returns a number by which ballots are ordered. For a dense log it is the round. With a log that may have
-/// holes (Paxos), a round may have several leaders, so the number combines the round and the node id.
+/// Returns a sort key for ballots. In Raft and Zab, `ballot.round` is enough. In Paxos, several nodes may
+/// lead with the same `ballot.round`, so the key also includes the node id.
 pub(crate) fn rank<C: Consensus>(ballot: Ballot) -> u64 {
     if C::CAPS.sparse_log { ballot.round << 4 | ballot.node.0 } else { ballot.round }
 }

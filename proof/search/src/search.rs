@@ -61,7 +61,7 @@ impl Display for Counterexample {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SearchReport {
     pub states: usize,
-    /// The number of steps, including those to known states.
+    /// The number of transitions explored, including those that led to a state already visited.
     pub steps: u64,
     /// The greatest distance of a visited state from an initial state, in steps.
     pub depth: usize,

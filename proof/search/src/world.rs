@@ -80,7 +80,7 @@ pub(crate) struct Past {
     pub round: u64,
     /// The node for which this node has voted in `round`; 0 for none.
     pub vote: u64,
-    /// Round and leader of each entry. The entries are empty.
+    /// The log, as the round and the leader's id of each entry. All entries are no-ops.
     pub log: &'static [(u64, u64)],
 }
 
@@ -174,7 +174,7 @@ struct Packet<M> {
 struct Reaction {
     node: u32,
     sent: Box<[u32]>,
-    /// The outputs that the history must record, in order.
+    /// The node's outputs that matter to the property checks, such as commits, in order.
     outputs: Box<[Noted]>,
     /// Whether the reaction exceeds the world's `Limits`.
     exceeds_limits: bool,

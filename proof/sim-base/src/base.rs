@@ -71,7 +71,7 @@ pub trait SimNode {
     fn unknown_message(&self) -> Option<Bytes>;
 }
 
-/// Nodes and their environment.
+/// What every kind of simulated world has: its nodes, and the environment that they share.
 pub struct Base<N> {
     pub env: Env,
     pub nodes: Vec<N>,

@@ -327,7 +327,7 @@ macro_rules! define {
             }
         }
 
-        /// The counters of faults, in the order in which they are printed.
+        /// The kinds of injected fault that a run counts, in the order in which the counts are printed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Fault {
             $($($rate_counter,)*)* $($($action_counter,)*)* $($($setting_counter,)*)*

@@ -14,12 +14,14 @@ use crate::member::Message;
 use crate::workload::Session;
 use crate::world::{Timer, World};
 
-/// How often a client connects anew without a reason. Otherwise none would return to a deposed leader.
+/// How often a client reconnects although nothing has failed. Otherwise no client would ever return to a
+/// deposed leader.
 const MOVE_PERCENT: u64 = 15;
 
 #[derive(Default)]
 pub struct Client {
-    /// The member that this client probes, until it has been served there.
+    /// Set if this client only tests that one member serves requests: the index of that member's node. It is
+    /// cleared once a whole batch has been answered.
     pub probes: Option<usize>,
     socket: Option<(usize, ClientId)>,
     session: Session,
@@ -44,7 +46,7 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Returns the connection for an input, after which it is polled.
+    /// Returns the connection so that the caller can give it an input, and schedules a poll.
     pub fn touch(&mut self) -> &mut Connection {
         self.poll_ms = Some(0);
         &mut self.connection
@@ -129,7 +131,8 @@ impl World {
         }
     }
 
-    /// Passes a connection's output, which comes from the leader of this round, to its client.
+    /// Passes the replies that connection `id` has buffered to its client. They come from the leader of
+    /// `round`.
     pub fn read_replies(&mut self, place: usize, id: ClientId, round: u64, env: &mut Env) {
         let Socket { client, ref mut connection, .. } = *self.socket(place, id);
         let output: Vec<u8> = connection.output().iter().map(|bytes| &bytes[..]).collect::<Vec<_>>().concat();

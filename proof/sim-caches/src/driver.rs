@@ -36,7 +36,7 @@ impl CachesWorld {
         });
     }
 
-    /// Tells the world what has happened on a node.
+    /// Tells `self.world` whether node `place` is up, and passes on the notices of that node's journal.
     fn observe(&mut self, place: usize) {
         let mut notices = Vec::new();
         self.with_journal(place, &mut |journal, _| notices = std::mem::take(&mut journal.notices));

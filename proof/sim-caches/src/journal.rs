@@ -12,7 +12,7 @@ use quorate_sim_nodes::node::service::{Cx, Outputs, Running, Service, Work, pass
 
 use crate::rules::Planted;
 
-/// The prefix that tells the journal's entries from the operator's commands.
+/// The prefix that distinguishes journal entries from the operator's commands.
 const MARK: &[u8] = b"\xffcache";
 
 type PlantedJournal = Journal<MemoryStorage, Planted>;

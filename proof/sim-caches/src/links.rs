@@ -16,14 +16,15 @@ pub enum Side {
 }
 
 pub struct Link {
-    /// The node of each side, and the time at which the last message arrives there.
+    /// For each side of the link: its node, and the time at which the last message arrives there.
     places: [usize; 2],
     arrivals: [u64; 2],
     is_open: bool,
 }
 
 impl World {
-    /// Returns the link that a member believes to be open, or a new one.
+    /// Returns the index of the link from node `from` to node `to`. Opens a new link unless `from` has one
+    /// that it believes to be open.
     pub fn link(&mut self, from: usize, to: usize) -> usize {
         let member = self.members.get_mut(&from).expect("the member is up");
         *member.links.entry(to).or_insert_with(|| {

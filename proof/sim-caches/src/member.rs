@@ -1,7 +1,7 @@
 //! A member's cache thread, which runs its replica and its connections.
 //!
-//! Each of them is called only after an input, and at the time that it has asked for. So one that forgets to
-//! ask violates Liveness.
+//! The replica and the connections are called only after an input, or at the time that they have asked for.
+//! So a forgotten request for a wake-up shows as a violation of Liveness.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,7 +20,7 @@ use crate::rules::Planted;
 use crate::stats::count;
 use crate::world::{Timer, World};
 
-/// How often a leader is paused just before it learns that its lease is confirmed, in runs with pauses.
+/// In runs with pauses, the chance that a leader is paused just before it learns that its lease is confirmed.
 const PAUSE_PERCENT: u64 = 5;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub struct Member {
     ms_us: u64,
     run_at: Option<u64>,
     flush_ms: Option<u64>,
-    /// The reads of the journal in progress. Without any, the table has all entries that were delivered.
+    /// The number of journal reads in progress. If it is 0, the table has all entries that were delivered.
     reads: usize,
     /// The end of the journal at the last read.
     read_to: u64,
@@ -81,7 +81,7 @@ impl World {
         self.members.get_mut(&place).expect("the member is up")
     }
 
-    /// Ends or starts a member if its node has another incarnation, or none.
+    /// Ends or starts a member to match `life`, the incarnation of its node. `None` means that it is down.
     pub fn set_life(&mut self, place: usize, life: Option<u64>, env: &mut Env) {
         if self.members.get(&place).map(|member| member.life) == life {
             return;
@@ -127,7 +127,7 @@ impl World {
                     .inbox
                     .retain(|it| !matches!(it, Message::Input(Input::Journal(Event::Appended { .. }))));
             }
-            // The server reads the journal directly, so a chunk can be ahead of the events that wait.
+            // The server reads the journal directly, so a chunk can overtake the queued events.
             Input::Chunk(..) if member.reads == 1 && random.percent(50) => {
                 member.inbox.push_front(Message::Input(input));
                 return self.wake(place, env.now, env);
@@ -170,7 +170,7 @@ impl World {
             self.wake(place, paused_until, env);
             return outputs;
         }
-        // The server closes the window while checkpoints lag, and opens it again without an input.
+        // The server closes the write window while checkpoints lag, and reopens it without an input.
         let is_closed = !self.is_stopped && env.now % 1_500_000 > 1_450_000;
         self.member(place).cache.limits.window_bytes = if is_closed { 0 } else { self.limits.window_bytes };
         loop {

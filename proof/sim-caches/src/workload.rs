@@ -17,7 +17,7 @@ use crate::stats::count;
 const DATABASES: u64 = 2;
 const SCRATCH_KEYS: u64 = 10;
 
-/// What a reply means. Numbers are indexes of the history.
+/// The reply that a client expects to a request. Each `usize` is the index of a transaction in `history`.
 #[derive(Debug)]
 enum Expected {
     Success,
@@ -109,7 +109,7 @@ impl Workload {
         }
     }
 
-    /// Returns the next requests of a client. A probe writes to each database, and reads all its lists.
+    /// Returns a client's next requests. With `is_probe`, they write to each database and read all its lists.
     pub fn next_batch(&mut self, session: &mut Session, is_probe: bool, env: &mut Env) -> Vec<u8> {
         if !self.is_configured {
             let durability = self.durability.as_bytes();

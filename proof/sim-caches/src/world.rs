@@ -16,7 +16,7 @@ use crate::links::{Link, Side};
 use crate::member::{Member, Message};
 use crate::workload::Workload;
 
-/// The kind under which timers enter the hash of the trace.
+/// The event code with which a fired timer is hashed into the trace.
 const TIMER_EVENT: u8 = 70;
 
 pub enum Timer {
@@ -127,7 +127,8 @@ impl World {
         });
     }
 
-    /// Checks a replica that has come to rest.
+    /// Checks an idle replica: no key is left to expire, the journal's size is bounded, and the table matches
+    /// both the journal and the other replicas.
     pub fn check_replica(&mut self, place: usize, journal: &JournalService, env: &mut Env) {
         let cache = &self.members[&place].cache;
         let table = cache.engine().table();

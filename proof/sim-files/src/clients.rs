@@ -28,7 +28,7 @@ pub const KEYS: [&str; 5] = ["a/1", "a/2", "b/1", "b/2", "c"];
 /// The upper bound on the duration of a request, whatever fails.
 const REQUEST_MS: u64 = 600_000;
 
-/// After this time, the other members must have noticed that a member hangs.
+/// The time within which the other members must notice that a member hangs.
 const NOTICED_MS: u64 = 2_000;
 
 /// The time within which an upload must finish even though another member hangs. It is longer than the time
@@ -244,7 +244,7 @@ impl Request {
         self.execute(bucket, command, changes).await
     }
 
-    /// Waits for up to five sweep intervals if `Fault::Stall` hits this transfer.
+    /// With a chance of `stall_percent`, pauses the client's transfer for up to five sweep intervals.
     async fn stall(&self) {
         if self.sim.with(|world| world.strikes(Fault::Stall, world.settings.stall_percent)) {
             self.sim.idle(5 * self.sim.settings.files.sweep_ms).await;
@@ -463,8 +463,8 @@ impl World {
             Fault::BlocksUnreadable | Fault::BlocksReadOnly | Fault::BlocksFull => is_one_of_three,
             fault => is_masked(fault),
         };
-        // Runs with topics are exempt: their bursts of proposals to the first group can time out if
-        // reordered.
+        // Runs with topics are exempt: they send bursts of proposals to the first group, and these proposals
+        // can time out if the network reorders them.
         !self.settings.store.has_topics && self.faults_so_far().all(is_harmless)
     }
 

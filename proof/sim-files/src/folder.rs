@@ -23,7 +23,7 @@ pub struct Folder {
     pub origin: Option<Origin>,
     /// The label that the process will record before its first write of a block.
     pub unrecorded: Option<Label>,
-    /// The reason why the process accepts no blocks.
+    /// If set, the member's process accepts no new blocks, and this is the reason.
     pub failure: Option<String>,
 }
 
@@ -37,7 +37,7 @@ impl Folder {
         }
     }
 
-    /// Records that a write or a removal has failed.
+    /// Records that writing or removing a block has failed. Only the first I/O error is kept, in `failure`.
     pub fn report(&mut self, error: &BlockError) {
         if matches!(error, BlockError::Io { .. }) {
             self.failure.get_or_insert_with(|| error.to_string());

@@ -20,7 +20,8 @@ fn covers(retention: Option<Retention>, least: Retention) -> bool {
     retention.is_some_and(|it| it.mode == least.mode && it.until_ms >= least.until_ms)
 }
 
-/// Checks that a command has removed no locked version, and has weakened no retention that binds it.
+/// Checks that a command has removed no locked version, and has weakened no retention that is in force. A
+/// retention in governance mode is exempt if the command bypasses governance.
 pub fn check_kept(command: &Command, before: &Records, after: &Records, now_ms: u64) -> Result<(), String> {
     let binds = |it: &Retention| {
         now_ms + TOLERANCE_MS < it.until_ms && (it.mode == RetentionMode::Compliance || !is_bypass(command))

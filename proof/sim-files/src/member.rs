@@ -50,7 +50,7 @@ pub struct Member {
     /// member's node has applied.
     pub applied: usize,
     pub node_applied: usize,
-    /// The time at which `applied` last changed.
+    /// When the member's object store last switched to another version of the directory (`applied`).
     pub applied_ms: u64,
     /// The groups that the member believes it leads.
     pub leads: BTreeSet<u32>,

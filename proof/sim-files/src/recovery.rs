@@ -17,7 +17,7 @@ const DEADLINE_MS: u64 = 90_000;
 
 const CHECK_MS: u64 = 250;
 
-/// A violated property, and the evidence.
+/// The result of a check. An error holds the name of the violated property, and the evidence.
 type Verdict = Result<(), (&'static str, String)>;
 
 pub async fn direct(sim: Sim) {

@@ -22,7 +22,7 @@ pub fn beside(folder: Folder, random: &mut Random) -> Folder {
         // The data directory has been used before, either without a folder of blocks or with a different one.
         2 => (None, None),
         3 => (None, folder.label.map(|label| Label { folder: random.next_u64(), ..label })),
-        // The data directory is an older copy.
+        // The data directory is an outdated copy: its label is one generation behind the folder's.
         _ => (None, folder.label.map(|label| Label { generation: label.generation - 1, ..label })),
     };
     Folder { origin, remembered, ..folder }

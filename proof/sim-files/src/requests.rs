@@ -41,7 +41,7 @@ impl World {
         }
     }
 
-    /// Records that a member sends a block.
+    /// Records, for the current request, the generation of the volume under which `member` sends `block`.
     pub fn send_block(&mut self, member: u64, block: BlockId) {
         let generation = self.view_of(member).group(block.volume).map(|volume| volume.generation);
         let Some((progress, generation)) = self.progress().zip(generation) else { return };

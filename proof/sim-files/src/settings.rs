@@ -14,8 +14,9 @@ pub struct Settings {
     pub victim: Option<u64>,
     /// The duration of the phase with clients and faults.
     pub faults_ms: u64,
-    /// The chance that a disk operation is delayed. `stall_percent` is the chance that a transfer stalls.
+    /// The chance that a disk operation is delayed.
     pub late_percent: u64,
+    /// The chance that a client's transfer stalls.
     pub stall_percent: u64,
     pub has_crashes: bool,
     pub clients: usize,

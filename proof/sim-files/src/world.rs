@@ -124,7 +124,7 @@ pub struct BucketGroup {
     pub hidden_sweeps: u32,
 }
 
-/// What a shard has committed.
+/// What the checks remember about the commands that a shard has committed.
 #[derive(Default)]
 pub struct ShardGroup {
     /// The partitions to which batches were sent.
@@ -222,14 +222,14 @@ pub struct World {
     /// The logical timestamp of the most recent exit of a member's process.
     pub crashed_at: u64,
     pub history: History,
-    /// True until the fault phase ends.
+    /// True while the run is in its first phase, in which faults are injected.
     pub is_faulty: bool,
     /// The time by which all delays and pauses that have begun so far are over.
     pub late_until: u64,
     pub has_recovered: bool,
     pub violation: Option<Violation>,
     pub counts: BTreeMap<&'static str, u64>,
-    /// The counters of all faults so far, as in the statistics of the run.
+    /// How often each `Fault` has been injected so far, as in the statistics of the run.
     pub faults: [u64; Fault::ALL.len()],
     pub is_recording: bool,
     stamp: u64,
@@ -337,7 +337,7 @@ pub fn is_masked(fault: Fault) -> bool {
     matches!(fault, Duplicate | Reorder | BlockFlip | Move | Drain | Grow | WrongClock)
 }
 
-/// A handle to the world.
+/// The handle through which tasks share the simulated `World`, its settings and its runtime.
 #[derive(Clone)]
 pub struct Sim {
     pub runtime: Runtime,
@@ -406,7 +406,7 @@ impl Sim {
         self.plant == Some(plant)
     }
 
-    /// Sleeps for a duration that [`World::delay`] draws.
+    /// Sleeps for the duration of an operation: up to `usual_ms`, or longer under a fault ([`World::delay`]).
     pub fn delay(&self, usual_ms: u64) -> impl Future<Output = ()> + use<> {
         self.runtime.sleep(self.world().delay(usual_ms))
     }

@@ -1,6 +1,7 @@
 //! How transfers share the links of their senders and receivers.
 
-/// Three rounds come close to max-min fairness. What they leave unused only makes transfers slower.
+/// The number of rounds in which `share` divides the links' bandwidth among the flows. Three come close to
+/// max-min fairness, and bandwidth that stays unused only makes transfers slower.
 const ROUNDS: usize = 3;
 
 pub struct Flow {

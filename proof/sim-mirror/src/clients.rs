@@ -10,7 +10,7 @@ use crate::SECOND_US;
 use crate::fleet::Fleet;
 use crate::request::Client;
 
-/// There are so few values that different names share some.
+/// The number of distinct values. It is small, so that different names sometimes have the same value.
 const VALUES: u64 = 40;
 
 pub fn name(number: u64) -> Name {
@@ -31,7 +31,8 @@ fn draw_client(number: usize, random: &mut Random, env: &mut Env) -> Client {
 }
 
 impl Fleet {
-    /// Returns one of the origin's latest objects, which are the ones in demand.
+    /// Picks an object for a client to download, and returns its index. It picks among the origin's newest
+    /// objects, and sometimes publishes a new one first.
     pub fn draw_object(&mut self, random: &mut Random) -> usize {
         if self.origin.objects.is_empty() || random.percent(12) {
             // The largest files have more pieces than a reader keeps ahead of its client.
@@ -43,7 +44,7 @@ impl Fleet {
         self.origin.objects.len().saturating_sub(1 + age as usize)
     }
 
-    /// Begins a request of this client, unless it has one.
+    /// Begins a request for the client `number`, unless that client already has one in progress.
     pub fn begin_request(&mut self, number: usize) {
         let random = &mut self.base.env.random.clients.fork();
         let place = random.below(self.base.nodes.len() as u64) as usize;

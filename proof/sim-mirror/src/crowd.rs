@@ -37,9 +37,9 @@ pub struct Figures {
     pub seconds: f64,
     /// The same time, as a multiple of the time that the file needs on one link.
     pub link_times: f64,
-    /// What the origin has sent, as a multiple of the file.
+    /// The bytes that the origin has sent, divided by the file's size.
     pub from_origin: f64,
-    /// What the busiest node has sent, as a multiple of the file.
+    /// The bytes that the busiest node has sent, divided by the file's size.
     pub from_busiest_node: f64,
 }
 
@@ -64,7 +64,7 @@ impl Crowd {
             nodes: Some(self.nodes),
             ..Options::default()
         };
-        // No faults end in this run. The length of their phase only sets the limit on the number of events.
+        // This run has no faults, so the length of the fault phase only sets the limit on events.
         let chaos_us = 600 * SECOND_US;
         let swarm = Swarm { chaos_us, faults: Faults::default(), timing: Timing::quick(), ..options.swarm() };
         let mut fleet = Fleet::new(&options, swarm, false);

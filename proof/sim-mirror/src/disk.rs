@@ -64,7 +64,7 @@ impl Disk {
         self.pieces.values_mut().for_each(|content| content.is_damaged |= random.percent(20));
     }
 
-    /// Nothing is ever synced, so a power failure can tear or lose any file.
+    /// Simulates a power failure. The mirror never syncs, so any of its files can be damaged or lost.
     pub fn lose_power(&mut self, random: &mut Random) {
         self.flip_bits(random);
         self.records.retain(|_, _| random.percent(80));

@@ -100,7 +100,8 @@ impl Fleet {
         !(network.is_cut(from, peer) || network.is_cut(peer, from) || self.base.nodes[peer].is_powered_off)
     }
 
-    /// Connects or breaks a transfer, if that is due. Returns the transfer if bytes can flow.
+    /// Connects a new transfer to its source, or fails a transfer whose connection has broken. Returns the
+    /// transfer if it can receive bytes now.
     fn poll(&mut self, place: usize, id: TransferId) -> Option<Transfer> {
         let transfer = *self.base.nodes[place].process.transfers.get(&id)?;
         let nodes = &self.base.nodes;

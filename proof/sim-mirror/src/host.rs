@@ -18,7 +18,7 @@ use crate::{SECOND_US, count};
 /// The longest time that a request may wait for a running node while the origin answers.
 const MAX_WAIT_US: u64 = 45 * SECOND_US;
 
-/// A node together with what it can reach.
+/// A simulated node, with the parts of the world that are needed to carry out its effects.
 pub struct Host<'a> {
     pub node: &'a mut Node,
     pub env: &'a mut Env,
@@ -158,7 +158,7 @@ impl Host<'_> {
         }
     }
 
-    /// Takes the steps of requests that are due.
+    /// Advances each of the node's client requests whose next step is due.
     pub fn advance_requests(&mut self) {
         let now = self.env.now;
         let is_running = self.node.is_running(now);

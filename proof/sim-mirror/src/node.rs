@@ -47,13 +47,13 @@ pub enum Source {
 #[derive(Clone, Copy)]
 pub enum Stage {
     Connecting,
-    /// `life` is the incarnation of the peer that sends.
+    /// The piece is arriving. If a peer sends it, `life` is that peer's incarnation.
     Receiving {
         content: Content,
         life: u64,
     },
     Reset,
-    /// The temporary file waits for the node's decision.
+    /// The piece has arrived in a temporary file, which the node has yet to keep or discard.
     Finished(Content),
 }
 
@@ -97,7 +97,7 @@ pub struct Node {
     pub seeds: Vec<SocketAddr>,
     pub wall_clock_offset_us: u64,
     pub uploads_slowly_until: u64,
-    /// A machine without power does not even refuse connections.
+    /// Whether the machine has lost power. Connections to it then get no answer, not even a refusal.
     pub is_powered_off: bool,
     life: u64,
     stall: Stall,
@@ -190,7 +190,8 @@ impl SimNode for Node {
         match event {
             NodeEvent::Start if !self.is_up() => {
                 let mut config = self.draw_config(env);
-                // A random place on the ring stands for a machine that has got another address.
+                // Usually the node's place on the ring follows from its address. Otherwise it stays random,
+                // which simulates a machine whose address has changed.
                 if env.random.host.percent(70) {
                     config = Config::at(config.own.node, config.own.id.0 as u32, config.max_bytes);
                 }

@@ -44,7 +44,7 @@ impl Origin {
         self.objects.push(Object { has_digest, versions: vec![file] });
     }
 
-    /// The new version has the same size, so that only its ETag tells it from the old one.
+    /// Publishes a new version of `object`. It has the same size, so only the ETag tells the two apart.
     pub fn replace(&mut self, object: usize) {
         let old = self.current(object);
         self.objects[object].versions.push(File::identified_by(&[&old.id.0], old.size));

@@ -16,7 +16,7 @@ impl Read {
         content.piece == self.grant.file.piece(self.pieces.start) && !content.is_damaged
     }
 
-    /// Returns true if the delivered pieces and this last one have the file's digest.
+    /// Simulates the digest check: returns true if the delivered pieces plus `last` are the correct file.
     fn has_digest(&self, last: Content) -> bool {
         self.pieces.len() == 1 && self.is_next(last) && !(self.is_mixed || self.is_forged || last.is_forged)
     }
@@ -70,7 +70,8 @@ impl Host<'_> {
         }
     }
 
-    /// Gives a piece to the client. With its last piece the answer is complete, whatever follows.
+    /// Sends a piece to the client. After the last piece, checks what the client has received, since the
+    /// download is then complete, whatever the node does next.
     fn send_piece(&mut self, id: RequestId, content: Content, next: Next) {
         let Some(request) = self.node.process.requests.get_mut(&id) else { return };
         let is_busy = request.next.is_some();

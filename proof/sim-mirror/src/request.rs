@@ -11,7 +11,7 @@ pub struct Request {
     pub client: Client,
     /// What the host does next, and when. `None` means that it waits for the node.
     pub next: Option<(u64, Next)>,
-    /// When the request last advanced, or had a reason outside the ring not to.
+    /// When the request last advanced, or was last held up by something outside the ring.
     pub advanced_at: u64,
 }
 
@@ -26,7 +26,8 @@ pub struct Client {
 pub enum Kind {
     Read(Read),
     Put(Put),
-    /// `acknowledged` is the time of the name's newest acknowledged put when the get began.
+    /// A get from the mirror's store. `acknowledged` is the timestamp of the newest put of `name` that had
+    /// been acknowledged when the get began.
     Get {
         name: Name,
         acknowledged: Option<u64>,
@@ -43,7 +44,7 @@ pub struct Read {
     pub was_denied: bool,
     /// The client has got a damaged piece, or one of another version.
     pub is_mixed: bool,
-    /// The client has got a piece that the origin had sent wrong.
+    /// The client has received a piece for which the origin had sent wrong bytes.
     pub is_forged: bool,
 }
 
@@ -52,7 +53,7 @@ pub struct Put {
     pub name: Name,
     pub digest: Digest,
     pub size: u64,
-    /// The bytes in temporary files.
+    /// How many bytes of the value the node has received into temporary files so far.
     pub received: u64,
     pub time_us: u64,
 }

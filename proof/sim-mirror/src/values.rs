@@ -66,7 +66,7 @@ impl Host<'_> {
         }
     }
 
-    /// A record may give way to an older one only if its own value is lost.
+    /// Writes a record to the disk. Fails the run if it replaces a newer record whose value is still there.
     pub fn save_record(&mut self, record: Record) {
         if let Some(newer) = self.node.disk.records.insert(record.name, record)
             && newer > record

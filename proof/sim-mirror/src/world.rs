@@ -59,7 +59,7 @@ enum Phase {
     Serving,
     /// No fault begins or ends, and no node restarts. The running requests must end nevertheless.
     Draining,
-    /// The nodes have agreed on this many names.
+    /// The faults have ended. Holds the number of names on whose value all nodes have agreed so far.
     Recovering(u64),
     /// Every node is asked for the name with this number.
     Asking(u64),
@@ -70,7 +70,7 @@ struct MirrorWorld {
     fleet: Fleet,
     phase: Phase,
     faults_ended_at: u64,
-    /// The property that has last kept the run from ending, and a description.
+    /// Why the last check of the recovery failed: the name of the unmet property, and a description.
     obstacle: (&'static str, String),
 }
 
@@ -175,7 +175,8 @@ impl MirrorWorld {
         if self.phase == Phase::Serving {
             self.fleet.begin_request(client);
         }
-        // Half of the requests begin at the same moments, as those of a fleet do.
+        // Half of the requests begin exactly at the start of a period, because a fleet's requests come in
+        // bursts.
         let env = &mut self.fleet.base.env;
         let period = env.swarm.load.think_us.max(STEP_US);
         let delay = if env.random.clients.percent(50) { 0 } else { env.random.clients.below(period) };
@@ -278,7 +279,8 @@ impl MirrorWorld {
         env.schedule(delay, Event::CheckRecovery);
     }
 
-    /// Checks the answers for one name, and asks all nodes for the next one.
+    /// Advances the check of the recovery, which goes through the store's names one by one: checks the nodes'
+    /// answers for the current name, and sends every node a get for the next.
     fn next_phase(&mut self) -> Result<Phase, (&'static str, String)> {
         self.check_ring().map_err(|detail| ("OneRing", detail))?;
         let number = match self.phase {

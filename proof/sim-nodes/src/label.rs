@@ -23,7 +23,7 @@ use crate::protocol::Protocol;
 use crate::story::label::{Label, Value};
 use crate::story::trace::Reader;
 
-/// Returns the function that labels the messages of a protocol.
+/// Returns the function that decodes a packet of `protocol` into a `Label`, its description in a trace.
 pub fn reader(protocol: Protocol) -> Reader {
     match protocol {
         Protocol::Raft => |bytes| of_packet(raft::read, bytes),

@@ -29,7 +29,7 @@ pub trait Load {
     /// retries at one member or site until it is served.
     fn probe(&mut self, members: &[usize], env: &mut Env);
 
-    /// Returns the members or sites whose probe has not been served yet.
+    /// Returns the members or sites that have not yet served the client that `probe` started for them.
     fn unserved(&self) -> Vec<usize>;
 
     /// Returns the number of watchers that have not received the whole history yet, and requests a progress

@@ -70,7 +70,7 @@ pub struct Node {
     /// The node's index in the list of all nodes. Its id is `place + 1`.
     pub place: usize,
     pub life: u64,
-    /// If set, the first group has this service, and is not a keyspace.
+    /// If set, creates the service that the first group runs in place of a keyspace.
     pub first_service: Option<NewService>,
     stall: Stall,
     pub disk_faults: DiskFaults,

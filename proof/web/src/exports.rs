@@ -12,7 +12,7 @@ thread_local! {
     static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Returns the address at which to write a request of this length.
+/// Allocates `len` bytes for a request, and returns the address at which JavaScript must write it.
 #[unsafe(no_mangle)]
 pub extern "C" fn input(len: usize) -> *mut u8 {
     INPUT.with_borrow_mut(|bytes| {
@@ -22,7 +22,7 @@ pub extern "C" fn input(len: usize) -> *mut u8 {
     })
 }
 
-/// Answers the request. Returns the length of the answer.
+/// Executes the request that was written to the buffer from `input`. Returns the length of the answer.
 #[unsafe(no_mangle)]
 pub extern "C" fn answer() -> usize {
     std::panic::set_hook(Box::new(|info| OUTPUT.set(info.to_string().into_bytes())));

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Returns the answers to these lines.
+/// Runs `quorate-web` with `lines` as its standard input, and returns its answers.
 fn answers(lines: &str) -> Vec<String> {
     let mut program = Command::new(env!("CARGO_BIN_EXE_quorate-web"))
         .stdin(Stdio::piped())

@@ -69,7 +69,7 @@ pub enum Event {
     Tick,
     /// A message has arrived.
     Receive {
-        /// The sender according to the transport.
+        /// The sender, as the transport identifies it.
         from: NodeId,
         message: Message,
     },

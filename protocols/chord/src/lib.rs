@@ -32,7 +32,7 @@
 //! | `core` | the node: its state, timers, and the dispatch of events |
 //! | `ring` | join, stabilise, rectify, leave |
 //! | `lookup` | lookups, iterative and recursive |
-//! | [`overlay`] | a node for real networks: it forms a ring from seeds, admits crowds, and merges rings |
+//! | [`overlay`] | a node for real networks: forms a ring from seeds, handles mass joins, merges rings |
 //!
 //! # Invariants
 //!

@@ -29,7 +29,7 @@ use crate::rules::Rules;
 const NAMED: usize = 4;
 
 enum Next {
-    /// This node is the key's predecessor.
+    /// This node is the key's predecessor, so its first successor owns the key.
     Owner,
     /// Nodes nearer to the key, the nearest first.
     Closer(Vec<Peer>),
@@ -67,7 +67,8 @@ impl<R: Rules> Chord<R> {
         }
     }
 
-    /// Returns the number and the start of the next finger that needs a lookup.
+    /// Returns the number i of the next finger to refresh, and the key to look up for it: this node's
+    /// identifier plus 2^i.
     pub(crate) fn next_finger(&mut self) -> Option<(u8, Id)> {
         let own = self.config.own.id;
         let head = *self.successors.first()?;
@@ -176,7 +177,7 @@ impl<R: Rules> Chord<R> {
         if asked.node == from { self.lookups.remove(&token) } else { None }
     }
 
-    /// Returns the answer to a step of another node's lookup.
+    /// Returns the reply to a `Step` of another node's lookup: who owns `key`, or which nodes to ask next.
     pub(crate) fn next_step(&self, token: Token, key: Id) -> Message {
         if self.phase != Phase::Member {
             return Message::Absent { token };

@@ -43,7 +43,7 @@ pub enum Message {
     Notify {
         own: Peer,
     },
-    /// A step of an iterative lookup.
+    /// One step of an iterative lookup: asks the receiver for the owner of `key`, or for nodes nearer to it.
     Step {
         token: Token,
         key: Id,
@@ -61,7 +61,7 @@ pub enum Message {
         /// Nodes between the sender and the key.
         peers: Vec<Peer>,
     },
-    /// A recursive lookup.
+    /// A recursive lookup, which each node forwards until it reaches the key's predecessor.
     Route {
         token: Token,
         /// The identifier of the intended receiver. If a node with another identifier has taken over the

@@ -1,4 +1,5 @@
-//! A Chord node for real networks: it forms a ring from seeds, admits crowds, and merges rings.
+//! A Chord node for real networks: it forms a ring from seed addresses, handles many concurrent joins, and
+//! merges rings.
 //!
 //! An [`Overlay`] contains a [`Chord`], the *core*, which alone changes the predecessor and the successors.
 //! The overlay decides when the core joins and stabilises. Zave's proof holds for every such schedule. It
@@ -12,8 +13,8 @@
 //! | `upkeep` | admission of joiners, prompt stabilisation, the roll call of successors |
 //! | `search` | lookups that get past dead and slow nodes |
 //!
-//! The host chooses a new identifier at each start. After a pause it must skip the ticks that it has
-//! missed. Otherwise requests time out while their answers wait in the socket.
+//! The host chooses a new identifier at each start. If its process was paused, the host must skip the ticks
+//! that it has missed. Otherwise requests time out while their answers wait in the socket.
 
 mod addresses;
 mod message;
@@ -34,7 +35,7 @@ use search::{Goal, Search};
 use seeds::Seeds;
 use upkeep::Upkeep;
 
-/// The length r of a successor list.
+/// The number of successors that each node keeps track of (r in the Chord paper).
 pub const SUCCESSORS: usize = 16;
 
 /// Mean ticks between two refreshes of a finger.
@@ -73,7 +74,7 @@ pub enum Effect {
         /// The number of nodes whose answers led nearer to the key.
         hops: u32,
     },
-    /// This node is not a member, has too many lookups, or got no answer.
+    /// The lookup failed: this node is not in a ring, is running too many lookups, or got no answer.
     Failed { lookup: LookupId },
     /// This node has joined or founded a ring.
     Joined,
@@ -84,7 +85,7 @@ pub enum Effect {
     Given { from: Id, upto: Id, to: Peer },
 }
 
-/// A node that keeps itself in a ring.
+/// A Chord node that finds or founds a ring by itself, and rejoins if it drops out.
 #[derive(Clone, Debug)]
 pub struct Overlay<R = Corrected> {
     core: Chord<R>,
@@ -97,7 +98,8 @@ pub struct Overlay<R = Corrected> {
     finger_at: u64,
 }
 
-/// A request is repeated after 300 ms, but its receiver is considered dead only after 2.1 s.
+/// Returns the core's default settings. A request is repeated after 300 ms, but its receiver is considered
+/// dead only after 2.1 s.
 fn config(own: crate::Peer) -> Config {
     Config {
         stabilise_ticks: 20,
@@ -125,13 +127,15 @@ impl<R: Rules> Overlay<R> {
         Self::with_config(own, &[], seed, &config)
     }
 
-    /// Creates a member of a finished ring. `members` must be sorted by identifier, and include this node.
+    /// Creates a node that is already part of a stable ring of `members`, which must be sorted by identifier
+    /// and include this node.
     pub fn among(own: Peer, members: &[Peer], seed: u64) -> Self {
         Self::with_config(own, members, seed, &config)
     }
 
-    /// Creates a node whose core has other settings. It is outside any ring if `members` is empty. It keeps
-    /// at most [`SUCCESSORS`] successors, and refreshes the fingers in place of the core.
+    /// Creates a node whose core has the settings that `config` returns. The node is outside any ring if
+    /// `members` is empty. Regardless of these settings, the node keeps at most [`SUCCESSORS`] successors,
+    /// and its fingers are refreshed by the overlay, not by the core.
     pub fn with_config(
         own: Peer,
         members: &[Peer],
@@ -162,7 +166,8 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    /// Returns the core. Its node numbers mean nothing outside this node, and are reused.
+    /// Returns the Chord core. Its `NodeId`s are local aliases for socket addresses: they mean nothing to
+    /// other nodes, and are reused.
     pub fn core(&self) -> &Chord<R> {
         &self.core
     }
@@ -242,7 +247,8 @@ impl<R: Rules> Overlay<R> {
         self.follow_up(before, effects);
     }
 
-    /// Runs an operation of the core, and reacts to what it has changed.
+    /// Calls `operation` on the Chord core, then handles its effects and any change of this node's
+    /// neighbours.
     fn drive(
         &mut self,
         effects: &mut Vec<Effect>,

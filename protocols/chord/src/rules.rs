@@ -59,7 +59,7 @@ pub trait Rules {
     }
 }
 
-/// The correct rules.
+/// The rules of Chord as corrected by Zave, with no planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Corrected;
 

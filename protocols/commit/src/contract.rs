@@ -95,7 +95,7 @@ pub enum Event {
     Tick { now: Timestamp },
     /// A message has arrived.
     Receive {
-        /// The sender according to the transport.
+        /// The sender, as the transport identifies it.
         from: SiteId,
         message: Message,
     },

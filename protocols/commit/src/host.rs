@@ -25,7 +25,7 @@ impl<S: Resource> State<S> {
         !self.prepared.is_empty()
     }
 
-    /// Returns true if a lock of a prepared transaction conflicts with this work.
+    /// Returns true if a prepared transaction holds a lock that conflicts with the reads or writes of `work`.
     pub fn conflicts(&self, work: &Work) -> bool {
         self.has_locks() && !self.locks.conflicts(TxnId::default(), work).is_empty()
     }

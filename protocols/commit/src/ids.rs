@@ -47,7 +47,7 @@ impl Timestamp {
     }
 }
 
-/// The caller's id of a read as of a timestamp.
+/// Identifies a request to read the state as of a timestamp. The caller chooses the id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::ids::{Seniority, TxnId};
 use crate::work::{Span, Work};
 
-/// The holders of a key or range, and whether each one's lock is exclusive.
+/// The transactions that hold a lock on one key or range, each with `true` if its lock is exclusive.
 type Holders = BTreeMap<TxnId, bool>;
 
 /// The locks of all transactions.

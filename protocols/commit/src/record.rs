@@ -132,7 +132,7 @@ pub enum Record {
     Ready {
         txn: TxnId,
         protocol: Protocol,
-        /// The intended decision.
+        /// The decision that the coordinator intends to make. It is not final yet.
         decision: Decision,
         participants: Vec<SiteId>,
         answers: Vec<(SiteId, Bytes)>,
@@ -145,7 +145,7 @@ pub enum Record {
         /// True if the coordinator learned the decision from a participant. After a `Ready` record, an abort
         /// takes effect only if this is true.
         learnt: bool,
-        /// The participants to notify.
+        /// The participants that must be told the decision.
         participants: Vec<SiteId>,
         /// The results of the transaction's reads. They are kept in case the client repeats its request.
         answers: Vec<(SiteId, Bytes)>,

@@ -16,7 +16,7 @@ use crate::state::State;
 /// event until the retirement is complete.
 pub const FINAL_FLOOR: u64 = u64::MAX;
 
-/// The progress of a site's retirement. A site never returns to an earlier stage.
+/// How far a site's retirement (its permanent removal) has progressed. It never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Retirement {
     NotBegun,

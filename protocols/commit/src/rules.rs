@@ -114,7 +114,7 @@ pub trait Rules {
     }
 }
 
-/// The correct rules.
+/// The rules of atomic commit as published, with no planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Paper;
 

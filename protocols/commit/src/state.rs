@@ -58,7 +58,7 @@ pub struct Resolution {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ready {
     pub protocol: Protocol,
-    /// The intended decision.
+    /// The decision that the coordinator intends to make. It is not final yet.
     pub decision: Decision,
     pub participants: Vec<SiteId>,
     pub answers: Vec<(SiteId, Bytes)>,
@@ -69,7 +69,7 @@ pub struct CoordinatorDecision {
     pub decision: Decision,
     /// The reason for an abort.
     pub reason: Reason,
-    /// The participants to notify.
+    /// The participants that must be told the decision.
     pub participants: Vec<SiteId>,
     pub answers: Vec<(SiteId, Bytes)>,
 }
@@ -112,7 +112,7 @@ pub struct State<S> {
     pub(crate) verdicts: BTreeMap<TxnId, CoordinatorDecision>,
     /// Committed transactions that this site coordinates, and that not all participants have acknowledged.
     pub(crate) open: BTreeSet<TxnId>,
-    /// The locks, derived from `prepared`.
+    /// The locks that the transactions in `prepared` hold. They can be rebuilt from `prepared`.
     pub(crate) locks: Locks,
     pub(crate) closed: Timestamp,
     pub(crate) high: Timestamp,

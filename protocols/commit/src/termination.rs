@@ -19,9 +19,9 @@
 //! The coordinator's own attempt is the earliest, and always proposes to commit. If a participant is queried
 //! before it has voted, it votes No, so that no commit is possible.
 //!
-//! In Skeen's protocol, a participant reports whether it has been down since it voted. The state of such a
-//! participant counts only if all participants have answered (Bernstein, Hadzilacos and Goodman, §7.5,
-//! recovery and total failure).
+//! In Skeen's protocol, each participant reports whether it has been down since it voted. If it has, its
+//! state counts only if all participants have answered (Bernstein, Hadzilacos and Goodman, §7.5, recovery and
+//! total failure).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

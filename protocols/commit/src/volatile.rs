@@ -31,7 +31,8 @@ pub(crate) struct Volatile {
 }
 
 impl Volatile {
-    /// Returns true if something may have to be sent or proposed again.
+    /// Returns true if a proposal or a transaction is unfinished, so that a message or a record may need a
+    /// retry.
     pub(crate) fn is_active(&self) -> bool {
         self.proposals.len() > 0
             || !self.coordinating.is_empty()
@@ -57,7 +58,7 @@ pub(crate) enum Stage {
     Asking,
 }
 
-/// An undecided transaction at its coordinator.
+/// The coordinator's in-memory state for a transaction that it has not decided yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Coordination {
     pub(crate) age: Age,
@@ -118,7 +119,7 @@ pub(crate) type Told = (Option<(Ballot, Decision)>, bool);
 pub(crate) struct Attempt {
     pub(crate) ballot: Ballot,
     pub(crate) told: BTreeMap<SiteId, Told>,
-    /// The decision that this attempt to terminate the transaction aims at, once determined.
+    /// The decision that this attempt is trying to get accepted; `None` until it has picked one.
     pub(crate) goal: Option<Decision>,
     pub(crate) acks: BTreeSet<SiteId>,
 }

@@ -62,7 +62,7 @@ fn smaller<'a>(one: &'a Option<Bytes>, two: &'a Option<Bytes>) -> &'a Option<Byt
     }
 }
 
-/// The work of a transaction at one site.
+/// The part of a transaction that one site executes, with the keys that it must lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Work {
     /// The keys and ranges that the transaction may read, including comparisons.

@@ -44,7 +44,8 @@ impl<R: Rules> Paxos<R> {
         }
     }
 
-    /// Proposes the pending membership if that is allowed now, and then the proposals that were held back.
+    /// Proposes the pending membership change if that is allowed now, followed by the commands that waited
+    /// for it.
     pub(crate) fn advance_change(&mut self, out: Out) {
         let (own, last) = (self.node.id(), self.slots.last().index);
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -51,9 +51,9 @@ pub enum Body {
     },
     /// Phase 2b: the acceptor has durably accepted these slots.
     Accepted {
-        /// The first slot accepted just now; 0 for none.
+        /// The first slot that this message acknowledges; 0 for none.
         from: Index,
-        /// The last slot accepted just now; all slots in between were accepted too.
+        /// The last slot that this message acknowledges. It covers all slots in `from..=upto`.
         upto: Index,
         /// Every slot up to this index holds the value that the leader of this ballot proposes for it.
         matched: Index,

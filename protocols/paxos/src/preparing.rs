@@ -42,7 +42,7 @@ use crate::slots::{WINDOW, same_value};
 /// replicas must not commit their own entries in those slots.
 const REBUILD_GAP: u64 = 1 << 32;
 
-/// A candidate's phase 1.
+/// A candidate's state during phase 1, in which it collects promises.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Preparing {
     transfer: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Preparing {
 /// An acceptor that was asked for a promise.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Asked {
-    /// The first slot of the next part of the acceptor's report of its accepted entries.
+    /// An acceptor may report its accepted entries in several messages. The next one starts at this slot.
     next: Index,
     /// The acceptor has promised, and its whole report of accepted entries has arrived.
     promised: bool,
@@ -351,7 +351,7 @@ fn is_report(start: Index, entries: &[Entry], promised: Ballot) -> bool {
     })
 }
 
-/// Returns false for an impossible index, or a membership that cannot be read.
+/// Returns false if `entry` has an impossible index, or is a `Config` entry whose membership does not decode.
 pub(crate) fn is_readable(entry: &Entry) -> bool {
     let (index, kind) = (entry.id.index.0, entry.kind);
     (1..u64::MAX / 2).contains(&index) && (kind != EntryKind::Config || entry.membership().is_some())

@@ -44,7 +44,7 @@ impl<R: Rules> Paxos<R> {
         self.start_read_round(out);
     }
 
-    /// Returns true if the leader knows everything that is chosen.
+    /// Returns true if this node leads, and its commit index covers every value chosen under earlier leaders.
     fn knows_commit(&self) -> bool {
         matches!(&self.state, RoleState::Leader(leader) if R::may_read(self.node.commit, leader.caught_up))
     }

@@ -36,7 +36,7 @@ pub(crate) struct Leader {
     /// The index of the leader's first no-op. Once that no-op is chosen, the leader knows every value that
     /// was chosen before it.
     pub caught_up: Index,
-    /// A membership to be proposed once everything before it is chosen.
+    /// The pending membership change. It is proposed once all earlier slots are chosen.
     pub change: Option<Membership>,
     /// Proposals that wait until `change` is proposed. The flag is true if the proposal came from the
     /// leader's own host, and false if it was forwarded.

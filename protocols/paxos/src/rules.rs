@@ -151,7 +151,7 @@ pub trait Rules {
     }
 }
 
-/// The rules as published.
+/// The rules of Paxos as published, with no planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Paper;
 

@@ -11,7 +11,7 @@ use crate::layout;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientMessage {
-    /// Proposals of a follower's clients; see [`forward`](crate::forward).
+    /// Proposals that a follower passes on to the leader for its clients; see [`forward`](crate::forward).
     Forward {
         id: ForwardId,
         proposals: Vec<Bytes>,
@@ -30,7 +30,7 @@ pub enum ClientMessage {
         /// The id of the last `Forward` message that the leader has accepted from this follower. The id's
         /// number is 0 if there is no such message.
         upto: ForwardId,
-        /// The leadership has ended, so no more messages will be accepted.
+        /// True if the sender's leadership has ended, so that it accepts no further `Forward` for that round.
         is_over: bool,
     },
 }

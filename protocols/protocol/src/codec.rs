@@ -16,14 +16,14 @@ use bytes::{Bytes, BytesMut};
 
 mod standard;
 
-/// The maximum number of bytes reserved for a list before its items are read.
+/// The most memory that the decoder preallocates for a list, whatever length the input claims.
 const RESERVE_BYTES: usize = 64 << 10;
 
 /// A value of at least this many bytes is not copied, but kept as a separate buffer for a vectored write.
 const GATHER_BYTES: usize = 1024;
 
-/// The room that a growing buffer leaves for the small fields that follow. Without it, one number after a
-/// value would double the buffer and copy the value again.
+/// The extra capacity that a growing buffer reserves for the small fields that follow. Without it, writing
+/// one number after a value would double the buffer and copy the value again.
 const SPARE_BYTES: usize = 64;
 
 /// A decoding error, which names the malformed part.

@@ -106,12 +106,12 @@ pub enum WriteOp {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     pub promised: Ballot,
-    /// See [`WriteOp::Meta`].
+    /// Zab's currentEpoch, which Raft and Paxos do not use; see [`WriteOp::Meta`].
     pub joined: Ballot,
     /// The id of the entry just before `entries`. It is the last entry that was purged, or that a snapshot
     /// covers.
     pub base: LogId,
-    /// The log, ascending, after `base.index`; dense unless it was written by [`WriteOp::Put`].
+    /// The log entries after `base.index`, in ascending order. Only [`WriteOp::Put`] can leave holes in them.
     pub entries: Vec<Entry>,
     /// The last entry the state machine has applied; at or after `base`, and possibly after the last entry (a
     /// checkpoint may be durable before the log that led to it).

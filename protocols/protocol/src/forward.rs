@@ -40,7 +40,7 @@ const RETRY_MESSAGES: usize = 8;
 /// given up.
 const MAX_AGE_ELECTIONS: u32 = 6;
 
-/// Identifies a forwarded message.
+/// Identifies a `Forward` message, in which a follower passes proposals to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ForwardId {
     /// The round of the leader to which the message is addressed.
@@ -48,7 +48,7 @@ pub struct ForwardId {
     /// Identifies the stream: the messages from one sender to one leader in one round. A sender uses a new id
     /// after a restart, and whenever the leader or the round changes.
     pub stream: u64,
-    /// Counts the messages of the stream, from 1.
+    /// The message's sequence number within `stream`, starting at 1.
     pub number: u64,
 }
 
@@ -56,7 +56,7 @@ fn total_bytes(proposals: &[Bytes]) -> usize {
     proposals.iter().map(Bytes::len).sum()
 }
 
-/// The proposals that a node has forwarded.
+/// Tracks the proposals that this node has forwarded to a leader, until they are acknowledged.
 #[derive(Clone, Debug)]
 pub struct Forwards {
     next_stream: u64,
@@ -64,7 +64,7 @@ pub struct Forwards {
     streams: VecDeque<Stream>,
     /// Bytes of proposals that are not acknowledged.
     bytes: usize,
-    /// Ticks so far.
+    /// The current time, in ticks.
     now: u32,
 }
 
@@ -72,7 +72,7 @@ pub struct Forwards {
 #[derive(Clone, Debug)]
 struct Stream {
     leader: NodeId,
-    /// The id of the last message.
+    /// The id of the message most recently forwarded to `leader`.
     last: ForwardId,
     /// The unacknowledged messages, oldest first, each with the tick in which it was first sent.
     pending: VecDeque<(Vec<Bytes>, u32)>,

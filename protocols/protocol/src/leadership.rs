@@ -86,7 +86,7 @@ impl<X> Leadership<X> {
     }
 }
 
-/// Admitting proposals, and tracking how far each replica's log is durable.
+/// Methods that admit proposals, and track how far each replica's log is durable.
 impl<X> Leadership<X> {
     /// Returns the proposals if they may be appended. They are dropped during a leadership transfer, or if
     /// the uncommitted entries exceed `max_uncommitted_bytes`.
@@ -134,7 +134,7 @@ impl<X> Leadership<X> {
         }
     }
 
-    /// Records that these entries are committed.
+    /// Subtracts the size of the newly committed `entries` from `uncommitted_bytes`.
     pub fn on_commit<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         let bytes = entries.map(|entry| entry.data.len()).sum();
         self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(bytes);
@@ -278,7 +278,8 @@ impl<X> Leadership<X> {
 
 /// Changes of the membership.
 impl<X> Leadership<X> {
-    /// Adds peers for new members. Former members stay peers until their removal is committed.
+    /// Starts tracking the replication progress of each new member. Former members stay in `peers` until
+    /// their removal is committed.
     pub fn add_peers(&mut self, leader: NodeId, membership: &Membership, new: impl Fn() -> Peer<X>) {
         for id in membership.others(leader) {
             self.peers.entry(id).or_insert_with(&new);

@@ -13,7 +13,7 @@
 //! Once a level exists, its encodings never change. Each addition gets a tag of its own, so a decoder need
 //! not know the level. An encoder is given the level, and refuses anything above it.
 
-/// The levels that a release reads and writes.
+/// The range of levels (versions of the wire and disk formats) that a release can read and write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Levels {
     pub min: u32,

@@ -36,7 +36,8 @@ pub struct Log {
 }
 
 impl Log {
-    /// Returns the log found on disk, and the writes that recovery requires.
+    /// Rebuilds the log from the state `found` on disk. Also returns the writes that reset the log on disk,
+    /// if the state machine is ahead of it.
     pub fn recover(config: &Config, found: Recovered) -> (Self, Vec<WriteOp>) {
         let applied = found.applied;
         assert!(applied.index >= found.base.index, "the state machine is behind the start of the log");

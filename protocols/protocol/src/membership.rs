@@ -224,7 +224,7 @@ impl Decode for Membership {
 /// that slot is committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Memberships {
-    /// The membership where the log begins.
+    /// The membership in force at the start of the log.
     base: Membership,
     /// The memberships that later entries carry, each in force from its index on.
     later: BTreeMap<Index, Membership>,

@@ -31,7 +31,7 @@ pub struct Node {
     /// Ticks since the last message from the leader (on a follower), since the campaign began (on a
     /// candidate), or since the last CheckQuorum (on a leader).
     pub elapsed: u32,
-    /// When `elapsed` reaches this, a follower campaigns.
+    /// The election timeout, in ticks: a follower campaigns when `elapsed` reaches it.
     pub timeout: u32,
     /// The connection to the leader was lost, and nothing has been heard from the leader since.
     pub unreachable: bool,
@@ -163,7 +163,7 @@ impl Node {
         self.timeout = draw(self.config.election_ticks, &mut self.random);
     }
 
-    /// Follows `leader`, or waits for one.
+    /// Becomes a follower of `leader` (`None` if no leader is known), and restarts the election timer.
     pub fn follow(&mut self, leader: Option<NodeId>, draw: DrawTimeout) {
         self.leader = leader;
         self.unreachable = false;

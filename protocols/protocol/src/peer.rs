@@ -47,14 +47,14 @@ pub enum ProgressState {
 pub struct Peer<X = ()> {
     /// The peer's log durably agrees with the leader's up to this index.
     pub matched: Index,
-    /// The next entry to send.
+    /// The index of the next entry to send to the peer.
     pub next: Index,
     pub state: ProgressState,
     /// True if the leader has heard from the peer since its last periodic check for a quorum (CheckQuorum).
     pub active: bool,
     /// The latest round of heartbeats that the peer has confirmed.
     pub round: u64,
-    /// Last index of each message in flight.
+    /// For each unacknowledged message to the peer, the index of the last entry in it.
     inflight: VecDeque<Index>,
     /// The peer's [`Config::priority`](crate::Config::priority), once it has reported it.
     pub priority: u8,

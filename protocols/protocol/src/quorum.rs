@@ -77,7 +77,8 @@ mod tests {
     use super::*;
     use crate::random::Random;
 
-    /// Compares the implementation with the naive definition.
+    /// Checks that `Voters::reached` returns the greatest value that a majority has reached, as found by
+    /// brute force.
     #[test]
     fn reached_is_what_a_quorum_has() {
         let mut random = Random::new(3);

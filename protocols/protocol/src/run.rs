@@ -16,7 +16,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 29;
 pub struct Run {
     entries: VecDeque<Entry>,
     ends: VecDeque<u64>,
-    /// The total size in bytes of the purged entries, which `ends` includes.
+    /// The total size in bytes of all purged entries. The running totals in `ends` continue from this value.
     start: u64,
 }
 

@@ -18,7 +18,7 @@ pub struct Transfer(Option<Active>);
 #[derive(Clone, Debug, Hash)]
 struct Active {
     to: NodeId,
-    /// The node that is to lead next was asked to campaign.
+    /// True once the transfer's target, `to`, has been asked to campaign.
     sent: bool,
     /// Ticks since the transfer began.
     ticks: u32,

@@ -164,7 +164,7 @@ impl<R: Rules> Raft<R> {
         self.follow(leader, out);
     }
 
-    /// Follows `leader`, or waits for one, within the present term.
+    /// Becomes a follower of `leader` (`None` if no leader is known), without changing the term.
     pub(crate) fn follow(&mut self, leader: Option<NodeId>, out: Out) {
         self.fail_reads(out);
         self.state = RoleState::Follower;

@@ -42,7 +42,9 @@ impl<R: Rules> Raft<R> {
         let knows_commit = self.knows_commit();
         let RoleState::Leader(leader) = &mut self.state else { return };
         let membership = self.log.membership();
-        // A follower that lacks the commit index can serve the read sooner if it gets a heartbeat.
+        // A follower's request confirms the leadership if that follower and the leader are a write quorum.
+        // Skip this shortcut if the follower has not been sent the commit index: a heartbeat carries that
+        // index, and so lets the follower serve the read sooner.
         let is_confirmed = leader.peers.get(&read.0).is_some_and(|peer| peer.has_been_told(self.node.commit))
             && membership.has_write_quorum(|id| id == read.0 || id == self.node.id());
         if knows_commit && (is_confirmed || leader.has_lease(&self.node, membership, R::lease_ticks)) {

@@ -106,7 +106,8 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Commits the entries that a quorum holds durably, if the rules allow it.
+    /// Advances the commit index to the last entry that a quorum holds durably, if that entry is from the
+    /// current term (`Rules::may_commit`).
     fn advance_commit(&mut self, out: Out) {
         let (id, commit) = (self.node.id(), self.node.commit);
         let RoleState::Leader(leader) = &mut self.state else { return };

@@ -128,7 +128,7 @@ pub trait Rules {
     }
 }
 
-/// The rules as published.
+/// The rules of Raft as published, with no planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Paper;
 

@@ -62,7 +62,8 @@ pub struct Move {
     pub to: Option<NodeId>,
 }
 
-/// Keys on a ring of nodes with bounded loads.
+/// Assigns keys to nodes by consistent hashing with bounded loads: no node gets more keys than `factor`
+/// allows.
 #[derive(Clone, Debug)]
 pub struct Bounded {
     ring: Ring,
@@ -111,7 +112,7 @@ impl Bounded {
         self.settle(next.into_keys())
     }
 
-    /// Removes keys, and returns every change of a key's node.
+    /// Removes `keys`, and returns the resulting moves, including those of other keys that change nodes.
     pub fn forget(&mut self, keys: impl IntoIterator<Item = Key>) -> Vec<Move> {
         let gone: BTreeSet<Key> = keys.into_iter().collect();
         let left: Vec<Key> = self.owners.keys().copied().filter(|key| !gone.contains(key)).collect();

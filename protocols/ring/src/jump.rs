@@ -26,7 +26,8 @@ pub fn jump(key: Key, buckets: u32) -> u32 {
     let (mut bucket, mut next) = (0, 0u64);
     while next < u64::from(buckets) {
         bucket = next;
-        // The paper's generator and constants, so that the results match all other implementations.
+        // Use the random generator and the constants of the jump hash paper, so that the results match all
+        // other implementations.
         state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
         next = ((bucket + 1) as f64 * ((1u64 << 31) as f64 / ((state >> 33) + 1) as f64)) as u64;
     }

@@ -60,7 +60,8 @@ impl Node {
 pub enum Refused {
     /// The node exists already: remove it first.
     Known(NodeId),
-    /// This method supports only weight 1: use the ring, rendezvous or Maglev.
+    /// The node's weight is not 1, and this placement method supports no other: use the ring, rendezvous or
+    /// Maglev.
     Weight(NodeId),
     /// There are more nodes, or more weight, than the lookup table has space for: use a larger table, or
     /// smaller weights.

@@ -24,7 +24,7 @@ use quorate_protocol::NodeId;
 use crate::hash::{mix, xxh64};
 use crate::placement::{Key, Node, Placement, Refused};
 
-/// Nodes and their hashes.
+/// A placement by rendezvous hashing: each key goes to the node that has the best score for it.
 #[derive(Clone, Debug, Default)]
 pub struct Rendezvous {
     nodes: Vec<Node>,

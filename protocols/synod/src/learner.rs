@@ -24,7 +24,8 @@ impl<V: Clone> Learner<V> {
         self.chosen.as_ref()
     }
 
-    /// Handles an acceptance, and returns the value if this acceptance makes it chosen.
+    /// Counts an `Accepted` message from the acceptor `from`. Returns the value if this message completes a
+    /// quorum for it, unless the learner already knew a chosen value.
     pub fn receive(&mut self, from: NodeId, message: &Message<V>, quorums: &impl Quorums) -> Option<&V> {
         let Message::Accepted(proposal) = message else { return None };
         let new = || (proposal.value.clone(), BTreeSet::new());

@@ -19,7 +19,7 @@ enum Phase<V> {
         promised: BTreeSet<NodeId>,
         reported: Option<Proposal<V>>,
     },
-    /// Phase 2, with the value proposed.
+    /// Phase 2: the proposer has asked the acceptors to accept this value.
     Proposing(V),
 }
 
@@ -55,7 +55,7 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         Proposer { node, wanted, round, seen: round, phase: Phase::Idle, rules: PhantomData }
     }
 
-    /// Returns the last round begun, which must be durable.
+    /// Returns the last round that this proposer has begun. The host must store it durably.
     pub fn round(&self) -> u64 {
         self.round
     }
@@ -78,7 +78,7 @@ impl<V: Clone + Ord, R: Rules> Proposer<V, R> {
         Some(AfterSave(Message::Prepare(self.ballot())))
     }
 
-    /// Handles a message, and returns the proposal once there are enough promises.
+    /// Handles an acceptor's reply. Returns the `Accept` message to send once a quorum has promised.
     pub fn receive(
         &mut self,
         from: NodeId,

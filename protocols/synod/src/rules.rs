@@ -34,7 +34,7 @@ pub trait Rules {
     }
 }
 
-/// The rules as published.
+/// The rules of single-decree Paxos as published, with no planted bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Paper;
 

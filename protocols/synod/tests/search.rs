@@ -45,7 +45,7 @@ struct Shape {
     mistake: Mistake,
 }
 
-/// Three acceptors, two proposers, two ballots each.
+/// A small configuration to search: three acceptors, and two proposers with two ballots each.
 const SMALL: Shape =
     Shape { acceptors: 3, proposers: 2, rounds: 2, write_quorum: 0, slow: false, mistake: Mistake::None };
 

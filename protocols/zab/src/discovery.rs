@@ -72,7 +72,7 @@ impl<R: Rules> Zab<R> {
             }
             RoleState::Discovering(discovery) => {
                 if discovery.picked && above {
-                    // This follower cannot accept the picked epoch, so pick another.
+                    // This follower cannot accept the new epoch that this node has picked, so pick another.
                     *discovery =
                         Discovery { heard: core::mem::take(&mut discovery.heard), ..Discovery::default() };
                 }

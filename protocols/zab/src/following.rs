@@ -35,17 +35,18 @@ pub(crate) struct Following {
     pub accepted: bool,
     /// This follower's log is a prefix of the leader's history.
     pub synced: bool,
-    /// The last session whose first message (`Sync` or `Snapshot`) was processed; 0 before the first.
+    /// The leader synchronises a follower in numbered *sessions*. This is the last one whose first message
+    /// (`Sync` or `Snapshot`) was processed; 0 before the first.
     pub session: u64,
     /// Whether Zab's NEWLEADER message has been processed in `session`.
     pub led: bool,
-    /// The latest session from which a message has arrived. It is at least `session`.
+    /// The latest synchronisation session from which any message has arrived. It is at least `session`.
     pub heard: u64,
     /// The index of the last entry that the leader is known to have sent in session `heard`.
     sent: Index,
     /// Whether the leader has sent Zab's NEWLEADER message in session `heard`.
     sent_led: bool,
-    /// Messages of session `heard` that arrived early.
+    /// Messages of the latest synchronisation session (`heard`) that arrived out of order, and are held back.
     pub early: Early,
     /// The leader's commit index, as last received.
     pub commit: Index,

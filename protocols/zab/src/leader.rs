@@ -15,7 +15,7 @@ pub(crate) struct Leader {
     /// The end of the leader's history when it began to lead. The entries up to this index are committed once
     /// a quorum has acknowledged NEWLEADER.
     pub initial: Index,
-    /// A quorum has acknowledged NEWLEADER.
+    /// True once a quorum has acknowledged NEWLEADER, and so has adopted this leader's log.
     pub established: bool,
     /// The sequence number of the write that stores the leader's currentEpoch. The history was written
     /// earlier, so the history is durable once this write is durable.
@@ -29,7 +29,7 @@ pub(crate) struct Leader {
 /// acknowledged NEWLEADER.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Session {
-    /// The session's number; 0 if there is no session, and the peer must ask to be synchronised.
+    /// The number of the peer's synchronisation session; 0 if it has none, and must ask for one.
     pub number: u64,
     /// The last index of the leader's log when the session began. NEWLEADER is sent after that entry.
     pub goal: Index,
@@ -100,7 +100,8 @@ pub(crate) fn rewind(peer: &mut Peer<Session>) {
     (peer.extra.led, peer.stalled) = (peer.counts, 0);
 }
 
-/// Returns the index of the last entry sent in the session, or 0 if the peer is not in the state `Replicate`.
+/// Returns the index of the last entry sent to `peer` in its current synchronisation session, or 0 if the
+/// peer is not in the state `Replicate`.
 pub(crate) fn sent_upto(peer: &Peer<Session>) -> Index {
     if peer.state == ProgressState::Replicate { peer.next.prev() } else { Index(0) }
 }

@@ -145,7 +145,7 @@ pub trait Rules {
     }
 }
 
-/// The rules as published.
+/// The rules of Zab as published, with no planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Paper;
 

@@ -128,7 +128,7 @@ pub(super) struct Common {
     pub(super) json: bool,
 }
 
-/// Parses a number up to a bound.
+/// Parses a flag's value as a number from 0 to `MAX`.
 fn at_most<const MAX: usize>(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number) if number <= MAX => Ok(number),

@@ -15,7 +15,7 @@ use super::target::{Stream, Target};
 /// The time between two bytes on a slow connection.
 const BYTE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The idle and the slow connections. They are closed when this value is dropped.
+/// The extra connections of `--idle-connections` and `--slow-connections`. Dropping this value closes them.
 pub(crate) struct IdleConnections {
     _idle: Vec<Box<dyn Stream>>,
     slow: JoinHandle<()>,

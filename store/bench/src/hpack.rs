@@ -11,7 +11,7 @@
 //! printable ASCII except `<`, `{`, the backtick and the backslash. Unprintable bytes are not needed, because
 //! gRPC percent-encodes them. At an unknown symbol, the decoder appends `?` and stops.
 
-/// The request headers of one method at one server.
+/// The HPACK-encoded request headers for calls of one gRPC method on one server.
 pub(crate) struct RequestHeaders {
     /// The header block of the first request. It adds all headers but the method and the scheme to the
     /// server's HPACK dynamic table.
@@ -29,7 +29,7 @@ const METHOD_POST: u8 = 0x83;
 const SCHEME_HTTP: u8 = 0x86;
 const SCHEME_HTTPS: u8 = 0x87;
 
-/// Per-entry overhead in a table (RFC 7541, section 4.1).
+/// The bytes that each entry of an HPACK dynamic table takes besides its name and value (RFC 7541, §4.1).
 const ENTRY_BYTES: usize = 32;
 
 /// One metadata entry of a call: a name and a value.

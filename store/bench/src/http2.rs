@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use super::hpack::{self, RequestHeaders};
 
-/// The client preface.
+/// The fixed bytes with which a client begins every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The preface, followed by an empty SETTINGS frame.
@@ -49,14 +49,14 @@ const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
-/// Takes each piece of an answer's body, with the slot of its call.
+/// A callback that receives each chunk of a response body, with the number of the client that made the call.
 pub(crate) type Sink<'a> = &'a mut dyn FnMut(u32, &[u8]);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CallResult {
     /// gRPC status 0. `found` is true if the call was a read that found its key.
     Ok { found: bool },
-    /// Any other status, or a missing one.
+    /// The call ended with a gRPC status other than OK, or with no status.
     Failed {
         /// The gRPC code; 2 (unknown) if there was none.
         code: u32,
@@ -446,7 +446,7 @@ fn frame_header(out: &mut Vec<u8>, len: usize, kind: u8, flags: u8, id: u32) {
     out.extend_from_slice(&[len[1], len[2], len[3], kind, flags, id[0], id[1], id[2], id[3]]);
 }
 
-/// Counts received bytes against the window of stream `id`, or of the connection for 0, and refills it.
+/// Counts received bytes against the window of stream `id` (0 for the connection), and refills it if needed.
 fn consume(out: &mut Vec<u8>, id: u32, used: &mut u32, bytes: usize) {
     *used += bytes as u32;
     if *used > WINDOW_IN / 2 {

@@ -1,7 +1,8 @@
 //! `quorate bench kubernetes`: the requests that kube-apiserver sends to etcd.
 //!
-//! The target may be the store of a real cluster. So nothing is written outside `--prefix`, whose default is
-//! not Kubernetes' own, and nothing at all if the prefix holds a key that this tool did not make.
+//! The target may be the store of a real Kubernetes cluster. So the tool writes only under `--prefix`, whose
+//! default differs from Kubernetes' own prefix. It writes nothing at all if the prefix holds a key that this
+//! tool did not create.
 
 mod apiserver;
 mod args;
@@ -26,7 +27,7 @@ pub(crate) use args::Kubernetes;
 pub(crate) use watchers::Delivered;
 use watchers::Watchers;
 
-/// The number of keys in a page of [`survey`].
+/// The number of keys that [`survey`] reads per request when it lists the existing keys.
 const SURVEY_PAGE: i64 = 5_000;
 
 pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, BenchError> {
@@ -61,7 +62,8 @@ pub(crate) async fn run(bench: &Bench<'_>, args: &Kubernetes) -> Result<Report, 
     Ok(meter.stop(report))
 }
 
-/// Reads all keys under the prefix, without their values, and notes the revisions of the pods.
+/// Lists all keys under `--prefix`, without their values, and records each existing pod's revision in
+/// `server`.
 async fn survey(client: &Client, server: &mut ApiServer) -> Result<(), BenchError> {
     let (key, range_end) = server.pods.interval("");
     let mut request =
@@ -85,7 +87,8 @@ async fn survey(client: &Client, server: &mut ApiServer) -> Result<(), BenchErro
     }
 }
 
-/// Returns the pods that do not exist, or all pods if the first or the last has a value of another size.
+/// Returns the pods that must be written before the run: those that do not exist. Returns all pods if the
+/// size of the first or last existing pod's value differs from `--value-bytes`.
 async fn missing(bench: &Bench<'_>, server: &ApiServer) -> Result<Vec<usize>, BenchError> {
     let all = 0..server.pods.count();
     let mut existing = all.clone().filter(|&pod| server.revisions[pod] != 0);
@@ -96,7 +99,8 @@ async fn missing(bench: &Bench<'_>, server: &ApiServer) -> Result<Vec<usize>, Be
         resized |= found.kvs.iter().any(|record| record.value.len() != bench.common.value_bytes);
     }
     let mut missing: Vec<usize> = all.filter(|&pod| resized || server.revisions[pod] == 0).collect();
-    // Real pods are not written in the order of their keys, which would make lists cheaper than they are.
+    // Shuffle the pods. Real pods are not written in key order, and that order would make lists
+    // unrealistically cheap.
     missing.sort_unstable_by_key(|&pod| crate::load::Random(pod as u64).next());
     Ok(missing)
 }

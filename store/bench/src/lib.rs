@@ -175,7 +175,7 @@ impl<'a> Bench<'a> {
         Meter { servers, own_before: servers::own_cpu_seconds(), begun: Instant::now() }
     }
 
-    /// Makes the measured calls. [`Meter::stop`] adds their cost to the report.
+    /// Makes the measured calls. [`Meter::stop`] later adds CPU and memory usage to the report.
     async fn measure(&self, opened: Vec<Connection>, load: SharedLoad) -> Report {
         let length = self.common.duration.map_or(Length::Operations(self.common.total), Length::Time);
         let begun = Instant::now();
@@ -201,7 +201,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// Measures what the servers and this tool use.
+/// Measures the CPU time and memory of the server processes, and this tool's own CPU time.
 struct Meter {
     servers: Vec<Server>,
     own_before: f64,
@@ -239,7 +239,7 @@ fn authorities(endpoints: &[Endpoint]) -> Vec<String> {
     endpoints.iter().map(|endpoint| endpoint.authority.clone()).collect()
 }
 
-/// Divides `0..total` evenly into `parts` ranges, and returns one of them.
+/// Divides `0..total` evenly into `parts` ranges, and returns the one with index `part`.
 fn share(total: u32, parts: u32, part: u32) -> Range<u32> {
     let start = |part: u32| part * (total / parts) + part.min(total % parts);
     start(part)..start(part + 1)

@@ -11,7 +11,7 @@ use super::http2::{Http2, Sink};
 use super::target::{Stream, Target};
 
 pub(crate) const READ_BUFFER_BYTES: usize = 64 << 10;
-/// The buffer grows to this size once a read has filled it, as lists and events do.
+/// The read buffer grows to this size once a read has filled it, as happens with lists and watch events.
 const LARGE_READ_BUFFER_BYTES: usize = 256 << 10;
 
 pub(crate) struct Link {

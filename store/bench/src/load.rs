@@ -67,7 +67,7 @@ impl Random {
     }
 }
 
-/// A request whose key is still to be filled in.
+/// An encoded request that serves as a template: each call overwrites the key in it.
 struct Request {
     path: &'static str,
     /// The message, framed for gRPC.
@@ -89,12 +89,12 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Creates puts with values of this size.
+    /// Creates a load of puts, each with a value of `value_bytes` bytes.
     pub(crate) fn put(keys: KeySpace, order: KeyOrder, value_bytes: usize, seed: u64) -> Load {
         Load::new(Request::put(keys, value_bytes, seed), keys, order, seed)
     }
 
-    /// Creates reads of one key each.
+    /// Creates a load of reads, each of a single key.
     pub(crate) fn range(keys: KeySpace, order: KeyOrder, serializable: bool, seed: u64) -> Load {
         Load::new(Request::range(keys, serializable), keys, order, seed)
     }

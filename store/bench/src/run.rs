@@ -25,7 +25,7 @@ use super::target::Targets;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the clients ask, and what they make of the answers.
+/// Builds the clients' requests, and interprets the answers.
 pub(crate) trait Workload {
     /// Returns the gRPC path of most calls.
     fn path(&self) -> &'static str;
@@ -33,10 +33,11 @@ pub(crate) trait Workload {
     /// Chooses a client's next operation.
     fn begin(&mut self, _client: u32) {}
 
-    /// Returns the path and the framed request of the operation's next call.
+    /// Returns the gRPC path and the framed request for the next call of `client`. One operation may need
+    /// several calls.
     fn request(&mut self, client: u32, due: Instant) -> (&'static str, &[u8]);
 
-    /// Takes a piece of the answer.
+    /// Receives the next chunk of the response body for a client's current call.
     fn receive(&mut self, _client: u32, _bytes: &[u8]) {}
 
     /// Judges the answer of a call that has ended with gRPC's status OK.
@@ -47,7 +48,7 @@ pub(crate) trait Workload {
 
 pub(crate) type SharedLoad = Rc<RefCell<dyn Workload>>;
 
-/// What an answer means for its operation.
+/// The state of a benchmark operation after one of its calls was answered.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Done,
@@ -56,7 +57,7 @@ pub(crate) enum Step {
     /// A comparison failed, and nothing was written.
     Conflict,
     Failed(String),
-    /// The answer is not what the store must hold. This ends the run.
+    /// The answer contradicts what the store is known to contain. This ends the benchmark.
     Wrong(String),
 }
 
@@ -84,7 +85,7 @@ pub(crate) struct Phase {
     /// The pause between an answer and the next calls on its connection.
     pause: Duration,
     schedule: Schedule,
-    /// What was wrong with the first wrong answer.
+    /// A description of the first incorrect answer. Once it is set, no further operations begin.
     wrong: OnceCell<String>,
     ended: Cell<u64>,
     tally: RefCell<Tally>,
@@ -134,7 +135,7 @@ impl Phase {
         }
     }
 
-    /// Gives the operations that are due to free clients.
+    /// Starts the operations whose scheduled time has come, each on one of the idle clients in `free`.
     fn begin(&self, link: &mut Link, free: &mut Vec<u32>) {
         let now = Instant::now();
         while let Some(&client) = free.last()
@@ -217,7 +218,7 @@ pub(crate) enum RunError {
     TooManyClients { endpoint: String, allowed: u32, clients: u32, flag: &'static str },
     #[error("no call has ended for {0} s: the servers do not answer (see --timeout)")]
     Stalled(u64),
-    /// The answers or the events are not what they must be.
+    /// A check of the responses or the watch events found an incorrect result.
     #[error("{0}")]
     Check(String),
 }
@@ -238,7 +239,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Tries the endpoints in turn until `timeout` has passed. `flag` sets the number of such connections.
+    /// Tries the endpoints in turn until `timeout` has passed. `flag` is for the error message: it names the
+    /// command-line flag that sets the number of connections of this kind.
     pub(crate) async fn connect(&mut self, flag: &'static str) -> Result<Link, RunError> {
         let clients = self.clients.len() as u32;
         let begun = Instant::now();

@@ -81,7 +81,8 @@ impl Schedule {
     }
 }
 
-/// Returns when an operation is due. Times are whole milliseconds, which bounds the number of wake-ups.
+/// Returns how long after the start operation `number` is due, at `rate` operations per second. It is rounded
+/// up to whole milliseconds, which bounds the number of wake-ups.
 fn offset(number: u64, rate: u32) -> Duration {
     Duration::from_millis((number + 1).saturating_mul(1000).div_ceil(rate.into()))
 }

@@ -98,7 +98,8 @@ fn holds_one_of(pid: u32, sockets: &BTreeSet<u64>) -> bool {
 
 fn cpu_seconds(pid: &str) -> Option<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name of the process, in parentheses, may contain anything. The fields after it are numbered from 3.
+    // Field 2 is the process name in parentheses, and may contain anything. So start after the last `)`, at
+    // field 3, and skip to fields 14 and 15: the user time and the system time.
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(14 - 3);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;

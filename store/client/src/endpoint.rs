@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// One server.
+/// The address of one server, as given in `--endpoints`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// The endpoint as the user wrote it, which is also how it is displayed.

@@ -47,7 +47,8 @@ impl ClientError {
         }
     }
 
-    /// Returns true if another endpoint may succeed.
+    /// Returns true if the server was unavailable or timed out, so that the call may succeed at another
+    /// endpoint.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self, ClientError::Refused { code: Code::Unavailable | Code::DeadlineExceeded, .. })
     }

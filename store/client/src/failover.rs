@@ -13,7 +13,7 @@ use crate::{Client, ClientError, Connection, Endpoint, decode, error};
 /// How long a connection attempt may take before the next endpoint is tried in parallel.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 
-/// The answer of one of several endpoints.
+/// One endpoint's result for a request that was sent to all endpoints.
 pub struct Reply<A> {
     pub endpoint: Endpoint,
     pub took: Duration,

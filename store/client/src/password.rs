@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use crate::ClientError;
 
-/// A text that debug output does not show.
+/// A string, such as a password, whose content is hidden in `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 

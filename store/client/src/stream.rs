@@ -71,7 +71,7 @@ pub(crate) enum Greeting {
     Http2,
     /// An immediate HTTP/2 GOAWAY, with this reason.
     Refusal(String),
-    /// A TLS record, in a connection without TLS.
+    /// The server has answered with a TLS record, although this client connected without TLS.
     Tls,
     Other,
     /// The connection has ended, with this error if there was one.
@@ -98,7 +98,7 @@ fn refusal(mut bytes: &[u8]) -> Option<String> {
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;
         let (payload, after) = rest.split_at_checked(length)?;
         if *kind == GOAWAY {
-            // The reason follows the last stream id and the error code.
+            // In a GOAWAY payload, the reason follows 8 bytes: the last stream id and the error code.
             return payload.get(8..).map(|reason| String::from_utf8_lossy(reason).into_owned());
         }
         bytes = after;
@@ -106,7 +106,8 @@ fn refusal(mut bytes: &[u8]) -> Option<String> {
     None
 }
 
-/// A connection that reports the server's greeting.
+/// Wraps a connection, classifies the first bytes that the server sends, and passes that `Greeting` to
+/// `report`.
 pub(crate) struct Greeted<S> {
     stream: S,
     report: Option<oneshot::Sender<Greeting>>,

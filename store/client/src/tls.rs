@@ -69,7 +69,7 @@ impl TlsOptions {
         self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }
 
-    /// Reads the files and returns the TLS configuration.
+    /// Reads the certificate and key files that the flags name, and returns the TLS configuration.
     pub fn client(&self) -> Result<Arc<Client>, TlsError> {
         let pair = self.cert.clone().zip(self.key.clone());
         let client = Client::new(ClientSettings {

@@ -23,7 +23,7 @@ pub struct Watcher {
     /// response it may be 0, which means that the watch starts from now.
     request: pb::WatchCreateRequest,
     stream: Option<(Connection, Responses<pb::WatchResponse>)>,
-    /// The index of the client's endpoint at which the next stream is opened.
+    /// An index into the client's endpoints: the server at which the next watch stream is opened.
     next: usize,
     was_created: bool,
     /// True if the loss of a stream has been reported, and no new stream is open yet.
@@ -165,7 +165,7 @@ impl Watcher {
 }
 
 fn why_canceled(response: &pb::WatchResponse) -> String {
-    // etcd gives no reason for the usual cause, a compaction.
+    // etcd leaves `cancel_reason` empty when it cancels a watch because of a compaction, the usual cause.
     let reason = match response.cancel_reason.as_str() {
         "" => "etcdserver: mvcc: required revision has been compacted",
         reason => reason,

@@ -86,7 +86,7 @@ pub enum Command {
     Auth(access::Auth),
 }
 
-/// The context of every command.
+/// What every command needs to run, such as the client and the output format.
 #[derive(Clone)]
 struct Context {
     client: Client,

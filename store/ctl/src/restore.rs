@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-/// Makes the data directory that the flags describe. The error is the message for the user.
+/// A function that creates a data directory for `quorate snapshot restore`. Its error is the message for the
+/// user.
 pub type RestoreFn = fn(&Restore) -> Result<(), String>;
 
 /// Create the data directory for a member of a new cluster from a snapshot

@@ -27,7 +27,7 @@ pub(crate) enum End {
     Removed { member: String, why: String },
 }
 
-/// Collects reasons to exit.
+/// A channel for the events that make the process exit: a signal, or a member's failure or removal.
 pub(crate) struct ExitReasons {
     sender: Sender<End>,
     receiver: Receiver<End>,

@@ -64,7 +64,7 @@ pub(crate) enum FlagError {
         /// The flag or variable as it was written.
         flag: String,
         value: String,
-        /// The accepted values.
+        /// A description of the values that the flag accepts.
         why: String,
     },
     #[error("{flag} is not supported: {why}")]
@@ -207,7 +207,8 @@ impl Values {
                     self.warnings
                         .push(format!("{variable} is ignored: --{} on the command line wins", flag.name));
                 }
-                // The current name takes precedence over an old one.
+                // If variables are set for both a flag's current name and its old name, the current name
+                // wins.
                 Some(flag) if self.set.contains_key(flag.name) && flag.name != name => {}
                 Some(flag) => {
                     self.warnings.append(&mut warnings);

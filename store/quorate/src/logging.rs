@@ -105,7 +105,7 @@ fn open(target: &LogTarget) -> Result<Queue, String> {
     queue.map_err(|error| format!("cannot start a thread for the log: {error}"))
 }
 
-/// Waits until all queued log messages are written, or its outputs have stalled.
+/// Waits until each output has written all its queued log messages, or has stalled.
 pub(crate) fn flush() {
     OUTPUTS.get().into_iter().flatten().for_each(Queue::flush);
 }

@@ -23,10 +23,12 @@ use crate::serve::notify;
 mod discovery;
 mod status;
 
-/// The limit for worker threads, and for those that use the disk. A mirror runs beside a machine's real work.
+/// The maximum number of worker threads, and also of threads for disk I/O. It is low because a mirror runs
+/// beside a machine's real work.
 const MAX_THREADS: usize = 4;
 
-/// The size of a piece. A smaller number has probably lost its unit.
+/// The minimum size of the mirror's cache: one piece of 4 MiB. A smaller size probably means that the user
+/// forgot the unit.
 const MIN_CACHE_BYTES: u64 = 4 << 20;
 
 const EXAMPLES: &str = "\
@@ -119,7 +121,7 @@ impl Mirror {
         if let Some(Err(error)) = &published {
             tracing::warn!("quorate mirror status will need a port: {}: {error}", data_dir.display());
         }
-        // The mirror also serves if nobody reads its output.
+        // Ignore an error: the mirror must serve even if nobody reads its output.
         let _ = print_ports(&proxy);
         notify("READY=1");
         if let End::Signal(name) = endings.wait() {
@@ -127,7 +129,7 @@ impl Mirror {
         }
         notify("STOPPING=1");
         runtime.block_on(proxy.stop());
-        // Dropping the runtime would wait for a name server that does not answer.
+        // Do not just drop the runtime: that would wait for a DNS lookup whose server does not answer.
         runtime.shutdown_background();
         Ok(())
     }
@@ -149,7 +151,7 @@ impl Mirror {
 }
 
 fn parse_cache_size(text: &str) -> Result<u64, String> {
-    // Kubernetes writes 10Gi.
+    // Also accept sizes as Kubernetes writes them, such as `10Gi`.
     let suffix = if text.ends_with('i') { "B" } else { "" };
     match parse_memory(&format!("{text}{suffix}"))? {
         ..MIN_CACHE_BYTES => Err("write at least 4MiB, with a unit".into()),

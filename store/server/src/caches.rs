@@ -1,7 +1,8 @@
-//! Prepares the changes of the directory that create and resize caches, and says why one does not fit.
+//! Prepares the directory changes that create and resize caches, and reports why a cache does not fit.
 //!
-//! The directory records the memory that each member gives to caches, but only once a cache is wanted. The
-//! member that is asked for the first one records its own, and the others follow when they see that.
+//! The directory records how much memory each member sets aside for caches, but only once a client has asked
+//! for a cache. The member that receives the first such request records its own memory. The other members
+//! record theirs when they see that record.
 
 pub mod memory;
 mod port;
@@ -24,10 +25,12 @@ use tonic::Status;
 
 use crate::Node;
 
-/// The buffers of clients count towards a cache's memory, and would leave no room for data in less than this.
+/// The minimum memory of a cache. Clients' buffers count towards that memory, and would leave a smaller cache
+/// no room for data.
 const MIN_MEMORY_BYTES: u64 = 8 << 20;
 
-/// How long a creation waits for the running members to record their memory.
+/// How long the creation of a cache waits for the running members to record in the directory how much memory
+/// they set aside for caches.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -35,7 +38,8 @@ pub fn not_found() -> Status {
     Status::not_found("quorate: cache not found")
 }
 
-/// Converts a refusal of the directory, whose own texts speak of keyspaces.
+/// Converts an error of the directory to a gRPC status. The error's text refers to keyspaces, so it is
+/// reworded for caches.
 pub fn status_of(error: quorate_kv::Error) -> Status {
     let error = ApiError::from(error);
     let text = match error {
@@ -133,7 +137,8 @@ pub async fn creation(
     Ok(DirectoryChange::CreateCache { name: name.into(), settings, cache, write_quorum, replicas })
 }
 
-/// Checks that the members have the port and the memory for the new settings of a cache.
+/// Checks that the cache `entry` can change to `settings`: a new port must be free, and its members must have
+/// the memory for a larger quota.
 pub async fn check_change(
     cluster: &Cluster,
     entry: &DirectoryEntry,
@@ -168,7 +173,7 @@ pub fn unavailable(why: Unavailable) -> Status {
     Status::unavailable(format!("quorate: {why}"))
 }
 
-/// Returns the settings of a cache as the API has them.
+/// Converts the settings of the cache `entry` into their protobuf message.
 pub fn describe_settings(directory: &Directory, entry: &DirectoryEntry) -> pb::CacheSettings {
     let cache = directory.cache_settings(entry.id);
     pb::CacheSettings {
@@ -181,14 +186,14 @@ pub fn describe_settings(directory: &Directory, entry: &DirectoryEntry) -> pb::C
     }
 }
 
-/// Runs encoded requests on an operator's session, and returns the encoded replies.
+/// Runs encoded Redis requests on the cache `id`, in an operator's session. Returns the encoded replies.
 pub async fn execute(cluster: &Cluster, id: u32, requests: Bytes) -> Result<Bytes, Status> {
     service(cluster)?.execute(id, requests).await.map_err(unavailable)
 }
 
 impl Node {
-    /// Makes sure that a cache of this name answers, and has this port. A new one has no password, and
-    /// `memory_bytes` or all that this member gives to caches, whichever is less.
+    /// Makes sure that a cache of this name exists, answers, and has this port. If the cache must be created,
+    /// it gets no password. Its memory is then `memory_bytes`, capped at this member's memory for caches.
     ///
     /// # Errors
     /// Fails if the cluster refuses the cache, or does not answer.

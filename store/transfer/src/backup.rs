@@ -21,7 +21,7 @@ pub type Execute<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>>;
 
 pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
-/// Loads the journal that `read` gives to its sink.
+/// Builds a table from a cache's journal. `read` must pass the journal's bytes to the sink that it is given.
 pub fn load_journal(read: &dyn Fn(Sink) -> Result<()>) -> Result<Table> {
     let unreadable = |why: Malformed| {
         ClientError::Input(format!("the cache's data are damaged, or of a later release: {why}"))
@@ -36,11 +36,11 @@ pub fn await_commit(execute: Execute) -> Result<()> {
     call(execute, &[&[b"TRANSFER", b"BARRIER"]]).map(drop)
 }
 
-/// The state of a cache before it is saved, by which a later replacement of its keys is noticed.
+/// A cache's `INFO` from before it is saved, used to detect whether its keys were replaced during the save.
 pub struct Baseline(Info);
 
 impl Baseline {
-    /// Returns `None` if an import into the cache is unfinished.
+    /// Records the cache's current state. Returns `None` if an import into the cache is unfinished.
     pub fn take(execute: Execute) -> Result<Option<Baseline>> {
         let info = Info(call(execute, &[&[b"INFO", b"persistence"]])?.iter().map(text).collect());
         Ok((info.field("loading") == Some("0")).then_some(Baseline(info)))

@@ -60,7 +60,7 @@ pub async fn follow(
     copied.await.map_err(|error| ClientError::Explained(Box::new(error), remedy.into()))
 }
 
-/// Refuses what is bound to fail, before the cache loses its keys.
+/// Refuses a source whose import is bound to fail, before the target cache's keys are deleted.
 fn check_source(info: &Info, cache: &Info) -> Result {
     if info.field("cluster_enabled") == Some("1") {
         return Err(failure(
@@ -70,7 +70,7 @@ fn check_source(info: &Info, cache: &Info) -> Result {
     if info.field("role") != Some("master") {
         return Err(failure("the source is not a primary: name the server that takes the writes"));
     }
-    // It might be the target itself, which `replaces` would empty.
+    // A source that is a Quorate cache might be the target itself, which `replaces` would empty.
     if info.0.contains("\nquorate_") {
         return Err(failure("the source is a cache of Quorate: use `quorate cache save` and `create --rdb`"));
     }
@@ -82,7 +82,7 @@ fn check_source(info: &Info, cache: &Info) -> Result {
     info.databases().into_iter().try_for_each(|(db, _)| check_database(db))
 }
 
-/// A snapshot is announced with its length, or, if the source uses no disk, with the mark that follows it.
+/// The source's announcement of an RDB snapshot: its length or, with diskless replication, its end marker.
 struct Snapshot {
     /// The offset at which the source's commands will begin.
     offset: u64,
@@ -93,7 +93,8 @@ struct Snapshot {
 /// Waits until a snapshot begins. Returns `None` if the source forbids replicas.
 fn request_snapshot(link: &mut Link) -> Result<Option<Snapshot>> {
     eprintln!("Waiting for the source's snapshot");
-    // Valkey drops an older replica if it has data of newer kinds, whose keys could then not be named.
+    // Claim a recent version. If Valkey has data of newer kinds, it drops an older replica, and our error
+    // could then not name the unsupported keys.
     link.attempt(&["REPLCONF", "version", "9.0.0"])?;
     link.send(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     let mut line = link.line()?;
@@ -149,7 +150,7 @@ async fn copy_snapshot(link: &mut Link, target: &mut Target, Snapshot { len, mar
 struct Replica {
     link: Link,
     framer: Framer,
-    /// Offsets in the source's stream of commands.
+    /// The offsets up to which the source's replication stream has been received, and applied.
     received: u64,
     applied: u64,
     written_at: Instant,
@@ -224,7 +225,8 @@ impl Replica {
                 match &name[..] {
                     b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" => continue,
                     b"SELECT" | b"MULTI" | b"EXEC" => {}
-                    // Keys go on expiring without writers. Only a client's deletion counts as a change.
+                    // Keys expire even without writers, so these commands do not count as writes. A deletion
+                    // by a client shows in the source's change counter instead.
                     b"DEL" | b"UNLINK" if counts_changes => {}
                     _ => self.written_at = Instant::now(),
                 }

@@ -74,7 +74,7 @@ pub(crate) async fn copy_items(target: &mut Target, rdb: &mut (dyn Read + Send))
                     names += &format!("\n  {} in database {db}: {reason}", quoted(&key));
                 }
             }
-            // After a refusal, the rest is read only to find the others.
+            // Once a key is refused, the rest of the file is read only to find other unsupported keys.
             Some(_) if refused > 0 => {}
             Some(Item::Aux { .. }) => {}
             // This only warns, because Redis 8 writes such data even for modules that are unused.

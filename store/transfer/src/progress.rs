@@ -12,7 +12,7 @@ impl Progress {
         Progress(Instant::now())
     }
 
-    /// Prints a line, unless the last one is recent.
+    /// Prints a progress line, unless the previous one was printed less than `INTERVAL` ago.
     pub fn show(&mut self, line: Arguments) {
         if self.0.elapsed() >= INTERVAL {
             self.0 = Instant::now();

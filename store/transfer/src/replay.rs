@@ -16,7 +16,7 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
     let time = |unit: &[u8], word: &[u8]| deadline(unit, word).ok_or_else(refusal);
     match *args {
         [b"SELECT", db] => number(db).map(|db| target.db = db as u64),
-        // No client sees the cache before the end, so a transaction may arrive in parts.
+        // No client sees the cache until the import ends, so a transaction need not be applied atomically.
         [b"MULTI" | b"EXEC"] => Ok(()),
         [b"SET" | b"SETNX" | b"GETSET", key, value, ref options @ ..] => {
             set(target, &[key, value], expiry(options).ok_or_else(refusal)?).await
@@ -77,7 +77,8 @@ fn expiry(options: &[&[u8]]) -> Option<Expiry> {
     Some(expiry)
 }
 
-/// Returns the time that the argument of an option or a command stands for.
+/// Converts `word`, the argument of an option or command such as `EX` or `PEXPIREAT`, to Unix time in
+/// milliseconds.
 fn deadline(unit: &[u8], word: &[u8]) -> Option<u64> {
     let (origin_ms, unit_ms) = match unit {
         b"EX" | b"SETEX" | b"EXPIRE" => (now_ms(), 1000),

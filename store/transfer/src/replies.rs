@@ -42,7 +42,7 @@ impl Info {
         self.field(name)?.parse().ok()
     }
 
-    /// Returns each database that has keys, with their number.
+    /// Returns (database number, key count) for each database that has keys.
     pub fn databases(&self) -> Vec<(u64, u64)> {
         let database = |line: &str| {
             let (db, counts) = line.strip_prefix("db")?.split_once(':')?;

@@ -46,7 +46,8 @@ fn full_info(link: &mut Link) -> Result<Info> {
     Ok(Info(text(&link.call(&["INFO", "all"])?)))
 }
 
-/// After a save, only the statistics of the commands show whether anybody has written.
+/// Returns true if the source has been written to since its `INFO` was `before`. A save resets `CHANGES`, so
+/// after one only the per-command statistics can tell.
 fn was_written_since(link: &mut Link, before: &Info) -> Result<bool> {
     let now = full_info(link)?;
     let is_same = |name| now.field(name).is_some() && now.field(name) == before.field(name);

@@ -70,7 +70,7 @@ impl Source {
         let mut link = self.dial().map_err(broken)?;
         if !self.credentials.is_empty() {
             link.send(&[&[b"AUTH".to_vec()], &self.credentials[..]].concat())?;
-            // The text of the error might repeat the password.
+            // Do not report the source's error text, which might contain the password.
             if matches!(link.receive()?, Frame::Error(_)) {
                 return Err(failure("the source does not accept the user and password"));
             }
@@ -132,7 +132,7 @@ impl Link {
             if more.is_empty() {
                 return Err(broken("it was closed"));
             }
-            // Most replies are much shorter than the buffer.
+            // Copy in growing steps, because most replies are much shorter than the buffer.
             input.extend_from_slice(&more[..more.len().min(before.max(512))]);
             if let Some((frame, len)) = Frame::parse(&input).map_err(broken)? {
                 self.stream.consume(len.saturating_sub(before));

@@ -14,11 +14,12 @@ use tonic::Code;
 
 use crate::replies::{Info, Result, failure, quoted, text};
 
-/// A batch ends once it has this size. Only a large command makes it longer than a piece.
+/// A batch is sent once it has this size. It exceeds `PIECE_BYTES` only if it contains a large command.
 const BATCH_BYTES: usize = 256 << 10;
 const PIECE_BYTES: usize = 512 << 10;
 
-/// This outlasts a failover, and ends before a source gives up on a silent replica.
+/// How long a request to the cache is retried: longer than a failover, but shorter than a source waits for a
+/// silent replica.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -48,7 +49,7 @@ impl Target {
         }
     }
 
-    /// Stops any other import and deletes all keys, provided that the cache is `new`, `empty` or `any`.
+    /// Stops any other import and deletes all keys, if the cache meets `condition`: `new`, `empty` or `any`.
     pub async fn begin(&self, condition: &str) -> Result {
         self.execute(&["TRANSFER", "OPEN", &self.attempt, condition].map(str::as_bytes)).await.map(drop)
     }

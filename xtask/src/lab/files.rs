@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::tree::{Tree, root};
 
-/// Copies the manual with its pictures, and the other chosen files, keeping their paths.
+/// Copies `docs/` and the files that `chosen` selects into `folder`, keeping their paths.
 pub fn copy_into(folder: &Path) -> Result<(), String> {
     for path in chosen(&Tree::read()?) {
         let copy = folder.join(path);
@@ -18,7 +18,8 @@ pub fn copy_into(folder: &Path) -> Result<(), String> {
     super::copy(&root().join("docs"), &folder.join("docs"))
 }
 
-/// Returns the pages at the root, and the sources and pages that the lab or the course names by their path.
+/// Returns the Markdown files at the repository's root, and the Rust and Markdown files whose paths are
+/// mentioned in `web/lab` or `docs/learn`.
 fn chosen(tree: &Tree) -> BTreeSet<&str> {
     let texts =
         tree.texts().filter(|(path, _)| path.starts_with("web/lab/") || path.starts_with("docs/learn/"));

@@ -18,8 +18,8 @@ const NAMES: [&str; 4] = ["licen", "copying", "copyright", "notice"];
 /// A library: name and version, licence, and repository.
 type Library = [String; 3];
 
-/// Returns one text that lists libraries with their licences. `selection` has the arguments that tell Cargo
-/// whose libraries these are.
+/// Returns one text that lists libraries with their licences. `selection` has the Cargo arguments that select
+/// the packages whose libraries are listed.
 ///
 /// # Errors
 /// Fails if a library's licence cannot be found.

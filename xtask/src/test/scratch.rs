@@ -9,7 +9,7 @@ use std::process::Command;
 
 const MEMORY: &str = "/dev/shm";
 
-/// The free space that the tests need in memory.
+/// The free space that `/dev/shm` must have for the tests' data to be placed there.
 const NEEDED_BYTES: u64 = 8 << 30;
 
 /// A new directory, which is removed on drop.

@@ -184,7 +184,7 @@ impl Commands {
         Commands { verbs: BINARIES.map(|(_, files)| read(files)) }
     }
 
-    /// Reports the commands in a piece of code that do not exist.
+    /// Reports each nonexistent subcommand that `part`, a code snippet of the document at `path`, mentions.
     fn missing(&self, path: &str, part: &Part<'_>) -> Vec<Finding> {
         let words: Vec<&str> = part.text.split_whitespace().collect();
         let used = (0..words.len()).filter_map(|at| self.unknown(&words[at..]));

@@ -10,7 +10,7 @@ const MACROS: [&str; 3] = ["todo", "unimplemented", "dbg"];
 /// Comment markers for postponed work. They are split, so that the check does not find them in this file.
 const MARKS: [&str; 2] = [concat!("FIX", "ME"), concat!("XX", "X")];
 
-/// Checks all Rust files.
+/// Reports Rust files that lack an opening doc comment, or contain unfinished code.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     tree.ending(".rs").flat_map(|(path, text)| file(path, text)).collect()
 }

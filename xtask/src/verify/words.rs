@@ -9,10 +9,11 @@ use crate::finding::Finding;
 use crate::scan::Source;
 use crate::tree::Tree;
 
-/// The system directories of the Filesystem Hierarchy Standard.
+/// The standard top-level directories of Unix. Absolute paths in comments and documents may begin with them.
 const SYSTEM: [&str; 10] = ["bin", "dev", "etc", "opt", "proc", "run", "srv", "sys", "usr", "var"];
 
-/// The first segments of our HTTP routes, and of the keys and mount points in examples.
+/// Other allowed first segments of absolute paths: our HTTP routes, and the keys and mount points in
+/// examples.
 const OURS: &[&str] = &[
     "v3", "v3alpha", "v3beta", "console", "health", "livez", "readyz", "compute", "app", "backups", "bucket",
     "BUCKET", "data", "demo", "stats",

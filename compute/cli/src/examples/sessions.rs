@@ -8,7 +8,8 @@ use quorate_dataset::{Context, Dataset, Text};
 
 const PAUSE_SECONDS: u64 = 30 * 60;
 
-/// Returns, for each visit, the user, the first time, the last time, and the number of lines.
+/// Splits a log of users and times into visits, which a pause of `PAUSE_SECONDS` or more separates. Returns
+/// each visit's user, start time, end time, and number of log lines.
 pub fn sessions(cx: &Context, files: &str) -> Dataset<(Text, u64, u64, u64)> {
     cx.text_file(files)
         .map(|line| {

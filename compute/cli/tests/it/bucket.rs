@@ -28,7 +28,8 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Creates the bucket, and tells the cluster's commands how to reach it.
+    /// Creates the bucket, and sets the `AWS_*` variables for the processes that `cluster` starts from now
+    /// on.
     pub fn create(cluster: &mut Cluster) -> Self {
         let endpoint = format!("http://127.0.0.1:{}", cluster.s3_port);
         let (runtime, options) = (Runtime::new().unwrap(), ClientOptions::new().with_allow_http(true));
@@ -86,7 +87,7 @@ fn put_empty(runtime: &Runtime, url: &str) {
     assert_eq!(runtime.block_on(client.execute(request)).unwrap().status(), 200);
 }
 
-/// What a proxy does to requests.
+/// A fault that the tests' proxy injects into S3 requests.
 #[derive(Clone, Copy)]
 pub enum Fault {
     /// Answers each rename with this status, without forwarding it.

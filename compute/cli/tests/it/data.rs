@@ -70,7 +70,7 @@ pub fn assert_same<T: Ord + Debug>(mut found: Vec<T>, expected: impl IntoIterato
     );
 }
 
-/// Creates a folder with these files.
+/// Creates a temporary folder that contains `files`, each given as a name and its content.
 pub fn folder(files: &[(&str, &[u8])]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in files {

@@ -115,7 +115,7 @@ fn is_running(pid: &str) -> bool {
     !status.is_empty() && !status.contains("State:\tZ")
 }
 
-/// Waits until a command has written its process ids.
+/// Waits until a shell command has written process ids to `file`, one per line, and returns them.
 fn read_ids(file: &Path) -> Vec<String> {
     let start = Instant::now();
     loop {

@@ -73,7 +73,8 @@ impl Scene {
         if stage > 0 {
             self.first.open();
             self.wait_until("the stage waits", |scene| scene.later.has(free + 1, free));
-            // A task ends a little after its command, so give the tasks that passed the gate time to finish.
+            // A task ends a little after its shell command, so let the tasks whose commands have ended
+            // finish.
             std::thread::sleep(Duration::from_millis(300));
         }
     }

@@ -6,7 +6,7 @@ use quorate_dataset::{MapReduce, Out, Text};
 
 use crate::data::{CONTEXTS, Pair, assert_same, shapes, with_partitions};
 
-/// Sums the values of each key that is not "k0".
+/// A MapReduce job that sums the values of each key, and skips the key "k0".
 struct Sum {
     combines: bool,
 }

@@ -21,7 +21,7 @@ fn grouped(pairs: &[Pair]) -> BTreeMap<Text, Vec<u64>> {
 fn narrow_steps() {
     for_all(1, |cx, pairs| {
         let data = cx.parallelize(pairs.clone());
-        // These steps keep the order.
+        // The operations below must preserve the order of the records.
         assert_eq!(data.collect().unwrap(), pairs);
         let lengths = pairs.iter().map(|(key, value)| key.len() as u64 + value);
         assert_eq!(
@@ -95,7 +95,7 @@ fn steps_that_choose_partitions() {
         let parts = data.repartition(5).collect_partitions().unwrap();
         assert_eq!(parts.len(), 5);
         assert_same(parts.concat(), pairs.clone());
-        // Equal records are in one partition.
+        // Equal records must end up in the same partition.
         let distinct: usize = parts.iter().map(|part| part.iter().collect::<BTreeSet<_>>().len()).sum();
         assert_eq!(distinct, pairs.iter().collect::<BTreeSet<_>>().len());
     });

@@ -76,7 +76,7 @@ impl Proxy {
     }
 }
 
-/// Etcd closes connections that ping more often than every 5 seconds.
+/// A waiting client must not ping more often than every 5 seconds, or etcd would close its connection.
 #[test]
 fn a_client_that_waits_pings_seldom() {
     let cluster = Cluster::start(env!("CARGO_BIN_EXE_quorate-compute").into(), 0);

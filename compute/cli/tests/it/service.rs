@@ -148,7 +148,7 @@ fn a_cancelled_job_leaves_nothing() {
     assert!(String::from_utf8(result.stderr).unwrap().ends_with("cancelled\n"));
     assert!(cluster.error(&["cancel", "lengths-1"]).contains("has ended already"));
 
-    // The executor's one processor is free again.
+    // Cancelling has freed the executor's only processor, so another job can run.
     let printed = cluster.printed(&["run", "lengths", &parameters("cat"), "--cluster", "--partitions", "1"]);
     assert_eq!(printed, "1\t1\t1\n");
     wait_until("the partial output is gone", || names(folder.path()) == ["in"]);

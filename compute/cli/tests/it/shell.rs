@@ -59,7 +59,8 @@ impl Shell {
         )
     }
 
-    /// Returns the answer, and asserts that there is no warning.
+    /// Runs `query` on the files that match `pattern`, and returns its output. It must succeed without
+    /// warnings.
     #[track_caller]
     pub fn answer(&self, pattern: &str, query: &str) -> String {
         let said = self.sql(pattern, query);
@@ -67,7 +68,8 @@ impl Shell {
         said.output
     }
 
-    /// Returns the answer, and asserts that it comes with this warning.
+    /// Runs `query` on the files that match `pattern`, and returns its output. It must succeed with
+    /// `warning`.
     #[track_caller]
     pub fn warned(&self, pattern: &str, query: &str, warning: &str) -> String {
         let said = self.sql(pattern, query);

@@ -108,7 +108,7 @@ fn variables_and_counters_on_a_cluster() {
     assert!(said.ends_with("words.long: 3\n"), "{said}");
 }
 
-/// The Unix tool `script` runs the command on a pseudo-terminal.
+/// Checks the progress line, by running jobs on a pseudo-terminal with the Unix tool `script`.
 #[test]
 fn a_terminal_shows_how_a_job_gets_on() {
     let folder = folder(&[("a", b"x\n" as &[u8])]);

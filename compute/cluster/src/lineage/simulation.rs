@@ -87,7 +87,7 @@ impl Random {
 
 struct Executor {
     metadata: ExecutorMetadata,
-    /// False once the executor is killed. Freezing clears `is_awake` instead.
+    /// False once the executor has been killed. A frozen executor is still up, but has `is_awake` cleared.
     is_up: bool,
     is_awake: bool,
     /// Whether the scheduler considers the executor alive.
@@ -117,7 +117,7 @@ struct World {
     job: JobInfoCache,
     jobs: Arc<HashMap<JobId, JobInfoCache>>,
     cluster: Arc<InMemoryClusterState>,
-    /// Our policy, or `None` for Ballista's.
+    /// The policy that assigns tasks to executors: `Lineage`, or `None` for Ballista's own.
     policy: Option<Lineage>,
     executors: Vec<Executor>,
     /// The written files, by executor, stage and task.
@@ -252,7 +252,8 @@ impl World {
         Ok(bound.into_iter().map(|(_, task)| task).collect())
     }
 
-    /// Checks a task's input, and returns the task's status.
+    /// Simulates a task reading its input, and returns its status: it fails if an input's executor is not
+    /// working. Missing or duplicated input partitions are recorded in `self.wrong`.
     fn outcome(&mut self, task: &TaskDescription) -> Status {
         let mut readers = vec![];
         // This is the plan that the executor receives.

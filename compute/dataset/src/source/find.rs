@@ -81,7 +81,7 @@ pub fn table(inputs: &Inputs, pattern: &str, options: &Options) -> Result<(Files
     Ok((files, kind))
 }
 
-/// Finds the files of a dataset of lines.
+/// Finds the files that match `pattern`, to be read as lines of text. Binary files in subfolders are skipped.
 pub fn text(inputs: &Inputs, pattern: &str) -> Result<Files> {
     without_binary(inputs, find(pattern).map_err(unreadable)?)
 }

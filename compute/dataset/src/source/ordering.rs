@@ -17,7 +17,7 @@ use crate::source::explain::{remedy, why_text};
 use crate::source::files::FileTable;
 use crate::warnings::Warnings;
 
-/// Functions that order their arguments.
+/// The SQL functions whose result depends on the sort order of their arguments.
 const ORDERING: [&str; 4] = ["min", "max", "least", "greatest"];
 
 #[derive(Debug)]
@@ -110,7 +110,7 @@ fn of_inputs(node: &LogicalPlan, column: &Column) -> Vec<ColumnLayout> {
     node.inputs().iter().find_map(of_input).unwrap_or_default()
 }
 
-/// Like `sources`, for a column of a plan node's output.
+/// Traces output column `at` of `node` back to the file columns that it comes from.
 fn of_output(node: &LogicalPlan, at: usize) -> Vec<ColumnLayout> {
     match node {
         LogicalPlan::TableScan(scan) => {

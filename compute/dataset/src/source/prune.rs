@@ -20,7 +20,8 @@ use quorate_reader::{Bounds, FileLayout, Form, Layout, Split, bounds, splits_of}
 
 use crate::source::inputs::blocking;
 
-/// Returns true if filters can skip parts of a table.
+/// Returns true if a query's filters could rule out parts of the table without reading them. That takes
+/// Parquet files, or columns that come from folder names such as `year=2026`.
 pub fn is_possible(layout: &Layout) -> bool {
     layout.files.iter().any(|file| matches!(file.form, Form::Parquet { .. }) || !file.constants.is_empty())
 }

@@ -38,7 +38,7 @@ pub async fn plan(session: &SessionContext, query: &str) -> Result<DataFrame> {
     session.execute_logical_plan(copy::guarded(plan, allowed).await?).await
 }
 
-/// A statement that DataFusion cannot plan as written.
+/// A SQL statement that DataFusion failed to plan, with what `plan_again` needs to adjust it and retry.
 struct Failed {
     state: SessionState,
     statement: Statement,

@@ -28,7 +28,8 @@ use crate::row::Row;
 use crate::source::inputs::Inputs;
 use crate::stage::Threads;
 
-/// A [`Split`] as a record: its `file`, `from` and `to`.
+/// A [`Split`] (a part of a file) as the tuple `(file, from, to)`, so that it can be stored in a record
+/// batch.
 type SplitRow = (u64, u64, Option<u64>);
 
 /// Reads splits of files. Its input plan yields one record for each split to read. Because the splits are

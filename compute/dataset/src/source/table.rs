@@ -146,7 +146,7 @@ pub fn read_lines(inputs: &mut [Input], sink: &mut dyn FnMut(Text) -> Flow) -> F
     Ok(())
 }
 
-/// A dataset that queries can read.
+/// Exposes a dataset as a table, so that SQL queries can read it.
 pub struct DatasetTable {
     node: Arc<Node>,
     schema: SchemaRef,

@@ -131,7 +131,7 @@ fn invalid(step: Step, path: &str, at: u64, line: &[u8]) -> Error {
     Error::Step { step, cause, record: Some(beginning(&String::from_utf8_lossy(line))) }
 }
 
-/// Reads blocks of whole lines.
+/// Reads a byte range of a text file, several whole lines at a time.
 struct Lines {
     file: BufReader<Box<dyn Read + Send>>,
     at: u64,

@@ -35,7 +35,7 @@ fn array(sums: Decimal128Array, data_type: &DataType) -> Decimal128Array {
     sums.with_data_type(data_type.clone())
 }
 
-/// The sum of a partition's values, or of those in a window.
+/// The accumulator for a `sum` of decimals, over a partition or a SQL window.
 #[derive(Debug)]
 pub struct Total {
     sum: i128,

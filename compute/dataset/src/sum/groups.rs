@@ -49,8 +49,8 @@ impl<N: ArrowNativeTypeOp + Into<i128> + TryFrom<i128>> Sums<N> {
         }
     }
 
-    /// Removes and returns the sums of the first `GROUP BY` groups. The remaining groups are renumbered from
-    /// 0.
+    /// Removes and returns the sums of the leading `GROUP BY` groups, as many as `emit_to` asks for. The
+    /// remaining groups are renumbered from 0.
     fn take(&mut self, emit_to: EmitTo) -> Self {
         let small = emit_to.take_needed(&mut self.small);
         let all = std::mem::take(&mut self.large).into_iter();

@@ -112,8 +112,9 @@ impl Location {
         }
     }
 
-    /// Returns true if an object or a folder exists here. The folder is checked first, by a listing, because
-    /// the object is checked by a HEAD request, whose answer has no body to explain an error.
+    /// Returns true if an object or a folder exists here. The folder is checked first, because a failed
+    /// listing explains its error. The object is checked by a HEAD request, whose answer has no body to
+    /// explain an error.
     pub fn exists(&self) -> io::Result<bool> {
         Ok(self.is_folder()? || self.is_object()?)
     }

@@ -28,7 +28,7 @@ use crate::s3::upload::Upload;
 /// which that attempt has written its unpublished files.
 pub const STARTED: &str = ".started";
 
-/// Hadoop's mark of a complete output.
+/// The name of the object that marks an output folder as complete, as in Hadoop.
 pub const SUCCESS: &str = "_SUCCESS";
 
 /// The maximum number of objects that one rename of a folder moves. A larger output is copied instead.

@@ -83,7 +83,8 @@ pub struct Server {
     has_answered: AtomicBool,
 }
 
-/// Lets all buckets use the same connections.
+/// A connector that always returns the same HTTP client, so that the clients of all buckets share
+/// connections.
 #[derive(Debug)]
 struct Shared(HttpClient);
 

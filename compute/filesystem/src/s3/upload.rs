@@ -52,7 +52,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Begins to send the buffer, and returns the id of the upload.
+    /// Starts sending the buffer as the next part of the multipart upload, which it creates if necessary.
+    /// Returns the upload's id.
     fn send_part(&mut self) -> io::Result<String> {
         self.wait_for_part()?;
         let id = match self.id.clone() {

@@ -16,7 +16,7 @@ use super::failure;
 /// Columns that are less than this far apart are fetched together.
 const GAP_BYTES: u64 = 64 << 10;
 
-/// Parts of a file, each with its offset.
+/// The byte ranges that have been fetched from a Parquet file, each with its offset in the file.
 #[derive(Clone)]
 pub struct Chunks(Vec<(u64, Bytes)>);
 

@@ -18,7 +18,7 @@ fn key(number: u8) -> Key {
     [number; 24]
 }
 
-/// Returns test data without zero bytes, so that a hole is never mistaken for data.
+/// Returns test data without zero bytes, so that a hole in a file (which reads as zeros) never passes for it.
 fn data(number: u8, length: usize) -> Vec<u8> {
     (0..length).map(|at| ((at + usize::from(number) * 7) % 251) as u8 + 1).collect()
 }

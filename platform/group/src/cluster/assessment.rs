@@ -22,7 +22,7 @@ use quorate_protocol::NodeId;
 use super::report::{MemberReport, ReplicaReport};
 use crate::{FIRST_GROUP, GroupId};
 
-/// The state of a group or a volume, from the best to the worst.
+/// How healthy a group or volume is. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Healthy,
@@ -84,7 +84,8 @@ pub struct Health {
     pub tolerance: Option<usize>,
 }
 
-/// What one member has learned about the cluster.
+/// The reports that one member has collected from the cluster, with its own view of the members table and the
+/// directory.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     pub members: Arc<Members>,

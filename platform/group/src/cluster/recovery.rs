@@ -21,9 +21,9 @@ use crate::GroupId;
 /// Why no plan for the recovery from lost members can be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This member is declared lost, but answers.
+    /// The member with this id is declared lost, but still answers.
     Running(u64),
-    /// This member is not declared lost, but has sent no report.
+    /// The member with this id is not declared lost, but has sent no report.
     Silent(u64),
     /// A group has lost its majority, and this member should have a replica of it, but is not running one.
     /// That replica may be the most advanced, or the only one left.
@@ -32,7 +32,7 @@ pub enum Obstacle {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The group continues from one replica.
+    /// The group is rebuilt from one of its surviving replicas.
     Rebuilt(Rebuild),
     /// The volume continues, but may lack blocks that only the lost members had.
     Incomplete,

@@ -57,7 +57,7 @@ impl Stored {
 /// The state with which a replica starts, in addition to what the log holds for its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The state on the disk.
+    /// The replica resumes from the state that it has stored on this member's disk.
     Stored,
     /// The initial state of a new group that has these members.
     Founding(Membership),
@@ -73,7 +73,7 @@ pub enum Action {
     Retarget,
     /// Tell the replica's orderer to ignore its peers (`true`) or to resume (`false`).
     Suspend(bool),
-    /// Stop the replica if it runs, clear its log except for the promises, and then remove its state.
+    /// Stop the replica if it runs, clear its log except for its promises (votes), and then remove its state.
     Leave,
     /// Like `Leave`, but reset the log to [`DELETED`].
     Delete,

@@ -102,7 +102,7 @@ pub struct BlocksReport {
     /// The members that have missed blocks of this member's uploads, and have not been told yet.
     pub left_out: Vec<u64>,
     pub is_counted: bool,
-    /// False if the disk has failed.
+    /// False if the disk that holds the blocks has failed.
     pub is_usable: bool,
     pub is_full: bool,
 }

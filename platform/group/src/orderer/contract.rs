@@ -14,7 +14,7 @@ use crate::target::Target;
 pub struct Limits {
     /// Ticks after which a proposal or read that finds no leader fails.
     pub request_ticks: u64,
-    /// Ticks between two attempts at a read.
+    /// Ticks to wait before retrying linearizable reads that the core has failed to confirm.
     pub retry_ticks: u64,
     /// Lets the only voter of a group campaign at startup, without waiting for the election timeout. At the
     /// first tick, the core gets a burst of extra ticks, which makes the timeout expire at once. This value
@@ -72,7 +72,7 @@ pub enum Input<M> {
     /// The members that the group ought to have. `at` is the log index that this replica had applied when the
     /// target was determined.
     Target { target: Target, at: Index },
-    /// The leader of this round announces that the group quiesces; `last` is its last entry.
+    /// The leader of `round` announces that the group quiesces. `last` is the last index of the leader's log.
     Rest { leader: NodeId, round: u64, last: Index },
     /// The state machine starts or stops needing ticks. The group does not quiesce while it needs them.
     MachineActive(bool),

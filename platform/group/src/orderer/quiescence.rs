@@ -31,7 +31,7 @@ pub struct Resting {
 
 #[derive(Debug)]
 pub struct Quiescence {
-    /// `None` for a group that never quiesces.
+    /// The timing of quiescence; `None` for a group that never quiesces.
     limits: Option<Resting>,
     is_resting: bool,
     /// Ticks since the last activity, or since the group quiesced.
@@ -51,7 +51,8 @@ impl Quiescence {
         !self.is_resting && self.limits.is_some_and(|limits| self.ticks >= limits.idle_ticks)
     }
 
-    /// Returns true if the group is quiescent and expects no more replies.
+    /// Returns true if the group has been quiescent for so long that no more replies to its last heartbeat
+    /// are expected.
     pub fn is_silent(&self) -> bool {
         self.is_resting && self.limits.is_some_and(|limits| self.ticks >= limits.answer_ticks)
     }

@@ -22,7 +22,7 @@ pub enum Action {
     /// both until they take effect.
     Change(Membership),
     Transfer(NodeId),
-    /// Confirm the leadership by a read, then call [`Reconciler::confirmed`].
+    /// Confirm with a linearizable read that this replica still leads, then call [`Reconciler::confirmed`].
     Confirm,
 }
 

@@ -14,7 +14,7 @@ use super::Permission;
 use crate::command::KeyRange;
 use crate::span::{End, Span};
 
-/// Intervals in ascending order, which neither overlap nor touch.
+/// A set of keys, stored as intervals in ascending order that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Interval>);
 

@@ -42,7 +42,7 @@ impl Compaction {
 #[derive(Default)]
 struct Garbage {
     revisions: Vec<Revision>,
-    /// Keys, and the number of their oldest versions to remove.
+    /// The affected keys, each with how many of its oldest versions to remove.
     keys: Vec<(Box<[u8]>, usize)>,
     /// The next key to visit; `None` at the end of the pass.
     cursor: Option<Box<[u8]>>,

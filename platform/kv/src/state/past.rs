@@ -10,7 +10,8 @@ use crate::span::Span;
 use crate::storage::Storage;
 use crate::tree::Only;
 
-/// A range with at most this many keys is read through the index instead of scanning history.
+/// The maximum number of keys in a range whose past changes are looked up key by key in the index. For a
+/// wider range, the stored records are scanned instead.
 const NARROW: usize = 64;
 
 /// The changes within a range of revisions, as [`State::history`] returns them.
@@ -149,7 +150,8 @@ impl Steps {
         Steps { stretch, seen: 0, last: 0, stopped: false, next: None }
     }
 
-    /// Returns true if a change of main revision `main` is part of the scan of history.
+    /// Returns true if the scan should still read a change at main revision `main`, and if so counts that
+    /// revision towards `max_revisions`.
     fn enter(&mut self, main: i64) -> bool {
         if main > self.stretch.to {
             return false;

@@ -44,7 +44,8 @@ impl<S: Storage> State<S> {
         Ok(self.read(query, at))
     }
 
-    /// Returns the revision to read at; [`LATEST`] for the newest.
+    /// Checks that a requested `revision` is neither compacted nor in the future, and returns it. Returns
+    /// [`LATEST`] if it is the newest revision, zero or negative.
     fn readable(&self, revision: i64) -> Result<i64, Error> {
         match revision {
             ..=0 => Ok(LATEST),
@@ -172,7 +173,8 @@ impl<S: Storage> State<S> {
         }
     }
 
-    /// Reads the missing records of the hits that need them, in the order in which they are stored.
+    /// Loads `record` for each element of `found` that lacks it and for which `needs` returns true. The
+    /// records are read in the order in which they are stored.
     fn fetch_all(&self, found: &mut [RangeHit], needs: fn(&RangeHit) -> bool) {
         let mut hits: Vec<_> = found.iter_mut().filter(|hit| hit.record.is_none() && needs(hit)).collect();
         hits.sort_unstable_by_key(|hit| hit.revision);
@@ -246,7 +248,7 @@ impl<S: Storage> State<S> {
 }
 
 impl RangeHit {
-    /// Returns the hit for a key, if it was live at revision `at`.
+    /// Creates the `RangeHit` for `key`. Returns `None` if the key did not exist at revision `at`.
     fn of(query: &Range, key: &[u8], versions: &Versions, at: i64) -> Option<Self> {
         let revision = versions.at(at).filter(|version| !version.is_tombstone())?.revision();
         let head = versions.head().filter(|head| head.revision == revision);
@@ -273,7 +275,7 @@ impl RangeHit {
     }
 }
 
-/// Bounds on revisions; zero means no bound.
+/// A range query's lower and upper bounds on a key's mod revision and create revision. Zero means no bound.
 struct Filters {
     min_mod: i64,
     max_mod: i64,

@@ -177,7 +177,7 @@ impl<S: Storage> State<S> {
         if any { all } else { self.satisfies(compare, None) }
     }
 
-    /// Returns true if a record, or a missing key, satisfies a condition.
+    /// Returns true if a key satisfies `compare`. `head` is its newest record, or `None` if it is missing.
     fn satisfies(&self, compare: &Compare, head: Option<Head>) -> bool {
         let absent = Head { revision: Revision::default(), create: 0, version: 0, lease: 0 };
         let fields = head.unwrap_or(absent);

@@ -133,7 +133,7 @@ impl<S: Storage> State<S> {
         let revision = change.next();
         self.storage.insert(revision, record.clone());
         if change.events.is_empty() {
-            // Most commands change one key, and `push` would make room for four.
+            // Most commands change only one key, but a first `push` would allocate space for four events.
             change.events.reserve_exact(1);
         }
         change.events.push(Event { revision, record });

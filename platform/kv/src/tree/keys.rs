@@ -22,30 +22,32 @@ use core::ops::Range;
 
 use super::FANOUT;
 
-/// The number of a key's bytes that a head holds.
+/// The number of bytes in a key's *head*: the part after the node's common prefix that is kept in an integer.
 const HEAD: usize = 7;
 
-/// The maximum length of a key without an allocation of its own.
+/// The maximum length of a key that is packed entirely into its node. A longer key gets its own allocation.
 pub const PACKED: usize = 512;
 const _: () = assert!(FANOUT * PACKED <= u16::MAX as usize);
 
-/// Fills the unused part of the array of heads. It is greater than every head.
+/// The value of the unused elements of `Keys::heads`. It is greater than that of any used element.
 const VACANT: u64 = u64::MAX;
 
 /// Up to [`FANOUT`] keys in ascending order.
 #[derive(Clone, Debug)]
 pub struct Keys {
     heads: [u64; FANOUT],
-    /// Tail `i` is `bytes[offsets[i]..offsets[i + 1]]`. The prefix ends at `offsets[0]`.
+    /// Positions in `bytes`. The keys' common prefix ends at `offsets[0]`, and the tail (last part) of key
+    /// `i` is `bytes[offsets[i]..offsets[i + 1]]`.
     offsets: [u16; FANOUT + 1],
     len: u16,
     bytes: Vec<u8>,
-    /// The keys that are longer than [`PACKED`], by position. The other positions are empty or missing.
+    /// Whole copies of the keys that are longer than [`PACKED`], indexed by position. For a shorter key, the
+    /// element is empty or lies beyond the end of the vector.
     long: Vec<Box<[u8]>>,
 }
 
-/// Returns the first [`PACKED`] bytes of a key, and the whole key if it is longer. Such pairs have the order
-/// of their keys.
+/// Returns the first [`PACKED`] bytes of a key, paired with the whole key if the key is longer, and otherwise
+/// with an empty slice. These pairs sort in the same order as their keys.
 fn clip(key: &[u8]) -> (&[u8], &[u8]) {
     if key.len() > PACKED { (&key[..PACKED], key) } else { (key, &[]) }
 }
@@ -64,8 +66,8 @@ fn common_len(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
-/// Compares two slices. It keeps the dangling pointer of an empty one from `memcmp`, whose masked load from
-/// an unmapped address takes hundreds of cycles on some processors.
+/// Compares two slices, without calling `memcmp` if either is empty. An empty slice may have a dangling
+/// pointer, and on some processors `memcmp`'s masked load from an unmapped address takes hundreds of cycles.
 fn compare(one: &[u8], other: &[u8]) -> Ordering {
     if one.is_empty() || other.is_empty() { one.len().cmp(&other.len()) } else { one.cmp(other) }
 }
@@ -168,7 +170,7 @@ impl Keys {
         right
     }
 
-    /// Adds the keys of `right`, which are all greater.
+    /// Appends the keys of `right`, which must all be greater than this node's keys.
     pub fn append(&mut self, mut right: Keys) {
         self.admit(right.prefix());
         let all = 0..right.len();
@@ -208,7 +210,7 @@ impl Keys {
         buffer
     }
 
-    /// Changes the prefix, if necessary, so that keys that begin with `start` can be added.
+    /// Changes the node's common key prefix, if necessary, so that keys that begin with `start` can be added.
     fn admit(&mut self, start: &[u8]) {
         let common = common_len(self.prefix(), start);
         if self.len == 0 {
@@ -220,7 +222,8 @@ impl Keys {
         }
     }
 
-    /// Inserts a key that [`clip`] has divided. It must have this node's prefix.
+    /// Inserts a key at position `at`. `packed` and `long` are what [`clip`] returns for the key, which must
+    /// begin with this node's common prefix.
     fn place(&mut self, at: usize, packed: &[u8], long: Box<[u8]>) {
         let (head, tail) = head_and_tail(&packed[self.prefix().len()..]);
         let len = self.len();
@@ -257,7 +260,8 @@ impl Keys {
         keys
     }
 
-    /// Moves some keys of `other` to the end. They must have this node's prefix.
+    /// Moves the keys at positions `range` of `other` to the end of this node. They must begin with this
+    /// node's common prefix.
     fn move_from(&mut self, other: &mut Keys, range: Range<usize>) {
         let mut buffer = Vec::new();
         for at in range {

@@ -6,7 +6,8 @@ use alloc::{format, vec};
 use super::keys::PACKED;
 use super::*;
 
-/// A test value: before its revision `settled`, it was the opposite of what it is now.
+/// Lets a `Weight` serve as the tree's value in tests. A live value counts as created at revision `settled`,
+/// and any other value as deleted at that revision.
 impl Weigh for Weight {
     fn weight(&self) -> Weight {
         *self
@@ -65,7 +66,8 @@ impl Random {
         (self.0 >> 33) as usize % end
     }
 
-    /// Returns a key that may be empty, have zero bytes, be a prefix of others, and end near any boundary.
+    /// Returns a key that may be empty, contain zero bytes, or be a prefix of other keys. Its length may be
+    /// near a limit of the node's layout, such as `PACKED`.
     fn nasty_key(&mut self) -> Vec<u8> {
         let stem = [0, 0, 6, 20, PACKED - 9, PACKED - 2, PACKED + 5][self.below(7)];
         let mut key = vec![[0, 0xff][self.below(2)]; stem];

@@ -1,14 +1,15 @@
 //! Reads history for lagging watchers.
 //!
 //! Lagging watchers are served in turn, one batch each. If a watcher's range has few keys, the changes of
-//! these keys are looked up in the index, for that watcher and for its successors in the queue that need the
-//! same. Otherwise a range of revisions is scanned. That scan also serves the other queued watchers, except
-//! those that lag further behind. So when hundreds of watchers reconnect and need about the same revisions,
-//! those revisions are read only once. Watchers that need the same messages share one batch.
+//! these keys are looked up in the index. That lookup also serves the watchers directly behind it in the
+//! queue, if they need the same messages. If the range has many keys, a range of revisions is scanned
+//! instead. That scan also serves the other queued watchers, except those that lag further behind. So when
+//! hundreds of watchers reconnect and need about the same revisions, those revisions are read only once.
+//! Watchers that need the same messages share one batch.
 //!
-//! The host encodes each batch separately, so their total size is bounded. A scan ends with the revision in
-//! which they reach a stream's capacity in bytes. Batches that take them beyond twice that are dropped, and
-//! their watchers stay in the queue.
+//! The host encodes each batch separately, so the total size of a scan's batches must be bounded. Once that
+//! total reaches a stream's capacity in bytes, the scan finishes the current revision and ends. A batch that
+//! would take the total beyond twice the capacity is dropped, and its watchers stay in the queue.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,7 +26,7 @@ use crate::storage::Storage;
 /// The events that one scan of history collects for watchers that need the same messages.
 struct Batch {
     watchers: Vec<WatcherKey>,
-    /// The first revision that they need.
+    /// The first revision that these watchers need.
     from: i64,
     view: View,
     events: Vec<WatchEvent>,
@@ -39,10 +40,12 @@ struct Batch {
 struct Round<'h, S> {
     hub: &'h Hub,
     state: &'h State<S>,
-    /// The batches and their ranges, both by the batch's first watcher.
+    /// The batches, each identified by its first watcher. `interests` indexes their key ranges under the same
+    /// identifiers.
     batches: BTreeMap<WatcherKey, Batch>,
     interests: Interests,
-    /// The batch at the head of the queue, which is never dropped.
+    /// Identifies the batch of the first watcher in the queue of lagging watchers. Unlike the others, this
+    /// batch is not dropped when the batches grow too large.
     head: Option<WatcherKey>,
     /// The total size of the batches.
     bytes: usize,
@@ -123,8 +126,8 @@ impl Hub {
         (next, round.batches, round.read)
     }
 
-    /// Returns the watchers that share a scan from revision `from`. They are those of the first `count` in
-    /// the queue that need no earlier revision and have room in their stream.
+    /// Returns the watchers that can share a scan from revision `from`. Only the first `count` watchers in
+    /// the queue are considered. A watcher qualifies if it needs no earlier revision and its stream has room.
     fn fellows(&self, count: usize, from: i64) -> Vec<WatcherKey> {
         let mut fellows = Vec::new();
         let mut room: BTreeMap<StreamId, usize> = BTreeMap::new();
@@ -142,7 +145,8 @@ impl Hub {
     }
 
     /// Sends a watcher its past events before revision `next`, and marks it as synced if it has caught up.
-    /// `is_first` is true for the batch at the head of the queue, which is requeued if it still lags.
+    /// `is_first` is true if the watcher is in the batch at the head of the queue. Such a watcher is requeued
+    /// if it still lags.
     fn finish(&mut self, who: WatcherKey, response: &Response, next: i64, is_first: bool) {
         let Some(watcher) = self.watcher_mut(who) else { return };
         watcher.next = next;

@@ -1,4 +1,5 @@
-//! Builds the responses with events, each once for all watchers that get it.
+//! Builds the watch responses that carry events. Each response is built once, and shared by all watchers that
+//! receive it.
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
@@ -26,14 +27,16 @@ impl Hub {
         parts.into_iter().enumerate().map(message).collect()
     }
 
-    /// Returns the synced watchers that want some of a revision's events, in order, each with its response.
+    /// Builds a response for each watcher that has caught up and wants some of `events`, the changes of
+    /// `revision`. The result is ordered by watcher.
     pub(super) fn responses<S: Storage>(
         &self,
         revision: i64,
         events: &[Event],
         state: &State<S>,
     ) -> Vec<(WatcherKey, Response)> {
-        // The watchers of each range, and the positions of its events. The key is the first watcher.
+        // For each watched range that has events: its watchers, and the positions of those events in
+        // `events`. The map identifies a range by its first watcher.
         let mut ranges = BTreeMap::new();
         for (at, event) in events.iter().enumerate() {
             self.interests.each_range(event.record.key(), &mut |watchers| {

@@ -30,7 +30,7 @@ pub struct View {
 }
 
 impl View {
-    /// Returns true if the filters accept the event.
+    /// Returns true unless `no_put` or `no_delete` filters the event out.
     pub fn wants(self, event: &Event) -> bool {
         match event.record {
             Record::Put(_) => !self.no_put,
@@ -74,7 +74,7 @@ impl Watcher {
         Watcher { status: Status::Dead, ..Watcher::new(WatchCreate::default(), i64::MAX) }
     }
 
-    /// Returns a value that is equal for lagging watchers that need the same messages.
+    /// Returns a key for grouping lagging watchers: those with equal keys need the same messages.
     pub fn needs(&self) -> (i64, View, &[u8], &[u8]) {
         (self.next, self.view, &self.range.key, &self.range.end)
     }

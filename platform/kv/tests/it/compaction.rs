@@ -42,7 +42,7 @@ fn versions_superseded_within_one_revision() {
     }
     assert_eq!(stored(&store), [at(1), at(2)], "a deletion at the compact revision stays");
     store.put("c", "");
-    // This call reads the history of two revisions, so even a range of two keys is read through the index.
+    // The range has no more keys (two) than there are revisions to read, so it is read through the index.
     assert_eq!(seen(&store, &keys("a", "c"), 4, 5), [at(1), at(2)]);
     store.compact(5);
     while store.state.compact_step(1) {}

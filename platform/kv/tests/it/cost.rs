@@ -121,7 +121,8 @@ fn a_compare_and_put_reads_a_record_only_if_it_fails() {
     }
 }
 
-/// The model's tests have too few keys for an index of several levels.
+/// Counts keys at past revisions in an index of several levels. The tests that compare the store with the
+/// model have too few keys to build such an index.
 #[test]
 fn every_past_revision_is_counted_without_reading() {
     let mut state = thousand();
@@ -178,7 +179,8 @@ fn catching_up_reads_a_batch_at_a_time() {
     assert!(read < 1100, "{read} records for the other 989");
 }
 
-/// Watchers of different ranges share no batch, so the host encodes their events once for each of them.
+/// Watchers of different ranges cannot share a batch, so the host encodes the same events once per watcher.
+/// The total size of these copies must stay bounded.
 #[test]
 fn many_lagging_watchers_do_not_overfill_their_stream() {
     let state = thousand();

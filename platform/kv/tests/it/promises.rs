@@ -247,7 +247,8 @@ impl World {
     }
 }
 
-/// Twelve watchers with two sets of options need two messages, for current changes and for past ones.
+/// Twelve watchers use only two distinct sets of options, so the hub must build only two messages. This holds
+/// both for newly published changes and for changes read from history.
 #[test]
 fn watchers_that_get_the_same_events_share_a_message() {
     for (end, start_revision) in [("", 0), ("", 2), ("z", 0), ("z", 2)] {

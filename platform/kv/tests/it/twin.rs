@@ -176,8 +176,8 @@ proptest! {
     }
 }
 
-/// The store has so many keys that a count at a recent revision is computed from the changes after that
-/// revision, instead of by visiting the keys.
+/// Counts keys at recent revisions, in a store whose index has several leaves. Keys have since been created
+/// or deleted in only some of the leaves, so the count need not visit every key.
 #[test]
 fn counts_a_little_back_in_a_larger_store() {
     let mut store = crate::common::Store::new();

@@ -22,7 +22,7 @@ const LEVEL: u32 = 6;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The number of samples that are kept, which covers five minutes.
+/// The number of samples of this member's metrics that are kept. They cover five minutes.
 const MAX_SAMPLES: usize = 150;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

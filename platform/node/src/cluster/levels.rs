@@ -21,7 +21,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a new cluster may need to learn which levels its members support, and to raise its level.
+/// How long `wait_for_level` waits. A new cluster may need this long to learn which levels its members
+/// support, and to raise its level.
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
 
 impl Cluster {

@@ -133,7 +133,7 @@ pub async fn run_promotions(cluster: Arc<Cluster>) {
     let mut changes = cluster.first.view.changed.subscribe();
     loop {
         while !cluster.first.view.table().iter().any(|member| member.is_learner) {
-            // This cannot fail, because `cluster` holds the sender.
+            // Waiting fails only if the channel's sender is dropped, and `cluster` holds that sender.
             _ = changes.changed().await;
         }
         tokio::time::sleep(PROMOTION_INTERVAL).await;

@@ -104,7 +104,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Answers [`Progress`](quorate_wire::PeerRequest::Progress).
+    /// Answers a peer's [`Progress`](quorate_wire::PeerRequest::Progress) request, which asks where this
+    /// member's log of the first group ends.
     pub(super) fn progress_here(&self) -> PeerResponse {
         let Progress { chosen, round, last } = self.first.report().unwrap_or_default().progress();
         let has_leader = self.first.leadership.leader().is_some();

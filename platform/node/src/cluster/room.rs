@@ -65,7 +65,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the answer to [`PeerRequest::Room`].
+    /// Answers [`PeerRequest::Room`], which asks whether this member has the resources for one more replica.
     pub(super) fn room_here(&self) -> PeerResponse {
         let shortage = self.node.shortage_for_new_group();
         PeerResponse::Room {

@@ -12,7 +12,8 @@ use super::Cluster;
 use crate::node::groups::GroupId;
 use crate::node::rpc::{Answer, CallError, Interface};
 
-/// How long a member may take to say that it runs no replica of a group.
+/// How long `relay_commit` waits for a member to reply that it runs no replica of the target group. Only
+/// after such a reply is the next member tried.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the other members that serve a group. The list is rotated by an amount that depends on the ids of

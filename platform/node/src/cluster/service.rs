@@ -72,7 +72,7 @@ pub trait Service: Any + Send + Sync {
     /// start yet, because it lacks a file descriptor or its state is being read.
     fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
 
-    /// Returns the number of sockets that the service has open for individual groups.
+    /// Returns the number of listening sockets that the service has open for groups with a port of their own.
     fn group_sockets(&self) -> usize {
         0
     }
@@ -99,8 +99,9 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
-    /// Returns true if the service will start this transfer of a leadership itself, because it must first
-    /// propose what it has acknowledged. It is called for groups of every kind, and must not block.
+    /// Returns true if the service will start this leadership transfer itself. A service does so if it must
+    /// first propose writes that it has already acknowledged. This method is called for groups of every kind,
+    /// and must not block.
     fn takes_over_transfer(&self, _group: GroupId, _to: NodeId) -> bool {
         false
     }
@@ -122,9 +123,9 @@ pub struct NewReplica<'a> {
     pub store: State<Store>,
 }
 
-/// The parts that a kind adds to a replica.
+/// What a service supplies to run one replica: its state machine, its tasks, and start and stop callbacks.
 pub struct Hosted {
-    /// The kind's own object for this replica, which [`Cluster::host`] returns.
+    /// The object that the service keeps for this replica. [`Cluster::host`] returns it.
     pub host: Arc<dyn Any + Send + Sync>,
     pub machine: Arc<dyn AnyMachine>,
     /// The kind's tasks in the member's [pools](crate::pools). They are stopped with the replica.

@@ -32,7 +32,7 @@ struct ReportCalls;
 
 struct ReportRequest {}
 
-/// The member is stopping.
+/// The error that a member returns instead of its report while it is stopping.
 struct NotServing {}
 
 layout!(
@@ -154,7 +154,8 @@ impl Cluster {
         let [data_disk, files_disk] = *self.surveys.disks.lock();
         let all = Vec::from_iter(self.first.all_others().into_iter().chain([Arc::clone(&self.first)]));
         let mut replicas = BTreeMap::from_iter(all.iter().filter_map(|it| Some((it.id, it.report()?))));
-        // A replica that could not serve names itself as lagging: it votes, but does not count as current.
+        // Report a replica as lagging if it lacks the data that it needs to serve. The assessment then counts
+        // its vote, but does not count it as up to date.
         for group in self.services().iter().flat_map(|service| service.unloaded_groups()) {
             replicas.entry(group).and_modify(|replica| replica.lagging.push(NodeId(self.member())));
         }

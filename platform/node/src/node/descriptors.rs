@@ -39,7 +39,7 @@ const MIN_CONNECTIONS: usize = 8;
 /// The budget for the client connections of one service.
 #[derive(Debug)]
 pub struct ConnectionBudget {
-    /// The label of the budget's metrics.
+    /// The name under which this budget appears in the labels of metrics.
     pub name: &'static str,
     pub connections: Arc<Connections>,
     /// Whether the service has a port. Without one, it gets no share of the descriptors.
@@ -107,7 +107,7 @@ impl Descriptors {
         Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool / 4 * 3, ..Usage::default() }
     }
 
-    /// Returns true if the groups may open `more` further descriptors.
+    /// Returns true if `more` additional file descriptors are available to this member's replicas.
     pub fn has_room(&self, more: usize) -> bool {
         let Usage { used, limit, .. } = self.of_groups();
         let connections: usize = self.of_services().iter().map(|(_, usage)| usage.used).sum();

@@ -16,7 +16,8 @@ use sha1::{Digest, Sha1};
 
 use quorate_config::{Config, Url};
 
-/// Returns the id of a member of the initial cluster, or of one added at `added_at` (unix seconds).
+/// Derives a member's id by hashing its peer URLs and the cluster token. `added_at` is when the member was
+/// added, in unix seconds, or `None` for a member of the initial cluster.
 pub fn member_id(peer_urls: &[Url], cluster_token: &str, added_at: Option<u64>) -> u64 {
     let mut texts: Vec<String> = peer_urls.iter().map(Url::to_string).collect();
     texts.sort();
@@ -46,7 +47,7 @@ pub fn cluster_id(members: &[u64], write_quorum: u32) -> u64 {
     first_eight(hash)
 }
 
-/// A member of the initial cluster, as every member computes it.
+/// A member listed in `--initial-cluster`. All members derive the same id for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMember {
     pub id: u64,
@@ -95,7 +96,7 @@ impl InitialCluster {
     }
 }
 
-/// Returns the first eight bytes of a digest; never 0.
+/// Turns the first eight bytes of the digest of `hash` into an id, which is never 0.
 fn first_eight(hash: Sha1) -> u64 {
     let digest = hash.finalize();
     let mut bytes = [0; 8];

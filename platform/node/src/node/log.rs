@@ -121,8 +121,9 @@ impl LogWriter {
                 return self.wal.seal();
             }
             if self.sync()? {
-                // A write wakes this thread at once, so its acknowledgement often arrives during the
-                // fdatasync. Only the messages at the front are taken, because inputs must keep their order.
+                // A write wakes this thread at once, so the `Send` with the write's acknowledgement is often
+                // queued only during the fdatasync. Handle such inputs now, but only those at the front of
+                // the queue, because inputs must keep their order.
                 self.take_arrived(&mut inputs);
                 let messages =
                     inputs.iter().take_while(|input| matches!(input, LogInput::Send { .. })).count();
@@ -226,9 +227,10 @@ impl LogWriter {
         for group in self.written.drain(..) {
             let Some(Pending { written, outbox, .. }) = self.pending.get_mut(&group) else { continue };
             let Some(seq) = written.take() else { continue };
-            // When a follower is notified, it forwards the proposals that have queued during the write. If
-            // they precede its acknowledgement, they are in time for the leader's next batch. But if several
-            // groups have written, all messages go first: a busy group must not delay those of another.
+            // When a follower is notified, it forwards the proposals that have queued during the write.
+            // Notify it first, so that those proposals reach the leader before the acknowledgement, in time
+            // for the leader's next batch. But if several groups have written, send all messages before
+            // notifying any group, so that a busy group does not delay another group's messages.
             match is_shared {
                 true => later.push((group, seq)),
                 false => notify((group, seq)),

@@ -5,14 +5,14 @@ use quorate_protocol::{Entry, LogId, NodeId, Recovered, Seq, WriteOp};
 use super::groups::GroupId;
 use super::peers::registry::GroupMessage;
 
-/// An input of the log thread. Each group numbers its own writes.
+/// An input of the log thread. The sequence numbers of writes (`Seq`) are counted separately for each group.
 pub enum LogInput {
     Write {
         group: GroupId,
         seq: Seq,
         ops: Vec<WriteOp>,
     },
-    /// Send this message once the group's write `after` is durable.
+    /// Send `message` once the group's write with the sequence number `after` is durable.
     Send {
         group: GroupId,
         to: NodeId,

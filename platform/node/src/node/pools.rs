@@ -11,15 +11,17 @@ use super::threads;
 
 const MAX_WORKERS: usize = 16;
 
-/// Checkpoints mostly wait for the disk, so their number does not depend on the processors.
+/// Checkpoints mostly wait for the disk, so the number of workers does not depend on the number of
+/// processors.
 const CHECKPOINT_WORKERS: usize = 4;
 
 pub struct Pools {
-    /// Runs ticks, and the inputs of cores that other threads leave unfinished.
+    /// Runs the ticks of the consensus cores, and processes the inputs that other threads have left in a
+    /// core's queue.
     pub consensus: Pool,
-    /// Applies large batches, and runs the tasks of kinds.
+    /// Applies large batches of entries, and runs the tasks that a kind adds to its replicas.
     pub apply: Pool,
-    /// Writes checkpoints, and compacts.
+    /// Writes checkpoints, and removes compacted revisions from the groups' stores.
     pub checkpoint: Pool,
 }
 

@@ -25,7 +25,7 @@ impl Readiness {
 
     /// Completes once [`set`](Self::set) was called.
     pub async fn wait(&self) {
-        // This cannot fail, because `self` holds the sender.
+        // Waiting fails only if the channel's sender is dropped, and `self` holds that sender.
         let _ = self.0.subscribe().wait_for(|is_ready| *is_ready).await;
     }
 }

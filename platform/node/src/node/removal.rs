@@ -11,7 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The file's name. Only its existence matters.
+/// The name of the marker file which records that this member has been removed. Only its existence matters.
 const FILE: &str = "removed";
 
 const EXPLANATION: &str =

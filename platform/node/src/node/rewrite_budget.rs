@@ -5,7 +5,7 @@
 //! rewrite makes another group's rewrite necessary, and the log does little else. So once this budget is
 //! spent, groups drop retained entries instead.
 
-/// The number of newly written bytes that earn the log one byte for rewriting old entries.
+/// For each byte of old entries that the log rewrites, it must have written this many bytes of new data.
 const FRESH_PER_REWRITTEN: u64 = 8;
 
 /// Both the credit and the debt of a `RewriteBudget` are limited to the size of a log segment divided by this

@@ -68,7 +68,7 @@ pub enum CallError {
     NotSent,
     /// The request does not fit into a frame, and was not sent.
     TooLarge,
-    /// The request may have been carried out.
+    /// No answer has arrived, but the other member may have carried out the request.
     NoAnswer,
 }
 
@@ -81,7 +81,8 @@ struct Connection {
     task: AbortHandle,
 }
 
-/// The tunnel to a member for one interface prefix and one class of requests, bulk or small.
+/// A tunnel for calls to one member. Each `Interface::PREFIX` has one for bulk requests and one for small
+/// ones.
 struct Link {
     turns: Semaphore,
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,

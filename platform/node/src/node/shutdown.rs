@@ -27,7 +27,7 @@ impl Shutdown {
 
     /// Completes once [`drain`](Self::drain) was called.
     pub async fn draining(&self) {
-        // This cannot fail, because `self` holds the sender.
+        // Waiting fails only if the channel's sender is dropped, and `self` holds that sender.
         let _ = self.is_draining.subscribe().wait_for(|is_draining| *is_draining).await;
     }
 
@@ -35,7 +35,7 @@ impl Shutdown {
         *self.is_draining.borrow()
     }
 
-    /// Starts the final phase, in which requests fail.
+    /// Starts the final phase of the shutdown, in which requests fail.
     pub fn stop(&self) {
         self.drain();
         self.is_stopping.store(true, Ordering::SeqCst);

@@ -1,4 +1,5 @@
-//! The system's limits on threads, their priorities, and ways to start them that survive a shortage.
+//! The system's limits on threads, thread priorities, and functions that start threads without panicking when
+//! the system is out of threads.
 
 use std::path::Path;
 use std::{fs, io};
@@ -8,7 +9,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::process;
 
-/// The maximum number of threads that wait for the block storage's disk.
+/// The maximum number of threads that do blocking disk I/O on the volumes' blocks.
 const MAX_FOR_DISK: usize = 64;
 
 /// The number of calls that [`map_concurrently`] makes at a time.
@@ -55,7 +56,8 @@ pub fn lower_priority_by(niceness: i32) {
     }
 }
 
-/// Calls `work`, which waits for the disk, for several items at a time. Returns the results in any order.
+/// Calls `work` for each item, on several threads at once. It is meant for work that waits for the disk.
+/// Returns the results in no particular order.
 pub fn map_concurrently<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let remaining = Mutex::new(items.iter());
     let results = Mutex::new(Vec::with_capacity(items.len()));

@@ -39,7 +39,7 @@ fn io(what: String) -> impl FnOnce(io::Error) -> BindError {
 pub struct Binder {
     pub with_certificates: Option<Arc<Handshakes>>,
     pub without_certificates: Option<Arc<Handshakes>>,
-    /// See [`ipv6_ports`].
+    /// The port numbers on which the member listens at an IPv6 address. See [`ipv6_ports`].
     pub ipv6_ports: Vec<u16>,
 }
 

@@ -96,7 +96,8 @@ pub fn open() -> (Drain, DrainGuard) {
 }
 
 impl Drain {
-    /// Tells all holders to close, and waits for them. Returns false if some are still open after `timeout`.
+    /// Tells all holders of a `DrainGuard` to close their ports or connections, and waits for them. Returns
+    /// false if some are still open after `timeout`.
     pub async fn close(&mut self, timeout: Duration) -> bool {
         self.closing.send_replace(true);
         tokio::time::timeout(timeout, self.open.recv()).await.is_ok()

@@ -10,7 +10,8 @@ use super::drain::DrainGuard;
 use super::socket::Socket;
 use crate::node::Task;
 
-/// The listen URLs of one flag. URLs with `https` use the certificate of the client ports.
+/// The URLs given in one flag, such as `--listen-s3-urls`. Those with `https` use the certificate of the
+/// client ports.
 #[derive(Clone, Debug)]
 pub struct Listener {
     /// The flag's name, for messages.
@@ -29,7 +30,7 @@ pub struct Accepted {
     pub info: Arc<ConnectionInfo>,
     /// The bytes already read from the socket to detect the [preface](Frontend::preface).
     pub begun: Vec<u8>,
-    /// Holds the connection's slot in its budget, and signals when the connection must close.
+    /// Holds the connection's permit under the connection limit, and signals when the connection must close.
     pub open: DrainGuard,
 }
 

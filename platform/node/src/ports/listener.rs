@@ -187,7 +187,8 @@ impl Accepting {
         while let Ok(socket) = port.accept_waiting() {
             self.serve(&port, socket, self.frontend.connections().try_admit());
         }
-        // Drop the port before `open`: code that waits for the guard relies on the port being closed.
+        // Close the port before the guard `open` is dropped: a task that waits for that guard assumes that
+        // the port is closed by then.
         drop(port);
     }
 

@@ -21,7 +21,7 @@ pub enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
     Tls(Box<TlsStream<Socket>>),
-    /// A placeholder during [`adopt`](Socket::adopt).
+    /// A temporary placeholder while [`adopt`](Socket::adopt) has moved the stream out.
     Gone,
 }
 
@@ -79,7 +79,8 @@ impl Socket {
         }
     }
 
-    /// Returns the client's address and this member's, or `None` where [`peer_ip`](Self::peer_ip) does.
+    /// Returns the client's address and the local address, or `None` in the same cases as
+    /// [`peer_ip`](Self::peer_ip).
     pub fn addresses(&self) -> Option<[std::net::SocketAddr; 2]> {
         match self {
             Socket::Tcp(stream) => Some([stream.peer_addr().ok()?, stream.local_addr().ok()?]),

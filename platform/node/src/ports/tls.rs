@@ -178,7 +178,8 @@ async fn close(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     }
 }
 
-/// Returns an empty SETTINGS frame, then a GOAWAY frame with the reason.
+/// Returns the reply to an HTTP/2 client that does not use TLS: an empty SETTINGS frame, then a GOAWAY frame
+/// with the text `REFUSAL`.
 fn goaway() -> Vec<u8> {
     let mut frames = vec![0, 0, 0, 4, 0, 0, 0, 0, 0];
     frames.extend([0, 0, 8 + REFUSAL.len() as u8, 7, 0, 0, 0, 0, 0]);

@@ -73,7 +73,8 @@ pub trait KindHost: Sized + Send + Sync + 'static {
     /// Like `on_applied`, after a snapshot has replaced the state.
     fn on_installed(&self, _state: &StateOf<Self>) {}
 
-    /// Carries out the outputs, which includes [completing](Proposer::complete) the proposals.
+    /// Acts on the state machine's outputs. This includes [passing](Proposer::complete) the outcomes of
+    /// proposals to the clients that wait for them.
     fn carry_out(&self, outputs: Vec<OutputOf<Self>>);
 
     /// Returns the groups that take part in this replica's undecided transactions. Called only while the kind
@@ -114,7 +115,7 @@ impl<H: KindHost> SharedMachine<H> {
     }
 }
 
-/// Sets up a host's machine.
+/// Starts the state machine of `host`, and returns the type-erased handle through which the replica uses it.
 pub fn start<H: KindHost>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
     let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
     applier.step(Input::Restored);
@@ -143,7 +144,8 @@ impl<H: KindHost> AnyMachine for Running<H> {
             ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE => {
                 self.applier.defer(Queued::Any(input))
             }
-            // The caller waits for these, so they must not depend on a free worker.
+            // The caller blocks until these inputs are processed. So process them on the calling thread,
+            // since the pool may have no free worker.
             ApplyInput::Install(..) | ApplyInput::Checkpoint(_) => {
                 self.applier.run_blocking([Queued::Any(input)])
             }

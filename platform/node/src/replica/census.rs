@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use super::Replica;
 
-/// How many times as long as this member another one may take to hash its data.
+/// The timeout for a peer's data hash is this multiple of the time that hashing took locally, plus the
+/// request timeout.
 const SLOWNESS: u32 = 4;
 
 /// The maximum number of key versions that are hashed before the state's lock is released again.
@@ -55,7 +56,7 @@ impl Census {
         self.by_hash.values().flatten().copied().collect()
     }
 
-    /// Returns true if no replica was left out.
+    /// Returns true if the data of every member could be compared.
     pub fn is_complete(&self) -> bool {
         self.compared().len() == self.members
     }
@@ -101,15 +102,16 @@ impl Replica {
         }
     }
 
-    /// Returns the answer to [`PeerRequest::HashKv`].
+    /// Answers [`PeerRequest::HashKv`] with the hash of this replica's data at `revision`. The answer is
+    /// `NotFound` if the entry `applied` has not been applied here yet, or if the hash cannot be computed.
     pub fn hash_here(&self, applied: u64, revision: i64) -> PeerResponse {
         let is_behind = self.applied.load(Ordering::SeqCst) < applied;
         let hash = if is_behind { None } else { self.hash_state(revision) };
         hash.map_or(PeerResponse::NotFound, PeerResponse::HashKv)
     }
 
-    /// Compares this member's data with those of the other replicas for which `is_asked` holds. Members that
-    /// do not answer in time are left out.
+    /// Compares this member's data with the data of each other replica for which `is_asked` returns true.
+    /// Members that do not answer in time are left out.
     pub async fn take_census(self: &Arc<Self>, is_asked: impl Fn(NodeId) -> bool) -> Option<Census> {
         let begun = Instant::now();
         let replica = Arc::clone(self);

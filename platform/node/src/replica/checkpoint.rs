@@ -34,10 +34,10 @@ impl Schedule {
         Schedule { max_pending_bytes: 4 << 20, max_age: Duration::from_secs(5), follows_compactions: true };
 }
 
-/// The interval between checks while the state changes.
+/// How often to check whether a checkpoint is due, while the state keeps changing.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The interval between checks of a state that no longer changes, but is not saved yet.
+/// How often to check whether a checkpoint is due, once the state has stopped changing but is not saved yet.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A compaction visits at most this many keys, and removes at most this many records, each time it holds the
@@ -88,20 +88,23 @@ struct Checkpointer {
     machine: Arc<dyn AnyMachine>,
     saved: Progress,
     saved_at: Instant,
-    /// The progress at the last check.
+    /// How far the state had advanced when this task last checked whether a checkpoint is due.
     seen: Progress,
-    /// False while the next applied entry would wake the task.
+    /// True while the task checks the state every `CHECK_INTERVAL`. False once the state has stopped
+    /// changing; the next applied entry then wakes the task.
     is_polling: bool,
 }
 
 impl Checkpointer {
-    /// Returns the delay until the next turn, or `None` if everything is saved.
+    /// Continues any compaction, and writes a checkpoint if one is due. Returns the delay until the next
+    /// call, or `None` if everything is saved.
     fn turn(&mut self) -> Option<Duration> {
         let Checkpointer { replica, machine, .. } = self;
         if replica.is_stopping() || replica.node.stop_signal.has_failed() {
             return None;
         }
-        // More entries usually follow the one that has woken the task.
+        // Resume polling, but wait one interval before the first check: the entry that has woken the task is
+        // usually followed by more entries.
         if !std::mem::replace(&mut self.is_polling, true) {
             return Some(CHECK_INTERVAL);
         }
@@ -131,7 +134,8 @@ impl Checkpointer {
     }
 }
 
-/// Runs several steps of a compaction, with the lock released in between. Returns true if there are more.
+/// Runs several steps of a compaction, and releases the state's lock between them. Returns true if the
+/// compaction is not finished yet.
 fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
     let has_more = (0..100).all(|_| {
         std::thread::yield_now();
@@ -161,11 +165,12 @@ pub fn has_unsaved_changes(replica: &Replica) -> bool {
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors
-/// Fails on a disk error, which stops the member, and if the member has failed before.
+/// Fails on a disk error, which also stops the member. Fails too if the member has already failed.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());
-    // No checkpoint can follow one that has failed. The signal is raised and read under the files' lock.
+    // No checkpoint may be written after a failed one. A failed checkpoint raises the stop signal while it
+    // still holds `files_lock`, so this check cannot miss the failure.
     let stop_signal = &replica.node.stop_signal;
     if stop_signal.has_failed() {
         let source = io::Error::other("the member is stopping after a failure");

@@ -1,8 +1,8 @@
 //! Wakes replicas for their [ticks](super::ticks), as seldom as possible.
 //!
-//! | group | woken by | for each tick | for batches of ticks | never |
+//! | group | woken by | woken for each tick | woken once per batch of ticks | not woken |
 //! |---|---|---|---|---|
-//! | the first | a thread, since all groups depend on it | while busy or leaderless | otherwise | |
+//! | the first | its own thread, as all groups need this group | while busy or leaderless | otherwise | |
 //! | any other | a timer of the consensus pool | when an election begins | otherwise | while quiescent |
 
 use std::sync::Arc;
@@ -19,8 +19,9 @@ const TICK_MS: u64 = TICK.as_millis() as u64;
 
 const MAX_BATCH: u64 = 5;
 
-/// A group without a leader gets this many single ticks. After that it probably lacks a quorum, and thousands
-/// of groups may do so at once.
+/// A group without a leader is woken for every tick, but only this many times. If it still has no leader
+/// then, it probably lacks a quorum. Its ticks are batched again, because thousands of groups may lack a
+/// quorum at once.
 const ELECTION_TICKS: u64 = 32;
 
 /// The first group counts as busy for this long after it has applied an entry.
@@ -97,8 +98,9 @@ impl Replica {
         (if self.is_first() { half_heartbeat.clamp(1, MAX_BATCH) } else { MAX_BATCH }) as u32
     }
 
-    /// Returns the time of the next tick, or else of the next batch. All groups count from the member's
-    /// start, so that one wake-up serves many. Their ids spread them over the ticks of a batch.
+    /// Returns the time of the next tick if `is_single` is true, and otherwise the time of the next batch of
+    /// ticks. All groups count ticks from the member's start, so that one wake-up serves many groups. Each
+    /// group's batches are offset by its id, so that the groups do not all run on the same tick.
     fn next_wake_up(&self, is_single: bool) -> Instant {
         let batch = if is_single { 1 } else { u64::from(self.ticks_per_batch()) };
         let now = self.node.now_ms() / TICK_MS;

@@ -8,7 +8,7 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use super::conditions::Deadline;
 use super::{Replica, RequestError};
 
-/// How long one question to the leader may take before it is repeated, perhaps to another leader.
+/// How long to wait for the leader to answer a request before sending it again, perhaps to a new leader.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The delay between two attempts to ask the leader.

@@ -25,7 +25,7 @@ pub type ReplayResult = Result<Replayed, ReplayError>;
 /// A callback that receives the state after a replay.
 pub type Finish<'a> = &'a mut dyn FnMut(&mut State<Store>);
 
-/// The state and the log of a group.
+/// What is needed to apply a group's log to its stored state without consensus, for `--force-new-cluster`.
 pub struct Replay<'a> {
     pub group: GroupId,
     pub store: State<Store>,

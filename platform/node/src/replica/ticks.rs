@@ -20,7 +20,8 @@ use std::time::Duration;
 /// The length of a tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// The maximum number of ticks processed at once without read leases, if ticks are not batched.
+/// Without read leases, at most this many overdue ticks are processed at once, and the rest are dropped.
+/// `Ticks::begin` raises the limit for a core that gets its ticks in batches.
 const MAX_TICKS: u32 = 3;
 
 /// The maximum number of ticks processed at once when read leases are on. It is many times the longest
@@ -36,7 +37,8 @@ pub struct Ticks {
 }
 
 impl Ticks {
-    /// Starts counting ticks for a core that gets up to `batch` of them at once.
+    /// Starts counting ticks for a core that normally gets up to `batch` of them at once. `leases` is true if
+    /// read leases are on.
     pub fn begin(leases: bool, batch: u32) -> Self {
         let max = if leases { MAX_TICKS_WITH_LEASES } else { MAX_TICKS + batch - 1 };
         Ticks { next_at: now() + TICK, leases, max }

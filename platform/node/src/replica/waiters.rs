@@ -19,7 +19,7 @@ use tokio::sync::{Notify, oneshot};
 /// A table of requests by their numbers. The member chooses the numbers, so a client cannot cause collisions.
 pub type ByNumber<T> = HashMap<u64, T, BuildHasherDefault<NumberHasher>>;
 
-/// Multiplicative hashing, with 2^64 divided by the golden ratio.
+/// A hasher for request numbers. It multiplies by 2^64 divided by the golden ratio (Fibonacci hashing).
 #[derive(Default)]
 pub struct NumberHasher(u64);
 
@@ -50,7 +50,7 @@ pub struct Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// Creates an inbox that notifies `owner` of arrivals.
+    /// Creates an inbox that notifies `owner` when outcomes of requests arrive in it.
     pub fn new(owner: Arc<Notify>) -> Self {
         Inbox { arrivals: Mutex::default(), owner }
     }
@@ -192,7 +192,8 @@ impl<T> Waiters<T> {
         waiting.iter().filter_map(is_sent_to_other).collect()
     }
 
-    /// Gives these waiters their values. Values without a waiter are dropped.
+    /// Delivers outcomes, given as pairs of request number and outcome. Those that nobody waits for are
+    /// dropped.
     pub fn complete(&self, values: impl IntoIterator<Item = (u64, T)>) {
         self.complete_after(values, || {});
     }
@@ -203,7 +204,7 @@ impl<T> Waiters<T> {
         let values = values.into_iter();
         let expected = values.size_hint().1.unwrap_or(0);
         let mut tasks = Vec::new();
-        // Usually there is only one inbox.
+        // Consecutive outcomes for the same inbox are delivered together. Usually all go to one inbox.
         let mut deliveries: Vec<Delivery<T>> = Vec::new();
         let mut waiting = self.waiting.lock();
         for (number, value) in values {
@@ -241,7 +242,7 @@ impl<T> Waiter<'_, T> {
         self.number
     }
 
-    /// Waits for the value. Returns `None` if the member stops first.
+    /// Waits for the request's outcome. Returns `None` if the member stops first.
     pub async fn wait(mut self) -> Option<T> {
         let value = (&mut self.receiver).await.ok();
         self.done = true;

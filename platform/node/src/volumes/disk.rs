@@ -72,8 +72,9 @@ impl Disk {
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
-        // Log an error only if the block still counts as stored, which ends with its first failed read. So
-        // each unreadable block is logged once, and nothing is logged if the whole folder is gone.
+        // Log an error only if the block still counts as stored. A block no longer counts as stored after a
+        // failed read. So each unreadable block is logged once, and nothing is logged if the whole folder is
+        // gone.
         let is_news = self.has_block(block);
         let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {

@@ -25,7 +25,7 @@ use quorate_wal::{Disk, RealDisk};
 use crate::node::identity::Identity;
 use quorate_config::Config;
 
-/// The name of the file in the data directory that holds the copy of the folder's label.
+/// The name of the file in the data directory that holds a copy of the label of the folder of blocks.
 const COPY: &str = "files-label";
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data

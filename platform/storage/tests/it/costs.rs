@@ -1,4 +1,5 @@
-//! Counts the writes and syncs of a store, and checks that saving them costs no atomicity.
+//! Counts the writes and syncs of a store, and checks that the optimizations that reduce them keep
+//! checkpoints atomic.
 
 use std::io;
 use std::sync::{Arc, Mutex, mpsc};
@@ -7,7 +8,8 @@ use crate::common::{Disk, chunks, contents, options, put, rev};
 use quorate_kv::{Meta, Storage};
 use quorate_storage::{Options, StorageBackend, StorageError, Store};
 
-/// A disk that calls a function before each write, with its length, and before each sync, with `None`.
+/// A disk that calls a function before each write and each sync. The argument is the length of the write, or
+/// `None` for a sync.
 struct Observed(Disk, Box<dyn Fn(Option<usize>) -> io::Result<()> + Send + Sync>);
 
 impl std::fmt::Debug for Observed {
@@ -38,7 +40,8 @@ impl StorageBackend for Observed {
     }
 }
 
-/// Returns a store, and the calls that reach its disk.
+/// Returns a store, and a channel that receives `Some(length)` for each write to its disk and `None` for each
+/// sync.
 fn observed(disk: &Disk, options: &Options) -> (Store, mpsc::Receiver<Option<usize>>) {
     let (sender, calls) = mpsc::channel();
     let disk = Observed(disk.clone(), Box::new(move |call| sender.send(call).map_err(io::Error::other)));
@@ -114,7 +117,8 @@ fn a_small_store_keeps_its_file_locked() {
     assert!(matches!(redb::Database::open(store.path()), Err(redb::DatabaseError::DatabaseAlreadyOpen)));
 }
 
-/// One sync of a checkpoint with many slices fails, each in turn. The disk works again afterwards.
+/// Makes each sync of a large checkpoint fail in turn. The checkpoint takes many redb transactions (slices).
+/// Only one sync fails in each run; the disk works again afterwards.
 #[test]
 fn nobody_sees_a_part_of_a_checkpoint() {
     for failing in 0.. {
@@ -151,7 +155,8 @@ fn nobody_sees_a_part_of_a_checkpoint() {
     }
 }
 
-/// Readers that miss the cache make redb write pages of the checkpoint on their thread.
+/// Reads while a checkpoint is being written. A read that misses redb's cache makes redb write pages of the
+/// checkpoint on the reader's thread.
 #[test]
 fn readers_beside_a_checkpoint_see_whole_states() {
     let dir = tempfile::tempdir().unwrap();
@@ -161,7 +166,8 @@ fn readers_beside_a_checkpoint_see_whole_states() {
         let checkpoint = store.begin_checkpoint();
         let writer = std::thread::spawn(|| checkpoint.commit(true).unwrap());
         while !writer.is_finished() {
-            // An image fails if its records differ from its tally.
+            // Reading an image fails if its records differ from its tally, so this would detect a partial
+            // state.
             chunks(store.image().unwrap()).unwrap();
         }
         store.finish_checkpoint(writer.join().unwrap());

@@ -128,7 +128,8 @@ fn a_truncated_or_extended_file_is_detected_or_complete() {
     }
 }
 
-/// A small store opens redb anew for each checkpoint, which must not build on a damaged page.
+/// A small store reopens redb for each checkpoint. If a page was damaged while redb was closed, the
+/// checkpoint must fail without writing anything.
 #[test]
 fn damage_to_an_idle_small_store_is_detected_before_a_write() {
     let open = |disk: &Disk| Store::with_backend("disk", disk.clone(), &options());

@@ -13,7 +13,7 @@ use crate::host::{Severity, Task};
 use crate::message::Request;
 use crate::tasks::race;
 
-/// The interval between two checks of the disks, the connections and the moves.
+/// The interval at which `watch` checks the disks, the connections to other members, and the volumes' moves.
 const WATCH_MS: u64 = 500;
 
 impl Volumes {

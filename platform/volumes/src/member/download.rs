@@ -38,7 +38,7 @@ pub struct Download {
     max_section_bytes: u32,
     /// Members that have left a read of this download unanswered. They are asked last.
     silent: BTreeSet<u64>,
-    /// When the download began, or when it last asked the members to keep its blobs.
+    /// When the download began, or when it last asked the members not to sweep the blobs that it reads.
     retained_ms: u64,
 }
 

@@ -200,7 +200,7 @@ pub(super) struct Listed<'a> {
 }
 
 impl<'a> Listed<'a> {
-    /// Starts at the first page. `volumes` must be in ascending order.
+    /// Creates a cursor at the start of an owner's blocks in `volumes`, which must be in ascending order.
     pub fn new(volumes: &'a [u32]) -> Self {
         Listed { volumes, after: None, has_failed: false }
     }

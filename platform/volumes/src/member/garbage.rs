@@ -21,7 +21,7 @@ use crate::blob::{BlobId, BlockId};
 use crate::error::Error;
 use crate::host::Severity;
 
-/// The number of blocks that are examined in one step.
+/// The number of local blocks that are checked for garbage at a time.
 const PAGE_BLOCKS: usize = 4096;
 
 const GRACE_EPOCHS: u32 = 2;

@@ -7,7 +7,7 @@ use crate::message::{Health, Report};
 use crate::state::Peer;
 
 impl Volumes {
-    /// Returns this member's report.
+    /// Returns this member's `Report`: its counts of blocks, whether it is full, and its progress in repair.
     pub fn report(&self) -> Report {
         let ((blocks, bytes), space) = (self.host.usage(), self.free_space_of(self.host.member()));
         let is_full = !(space.for_blocks && space.for_records);

@@ -57,7 +57,7 @@ pub struct Volumes {
     pub(super) options: Options,
 }
 
-/// Selects one of the signals in the member's state.
+/// A function that picks one `Signal` field of the member's state, such as `|state| &mut state.repair`.
 pub(super) type Which = fn(&mut MemberState) -> &mut Signal;
 
 impl Volumes {

@@ -41,7 +41,7 @@ pub(super) const GRACE_MS: u64 = 1_000;
 pub struct Writer<O> {
     volumes: Volumes,
     owner: O,
-    /// The announced size; 0 if unknown.
+    /// The size of the upload in bytes, as announced in advance; 0 if unknown.
     expected: u64,
     size: u64,
     buffer: BytesMut,
@@ -54,7 +54,7 @@ pub struct Writer<O> {
     /// Replicas that have failed or been too slow. They get no more blocks as long as the
     /// others form a majority.
     left_out: BTreeSet<u64>,
-    /// Members that may lack a block.
+    /// The members that may not have stored every block of this upload.
     lacking: BTreeSet<u64>,
     /// The time at which the upload read the owner's epoch, or last reserved its blob. After a third of
     /// `sweep_ms`, the writer reserves the blob (again), so that the upload does not expire.
@@ -65,7 +65,7 @@ pub struct Writer<O> {
     holders: Vec<u64>,
 }
 
-/// A block in flight.
+/// A block that has been sent to the volume's replicas, with the calls that await their answers.
 struct Sent {
     block: BlockId,
     data: Bytes,
@@ -202,7 +202,7 @@ impl<O: Owner> Writer<O> {
             match self.owner.reserve(id).await {
                 Ok(()) => self.fenced_since_ms = now,
                 Err(error @ (Error::UploadExpired | Error::NoSuchOwner)) => return Err(error),
-                // The upload is not known to have expired, so retry after a tenth of the renewal interval.
+                // The upload may still be valid, so reserve again after a tenth of the usual interval.
                 Err(_) => self.fenced_since_ms += self.volumes.options.sweep_ms / 30,
             }
         }

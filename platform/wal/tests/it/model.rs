@@ -159,7 +159,7 @@ impl World {
         self.wal = None;
         let choices = &mut self.choices;
         self.disk.crash(|n| choices.below(n));
-        // Sometimes fail again during the recovery.
+        // Sometimes the power fails again while the log is being recovered.
         while self.choices.below(3) == 0 {
             self.open_until_halted();
             let choices = &mut self.choices;

@@ -120,7 +120,7 @@ fn entries_in_the_state_machine_are_not_missing() {
     }
 }
 
-/// Returns the number of damaged places.
+/// Opens a copy of the log on `disk`, and returns the number of damaged places that it reports.
 fn wal_damage(disk: &MemoryDisk) -> usize {
     open(&disk.duplicate()).unwrap().0.damage().len()
 }

@@ -9,7 +9,7 @@ use alloc::format;
 
 const PROPERTY: &str = "AC1";
 
-/// The first decision about each transaction.
+/// Checks that all sites reach the same decision on a transaction, by comparing each with the first one.
 #[derive(Clone, Debug, Default)]
 pub struct Agreement {
     first: BTreeMap<Txn, (u64, Decision)>,

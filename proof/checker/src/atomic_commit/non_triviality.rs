@@ -16,7 +16,8 @@ const PROPERTY: &str = "AC4";
 #[derive(Clone, Debug, Default)]
 pub struct NonTriviality {
     polls: Polls,
-    /// The transactions in `polls` that were never open during a failure. AC4 applies only to these.
+    /// The transactions in `polls` that were never open during a failure. Only these are required to commit
+    /// if all participants vote yes.
     unexcused: BTreeSet<Txn>,
     aborted: BTreeMap<Txn, u64>,
     broken: bool,

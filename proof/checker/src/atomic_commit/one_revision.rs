@@ -12,7 +12,7 @@ use alloc::format;
 
 const PROPERTY: &str = "OneRevision";
 
-/// For each site, the revision of each transaction and the transaction of each revision.
+/// Checks that, at each site, a transaction has only one revision and a revision only one transaction.
 #[derive(Clone, Debug, Default)]
 pub struct OneRevision {
     of: BTreeMap<(u64, Txn), u64>,

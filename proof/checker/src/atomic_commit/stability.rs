@@ -11,7 +11,7 @@ use alloc::format;
 
 const PROPERTY: &str = "AC2";
 
-/// The decisions of each site.
+/// Checks that no site reverses its decision on a transaction.
 #[derive(Clone, Debug, Default)]
 pub struct Stability {
     decisions: BTreeMap<(Txn, u64), Decision>,

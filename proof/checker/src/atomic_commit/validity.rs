@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 const PROPERTY: &str = "AC3";
 
-/// The participants of each transaction, and their votes.
+/// Checks that a transaction commits only if all its participants voted yes, and that none changes its vote.
 #[derive(Clone, Debug, Default)]
 pub struct Validity {
     polls: Polls,
@@ -42,7 +42,7 @@ impl Validity {
         }
     }
 
-    /// Checks the decision of `site` against the votes.
+    /// Checks that `site` decides to commit only if all participants have voted yes.
     pub fn decided(&self, site: u64, txn: Txn, decision: Decision) -> Result<(), Violation> {
         if decision == Decision::Abort {
             return Ok(());

@@ -19,9 +19,9 @@ pub enum Kind {
     IncompatibleOrder,
     /// Adya's G0, dirty write: a cycle of write-write dependencies between transactions.
     G0,
-    /// Adya's G1a, aborted read.
+    /// Adya's G1a, aborted read: a transaction saw a write of one that aborted.
     G1a,
-    /// Adya's G1b, intermediate read.
+    /// Adya's G1b, intermediate read: a transaction saw a write that was not its writer's last to that key.
     G1b,
     /// Adya's G1c, circular information flow: a cycle of write-write and write-read dependencies.
     G1c,

@@ -40,7 +40,8 @@ pub(super) struct Cycle {
     pub steps: Vec<(u32, Edge)>,
 }
 
-/// Returns the most severe cycle of each strongly connected component.
+/// Returns the cycle with the most severe anomaly from each strongly connected component of `graph`. `time`
+/// selects which process-order and real-time edges count in addition to the data dependencies.
 pub(super) fn find(graph: &Graph, time: Mask) -> Vec<Cycle> {
     let all: Vec<u32> = (0..number(graph.edges.len())).collect();
     let mut inside = vec![true; all.len()];

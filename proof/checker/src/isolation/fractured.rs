@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "NoFracturedRead";
 
-/// Checks the register reads of all committed transactions.
+/// Checks that no committed transaction saw one of another transaction's register writes but missed another.
 pub fn check(history: &[Transaction]) -> Result<(), Violation> {
     let mut writers: BTreeMap<(&Bytes, u64), &Transaction> = BTreeMap::new();
     let mut wrote: BTreeSet<(u64, &Bytes)> = BTreeSet::new();

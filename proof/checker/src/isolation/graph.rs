@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use super::index::Version;
 
-/// The reason for an edge.
+/// The kind of an edge in the dependency graph: why one transaction must be ordered before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Why {
     /// The source transaction wrote an earlier version of the key than the target transaction did.

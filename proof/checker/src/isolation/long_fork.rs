@@ -14,7 +14,8 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "NoLongFork";
 
-/// Checks the committed transactions that read at least two registers and do nothing else.
+/// Checks that all readers agree on the order of the writes. It considers only committed transactions that
+/// read at least two registers and do nothing else.
 pub fn check(history: &[Transaction]) -> Result<(), Violation> {
     let mut groups: BTreeMap<Vec<&Bytes>, Vec<(BTreeSet<&Bytes>, &Transaction)>> = BTreeMap::new();
     for txn in history.iter().filter(|txn| txn.status == Status::Committed) {

@@ -51,11 +51,11 @@ use graph::Mask;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// A serial order exists.
+    /// Running the transactions one at a time, in some order, would give the same results.
     Serializable,
-    /// A serial order exists that preserves the order of each client's own transactions.
+    /// Serializable, in an order that preserves the order of each client's own transactions.
     Session,
-    /// A serial order exists that preserves real time.
+    /// Serializable, in an order where each transaction follows all that completed before it was invoked.
     Strict,
 }
 

@@ -45,7 +45,7 @@ use bytes::Bytes;
 
 const PROPERTY: &str = "Linearizability";
 
-/// Checks the operations on all keys, key by key in byte order.
+/// Checks that the operations on each key are linearizable. The keys are checked in byte order.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
     let mut keys: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
     for operation in operations.iter().filter(|operation| operation.outcome != Completion::Failed) {

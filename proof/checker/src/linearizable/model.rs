@@ -13,7 +13,7 @@ pub(super) const OPEN: u64 = u64::MAX;
 /// The search replaces values by numbers. This number stands for all values that no read has returned.
 pub(super) const UNSEEN: usize = 0;
 
-/// A revision between two bounds, both included.
+/// A revision that is only known to lie in `lo..=hi`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {
     pub lo: u64,

@@ -148,7 +148,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Searches for an explanation of the answered operations `from..to`, starting with the key in `state`.
+    /// Searches for a way to insert unanswered writes among the answered operations `from..to`, so that these
+    /// give their recorded answers. The key starts in `state`.
     fn explore(&mut self, from: usize, state: State, to: usize) -> Result<(), Violation> {
         self.used.fill(0);
         self.failed.clear();
@@ -299,7 +300,7 @@ fn doomed(state: &State, target: Option<Shown>) -> bool {
     live.create.lo > shown.create
         || live.modified.lo > shown.modified
         || (same_generation && live.version > shown.version)
-        // Each remaining put needs a revision of its own.
+        // Too few revisions are left to reach `shown.version`, since each put needs one of its own.
         || (same_generation && shown.version - live.version > shown.modified.saturating_sub(state.floor))
         || (state.floor >= shown.modified && live.modified.hi < shown.modified)
 }

@@ -21,7 +21,8 @@ struct Coverage<'a> {
     events: Vec<&'a Event>,
 }
 
-/// Checks every connection of the watcher.
+/// Checks that each of the watcher's connections received exactly the matching events of `history`, for the
+/// range of revisions that it covers.
 pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     let mut coverage = Coverage::default();
     let mut compacted = false;

@@ -45,7 +45,7 @@ pub fn check(stream: &Stream, history: &[Event]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Returns the number of events with this identity in the history.
+/// Returns how often `event` occurs in `history`. Two events count as equal if their `name` is equal.
 fn made(event: &Event, history: &[Event]) -> usize {
     let start = history.partition_point(|known| known.revision < event.revision);
     let same = history.iter().skip(start).take_while(|known| known.revision == event.revision);

@@ -67,7 +67,7 @@ fn explained(remaining: &[&Transaction], store: &Store, level: Level, versions: 
     })
 }
 
-/// A transaction's operations, outcome and timing.
+/// The random input from which one transaction is generated: its operations, outcome and timing.
 #[derive(Clone, Debug)]
 struct Plan {
     /// For each operation: its kind (0 for a write, 1 for a read), its key, and its staleness. The staleness

@@ -34,7 +34,7 @@ fn committed_index_never_changes() {
     let name = "CommittedStable";
     broken(committed.clone().observe(3, 1, (1, 1), 9), name, "index 1: node 1");
     broken(committed.clone().observe(3, 1, (2, 1), 7), name, "ballot (2, 1)");
-    // A node that contradicts itself after a restart.
+    // It is also a violation if one node commits two different entries at an index, as after a restart.
     broken(committed.clone().observe(1, 2, (1, 1), 9), name, "node 1 committed");
     committed.forget_below(2);
     committed.observe(3, 1, (9, 9), 9).unwrap();

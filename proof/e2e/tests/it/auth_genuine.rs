@@ -23,7 +23,7 @@ const SEEDS: u64 = 3;
 /// The key ranges that are granted. No two start at the same key, because etcd confuses such permissions.
 const GRANTED: [(&str, &str); 5] = [("a", ""), ("b", "d"), ("c", "e"), ("e", "\0"), ("k/", "k0")];
 
-/// Ranges that are read, written and deleted.
+/// The key ranges that the test's requests read, write and delete, as `(key, range_end)`.
 const USED: [(&str, &str); 10] = [
     ("a", ""),
     ("b", ""),

@@ -21,7 +21,7 @@ fn setup(members: usize) -> Setup {
     crate::common::setup(members).with_caches()
 }
 
-/// Runs a command line at a member, and returns its JSON.
+/// Runs the `quorate` command `line` against member `at`, and returns its output parsed as JSON.
 fn json(cluster: &Cluster, at: usize, line: &str) -> Value {
     let words: Vec<&str> = line.split_whitespace().chain(["-w", "json", "--command-timeout=30s"]).collect();
     serde_json::from_str(&cluster.ok(at, &words)).expect("JSON")

@@ -231,7 +231,7 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
         // "unknown method" to a call that it does not have.
         (Ok(due), _) if due.starts_with("NAME:\n") => true,
         (Err(due), Ok(_)) if due.contains("unknown method") => true,
-        // Some commands of etcdctl lack the format `fields`, and one of them crashes.
+        // Some etcdctl commands do not support `-w fields`, and one of them crashes on it.
         (Err(due), Ok(_))
             if due.contains("not supported as output format") || due.contains("nil pointer") =>
         {

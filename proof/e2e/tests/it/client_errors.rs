@@ -38,9 +38,9 @@ fn no_command_waits_beyond_its_deadline() {
     // The commands' timeout is shorter than the members' request timeout.
     let flags = ["--endpoints", &endpoints, "--command-timeout=6s"];
     let mut commands = SHORT.map(|line| spawn(line, &flags));
-    // Each command must use its 6 s once in total, not once per request. A reference command serves as the
-    // clock: it starts last and times out after 10 s. However long processes take to start, a command that
-    // waits 6 s ends before the reference, and one that waits 12 s ends after it.
+    // The timeout of 6 s must apply to a whole command, not to each of its requests. A reference command
+    // serves as the clock: it starts last and times out after 10 s. However long processes take to start, a
+    // command that waits 6 s ends before the reference, and one that waits 12 s ends after it.
     let hung = cluster.endpoint(0);
     let mut reference = spawn("get a", &["--endpoints", &hung, "--command-timeout=10s"]);
     reference.ends_with(1, &["no answer within 10s"]);
@@ -88,7 +88,7 @@ fn waiting_for_a_move_ends_in_time() {
     ok(&[&["keyspace", "move", "shop", &id][..], &at].concat());
 }
 
-/// The cases are repeated, because the server's TLS alert races with the client's first request.
+/// Each case runs many times, because the server's TLS alert races with the client's first request.
 #[test]
 fn tls_errors_name_the_flag_that_helps() {
     let (office, other) = (Office::new(), Office::new());

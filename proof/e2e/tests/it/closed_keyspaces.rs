@@ -118,7 +118,7 @@ async fn the_clusters_roles_apply(setup: Setup) {
     for at in 0..2 {
         let raw = cluster.raw(at).with_keyspace("t");
         let alice = log_in(&raw, "alice").await;
-        // A token that the default keyspace issued is valid in `t`, too, even if another member issued it.
+        // A token from the default keyspace is also valid in keyspace `t`, even if another member issued it.
         let login = pb::AuthenticateRequest { name: "root".into(), password: "secret".into() };
         let root = raw.with_token(&cluster.raw(1 - at).call(login).await.expect("a token").token);
         let id = root.call(pb::LeaseGrantRequest { ttl: 600, id: 0 }).await.expect("a lease").id;

@@ -91,7 +91,8 @@ async fn a_keyspace_for_which_a_transaction_waits_is_deleted_only_by_force() {
         doubts(&cluster, 0).await >= 2
     };
     wait_until!(is_in_doubt().await, TIMEOUT, "no transaction is prepared");
-    // The locked key would be the leader of the election `e`, so the election must wait as any read does.
+    // If the transaction commits, its locked key `e/1` becomes the leader of the election `e`. So a request
+    // for that leader must wait for the lock, as any read does.
     let member = cluster.raw(0).with_timeout(Duration::from_secs(1));
     let waited = member.call(LeaderRequest { name: "e".into() }).await.expect_err("the key is locked");
     assert!(!waited.message().contains("election: no leader"), "{waited}");

@@ -59,7 +59,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Returns the fenced blocks of a page.
+/// Returns the fenced code blocks of the Markdown file `page`.
 fn blocks(page: &str) -> Vec<Block> {
     let text = fs::read_to_string(root().join(page)).expect(page);
     let mut blocks: Vec<Block> = Vec::new();

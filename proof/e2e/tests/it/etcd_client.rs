@@ -29,7 +29,7 @@ quorate_harness::under_each_protocol!(async every_call_at_every_member);
 async fn every_call_at_every_member(protocol: &str) {
     let cluster = Cluster::start(setup(3).protocol(protocol).flag("--watch-progress-notify-interval=300ms"));
     let leader = cluster.leader().await;
-    // The leader's client comes first.
+    // Connect one client to each member, starting with the leader.
     let mut clients = Vec::new();
     for at in leader..leader + 3 {
         clients.push(cluster.client(at % 3).await);

@@ -226,7 +226,7 @@ fn patroni_keeps_its_leader_key() {
     assert!(get(&endpoint, "/version").body.starts_with(r#"{"etcdserver":"3."#));
     assert!(ok("/v3/cluster/member/list", "{}").contains(r#""clientURLs":["http://127.0.0.1:"#));
     assert!(ok("/v3/lease/grant", r#"{"TTL":30,"ID":7587}"#).contains(r#""ID":"7587","TTL":"30""#));
-    // The request body ends, but the watch does not.
+    // The watch must keep streaming after the client has sent its whole request body.
     let json = r#"{"create_request":{"key":"L3NlcnZpY2Uv","range_end":"L3NlcnZpY2Uw","start_revision":"2"}}"#;
     let mut watch = Exchange::begin(&endpoint, "POST /v3/watch", "", json.as_bytes());
     assert!(watch.lines(1).body.contains(r#""created":true"#));
@@ -310,7 +310,7 @@ fn probes_say_what_is_wrong() {
     }
 }
 
-/// A metrics port usually asks for no certificate, so it must not lead to data.
+/// A metrics port usually requires no client certificate, so it must not give access to any data.
 #[test]
 fn a_metrics_port_relays_only_probes_to_the_keyspaces_of_other_members() {
     let mut cluster = Cluster::prepare(setup(2));

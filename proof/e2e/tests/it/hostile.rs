@@ -157,7 +157,7 @@ fn unknown_frames(connection: &mut Connection) -> io::Result<()> {
     connection.send(&frame(0x77, 0xff, 0, b"what is this?").repeat(1000))
 }
 
-/// Returns an error unless the stream is answered.
+/// Waits for the HTTP/2 stream `stream` to end. Fails unless the server sent a response message on it.
 fn answered(connection: &mut Connection, stream: u32) -> io::Result<()> {
     match connection.outcome(stream) {
         StreamEnd::Answered => Ok(()),

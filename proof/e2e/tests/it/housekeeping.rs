@@ -59,7 +59,7 @@ async fn history_is_compacted_and_growth_is_bounded_without_being_asked() {
     assert!(raw::status(&cluster.endpoint(0)).await.expect("a status").errors.is_empty());
 }
 
-/// Clients write concurrently, through all members, as fast as they can.
+/// The quota must hold to within 10%, even if clients write through all members at once, as fast as they can.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_is_kept_within_a_tenth() {
     const QUOTA: usize = 16_000_000;

@@ -68,7 +68,7 @@ impl Exchange {
         let _ = self.socket.write_all(part);
     }
 
-    /// Returns the answer as soon as it has this many lines.
+    /// Reads until the response body has at least `count` lines, and returns the response so far.
     pub fn lines(&mut self, count: usize) -> Response {
         loop {
             let answer = parse(&self.received);

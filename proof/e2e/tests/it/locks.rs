@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::common::start;
 
-/// How long a queued call must stay unanswered to count as waiting.
+/// How long a lock or election call must stay unanswered for the test to conclude that it is waiting.
 const MOMENT: Duration = Duration::from_millis(700);
 
 fn text(bytes: &Bytes) -> String {
@@ -135,7 +135,7 @@ async fn locks(raw: &Raw) -> Vec<String> {
         take(raw, "l", 0x1a).await,
         take(raw, "l", 0x1a).await,
         take(raw, "l", 999).await,
-        // The caller leaves the queue when it abandons the call.
+        // A caller that cancels its `Lock` call is removed from the lock's queue of waiters.
         abandon(raw, take(raw, "l", 0x2b), "l/", "l0").await,
         await_count(raw, 1, "l/", "l0").await,
         release(raw, "l/1a").await,

@@ -126,7 +126,7 @@ fn calls_are_counted_by_outcome() {
     for _ in 0..3 {
         assert_eq!(post(&endpoint, "/v3/kv/put", r#"{"key":"eA=="}"#).status, 200);
     }
-    // Repeat this over gRPC, which takes another path to the store.
+    // Put over gRPC too, because it reaches the store by another path than the JSON gateway does.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async { cluster.client(0).await.put("x", "1", None).await }).expect("put");
     assert_eq!(post(&endpoint, "/v3/kv/put", "{}").status, 400);

@@ -1,4 +1,4 @@
-//! `quorate mirror`, with real processes and origins of the tests' own.
+//! Tests `quorate mirror` with real processes. The tests run their own origins.
 
 mod client;
 mod commands;
@@ -21,10 +21,10 @@ use sha2::{Digest, Sha256};
 
 const PIECE: usize = 4 << 20;
 
-/// The size of the mirror's first request for a file.
+/// The number of bytes that a mirror asks the origin for in a probe, its first request for a file.
 const PROBE: usize = 16 << 10;
 
-/// The size of a file that is cached, and cheap.
+/// A file size that is large enough for the mirror to cache the file, yet small enough to keep tests fast.
 const SMALL: usize = 100_000;
 
 /// Returns random bytes. They repeat with a prime period, so that no two pieces are equal.
@@ -37,7 +37,8 @@ fn content(seed: u64, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns other bytes than `content(1, size)`, of which a probe sees no difference.
+/// Returns bytes that differ from `content(1, size)` only after the first `PROBE` bytes, so that a probe
+/// cannot tell the two apart.
 fn other_content(size: usize) -> Vec<u8> {
     [content(1, PROBE), content(2, size - PROBE)].concat()
 }
@@ -46,7 +47,7 @@ fn sha256(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Returns the path under which a registry has these bytes.
+/// Returns the path at which a container registry would serve these bytes as a blob.
 fn blob_path(bytes: &[u8]) -> String {
     format!("/v2/app/blobs/sha256:{}", sha256(bytes))
 }

@@ -22,13 +22,13 @@ pub fn read(file: &str) -> String {
 
 pub const MONITORING: [&str; 2] = ["monitoring/alerts.yaml", "monitoring/dashboard.json"];
 
-/// The prefix of the metrics that need topics. `topics::operation` checks those, on its cluster.
+/// The prefix of the metrics that exist only in a cluster with topics. `topics::operation` checks them.
 pub const TOPIC_METRICS: &str = "quorate_streams_";
 
-/// The same for caches, and `caches::monitoring`.
+/// The prefix of the metrics of caches. `caches::monitoring` checks them.
 pub const CACHE_METRICS: &str = "quorate_cache_";
 
-/// The same for mirrors, and `mirror::packaging`.
+/// The prefix of the metrics of mirrors. `mirror::packaging` checks them.
 pub const MIRROR_METRICS: &str = "quorate_mirror_";
 
 /// Returns the names of all metrics that occur in a file.

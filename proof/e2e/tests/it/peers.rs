@@ -20,7 +20,7 @@ fn put(value: usize) -> pb::PutRequest {
     raw::put("k", value.to_string())
 }
 
-/// Returns how often the key has been written.
+/// Returns the version of the key `k`, which is the number of times that it has been written.
 async fn version(client: &raw::Raw) -> i64 {
     client.call(raw::range("k", "")).await.expect("a read").kvs[0].version
 }

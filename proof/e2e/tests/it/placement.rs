@@ -47,7 +47,7 @@ async fn a_replica_that_comes_back_knows_what_it_promised(protocol: &str) {
     };
     at_each(&cluster, &["put", "k", "1"]);
 
-    // Every replica moves away once, and back.
+    // Move each replica in turn to the member that has none, and then back.
     let move_to = |cluster: &Cluster, members: &[u64]| {
         let members: Vec<String> = members.iter().map(|id| format!("{id:x}")).collect();
         let members: Vec<&str> = members.iter().map(String::as_str).collect();
@@ -92,7 +92,7 @@ struct Writers {
     over: Arc<AtomicBool>,
     /// The acknowledged puts, as the number of the keyspace and the number of the put.
     acknowledged: Arc<Mutex<BTreeSet<(usize, u64)>>>,
-    /// Puts that failed twice.
+    /// The errors of each put that failed, and failed again when it was retried at the next member.
     failed: Arc<Mutex<Vec<String>>>,
 }
 

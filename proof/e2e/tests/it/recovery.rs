@@ -186,7 +186,8 @@ async fn a_watch_survives_the_snapshot_its_member_is_given() {
     writer.put("before", "1", None).await.expect("put");
     watcher.reaches(2).await.expect("an event");
     cluster.hang(asleep, true);
-    // Without the cut, the entries could wait for the member in the connection's buffers.
+    // Cut the link, too. Otherwise the entries could stay in the connection's buffers until the member
+    // resumes, and it would need no snapshot.
     proxies.set(link, |rule| *rule = Rule { cut: true, epoch: 1, ..*rule });
     fill(&writer, "asleep/", PUTS, &"v".repeat(300)).await;
     cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;

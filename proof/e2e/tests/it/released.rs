@@ -97,7 +97,7 @@ fn the_first_step_of_an_upgrade_saves_older_members_with_the_new_program() {
     }
 }
 
-/// Unpacks the data directories of three members.
+/// Unpacks the archived data directories of a three-member cluster that ran `release` with `protocol`.
 pub fn unpack(release: &Path, protocol: &str, into: &Path) {
     let archive = release.join(format!("{protocol}.tar.zst"));
     let unpacked = Command::new("tar")

@@ -1,4 +1,4 @@
-//! Tests that groups share a member's threads, and do not wait for each other at a start.
+//! Tests that groups share a member's threads, and do not wait for each other when the member starts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,22 +23,23 @@ fn the_number_of_threads_does_not_grow_with_groups() {
         cluster.ok(0, &["keyspace", "create", &name]);
         cluster.retry(&[0], &["put", "k", "v", "--keyspace", &name], TIMEOUT);
     }
-    // A few threads for blocking calls come and go.
+    // Leave a margin, because a few temporary threads may be running blocking calls.
     wait_until!(threads() < before + GROUPS / 2, TIMEOUT, "{before} threads became {}", threads());
 }
 
-/// Returns the folders of a member's states, except that of the default keyspace.
+/// Returns the state folders of a member's replicas, except that of the default keyspace.
 fn states(cluster: &Cluster, at: usize) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(cluster.data_dir(at)).expect("a directory").flatten();
     entries.filter(|it| it.file_name().to_string_lossy().starts_with("state-")).map(|it| it.path())
 }
 
-/// Makes a state look large, with a sparse file.
+/// Adds a sparse file of 1 GiB to a replica's state folder, so that the state looks large.
 fn enlarge(folder: &Path) {
     fs::File::create(folder.join("padding")).and_then(|file| file.set_len(1 << 30)).expect("a file");
 }
 
-/// Makes a state look large, and its opening block on a pipe until the returned function is called.
+/// Makes a replica's state look large, and replaces its file `CURRENT` with a named pipe. Opening the state
+/// then blocks until the returned function is called.
 fn block(folder: &Path) -> impl FnOnce() + use<> {
     enlarge(folder);
     let current = folder.join("CURRENT");
@@ -106,7 +107,7 @@ async fn every_member_serves_a_keyspace_while_one_of_its_replicas_opens() {
     await_reads(&cluster);
     let holders = Vec::from_iter((0..5).filter_map(|at| Some((at, states(&cluster, at).next()?))));
     assert_eq!(holders.len(), 3);
-    // Each replica has its turn, whichever the other members prefer.
+    // Block each replica in turn, so that the test covers whichever replica the other members prefer to call.
     for (holder, folder) in holders {
         cluster.stop(holder);
         let open = block(&folder);
@@ -144,11 +145,13 @@ fn during_an_upgrade_a_member_serves_only_once_all_its_states_are_read() {
     assert!(cluster.retry(&[0], &["get", "k", "--keyspace", "slow"], TIMEOUT).contains("kept"));
 }
 
-/// A group takes no writes while it tries to transfer its leadership.
+/// A group takes no writes during a leadership transfer, so a transfer to a replica that is still opening
+/// would stall the group's writes.
 #[test]
 fn leaderships_go_to_a_replica_only_once_it_is_open() {
     let mut cluster = Cluster::start(setup(3));
-    // Two members may not lead nine groups, so the first leads one wherever it is on the ring.
+    // The balancer bounds each member's share of leaderships, and nine groups are too many for two members.
+    // So m0 must lead some group, wherever it is on the hash ring.
     for name in ["a", "b", "c", "d", "e", "f", "g", "h", "i"] {
         cluster.ok(0, &["keyspace", "create", name]);
         cluster.retry(&[0], &["put", "k", "v", "--keyspace", name], TIMEOUT);
@@ -160,7 +163,7 @@ fn leaderships_go_to_a_replica_only_once_it_is_open() {
     };
     let before = transfers(&cluster);
     cluster.restart(0);
-    // The balancer runs at least every five seconds.
+    // Wait long enough for the leadership balancer to run, which it does at least every five seconds.
     std::thread::sleep(Duration::from_secs(6));
     assert_eq!(transfers(&cluster), before);
     std::thread::scope(|scope| blocked.into_iter().for_each(|open| _ = scope.spawn(open)));

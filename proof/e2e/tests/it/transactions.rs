@@ -174,7 +174,8 @@ impl Bank {
         self.members[member].with_timeout(CALL_TIMEOUT).call(request).await
     }
 
-    /// Moves money if neither balance has changed meanwhile. Returns whether it was moved.
+    /// Reads two random accounts, and transfers a random amount between them in a transaction that requires
+    /// both to be unchanged. Returns true if the money was moved.
     async fn transfer(&self, process: u64, random: &mut Random) -> Result<bool, Status> {
         let member = random.below(MEMBERS) as usize;
         let (from, to) = (random.below(KEYSPACES as u64) as usize, random.below(KEYSPACES as u64) as usize);

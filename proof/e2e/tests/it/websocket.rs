@@ -85,7 +85,7 @@ impl Socket {
     }
 }
 
-/// Returns the answers to a watch and to renewals of a lease.
+/// Runs a watch and lease renewals over WebSockets, and returns the server's messages.
 fn streams(endpoint: &str) -> Vec<Value> {
     let mut watch = Socket::connect(endpoint, "/v3/watch");
     watch.send(TEXT, br#"{"create_request":{"key":"Zm9v"}}"#);
@@ -117,7 +117,7 @@ fn streams_are_those_of_etcd() {
         assert_eq!(answers, streams(&etcd.endpoint()), "etcd {}", etcd.version);
     }
 
-    // A call with one request has one answer, and then the socket ends.
+    // A unary call gets one answer, and then the server closes the WebSocket.
     let mut status = Socket::connect(&endpoint, "/v3/maintenance/status");
     status.send(TEXT, b"{}");
     assert!(status.answer()["dbSize"].is_string());

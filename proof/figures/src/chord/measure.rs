@@ -171,7 +171,7 @@ fn list_length(nodes: usize) -> usize {
     2 * nodes.next_power_of_two().trailing_zeros() as usize
 }
 
-/// Path lengths, in hops to the predecessor of the key.
+/// Statistics of the path lengths of lookups: the number of hops until the key's predecessor is reached.
 #[derive(Clone, Debug)]
 pub struct Paths {
     pub mean: f64,
@@ -244,7 +244,7 @@ pub fn loads(nodes: usize, keys: usize, seed: u64) -> Loads {
     of_loads(loads)
 }
 
-/// Calculates the loads without running the nodes. `each` is the number of virtual nodes per node.
+/// Calculates how many keys the nodes own if every node has `each` virtual nodes, without running Chord.
 pub fn virtual_loads(nodes: usize, each: usize, keys: usize, seed: u64) -> Loads {
     let mut random = Random::new(seed);
     let members: BTreeMap<Id, NodeId> =

@@ -28,10 +28,10 @@ pub(crate) struct Setting {
     delay: Delay,
 }
 
-/// The results of all trials.
+/// What recovery from a leader's crash costs, over all trials.
 #[derive(Clone, Debug)]
 pub(crate) struct Failover {
-    /// The downtimes, in election timeouts.
+    /// For each trial, the time from the crash until an entry is committed again, in election timeouts.
     downtime: Times,
     /// The share of elections with more than one round.
     contested: f64,

@@ -28,7 +28,7 @@ const STEP: Time = ELECTION / 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Partition {
-    /// The leader loses its quorum.
+    /// Only the links of one follower still work, so it reaches a quorum and the leader does not.
     QuorumLoss,
     /// Only one node can still reach a quorum and be elected, but its log lacks some entries.
     Constrained,
@@ -36,7 +36,7 @@ pub(crate) enum Partition {
     Chained,
 }
 
-/// The result of a trial.
+/// How well a group kept committing during one trial with a partial partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Availability {
     /// The time from the failure of the links until a newly proposed entry is committed, in

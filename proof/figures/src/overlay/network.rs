@@ -8,7 +8,7 @@ use quorate_chord::{Corrected, Id, LookupId, Rules};
 use quorate_protocol::Random;
 
 const TICK_MS: usize = 100;
-/// The number of a load balancer, which passes each message to a random node.
+/// The node number that stands for a load balancer, which passes each message to a random node.
 pub(super) const BALANCER: usize = 1 << 30;
 
 pub(super) fn address(number: usize) -> SocketAddr {
@@ -23,9 +23,9 @@ fn number(address: SocketAddr) -> usize {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Lookups {
     pub ended: u32,
-    /// The lookups whose first node was the key's successor among the live members.
+    /// The number of lookups whose result began with the key's owner: its successor among the live members.
     pub right: u32,
-    /// The lookups whose first live node was that successor.
+    /// The number of lookups in whose result the first live node was the key's owner.
     pub usable: u32,
     pub hops: u32,
 }
@@ -33,13 +33,13 @@ pub(super) struct Lookups {
 pub(super) struct Network<R = Corrected> {
     pub random: Random,
     pub nodes: Vec<Option<Overlay<R>>>,
-    /// The numbers of the live members.
+    /// The live members of the ring: maps each one's identifier to its index in `nodes`.
     pub members: BTreeMap<Id, usize>,
     pub seeds: Vec<SocketAddr>,
-    /// A message takes from 1 ms up to this.
+    /// The longest delay of a message. The shortest is 1 ms.
     pub max_delay_ms: u64,
     pub loss_percent: u64,
-    /// No message passes between the nodes below this number and the others.
+    /// Partitions the network: nodes with an index below this value are cut off from the remaining nodes.
     pub cut: usize,
     pub lookups: Lookups,
     /// The messages that arrive in each of the next milliseconds, with sender and receiver.
@@ -63,7 +63,7 @@ impl<R: Rules> Network<R> {
         }
     }
 
-    /// Creates a finished ring.
+    /// Creates a stable ring of `count` nodes, which are all members from the start.
     pub fn ring(count: usize, seeds: &[usize], seed: u64) -> Self {
         let mut network = Self::new(seeds, seed);
         let mut peers: Vec<_> = (0..count).map(|at| network.peer(at)).collect();

@@ -10,7 +10,7 @@ impl Setup {
 }
 
 impl Cluster {
-    /// Returns where a member serves the cache that was created with the port `cache_port(0)`.
+    /// Returns the port at which member `at` serves a cache that was created with the port `cache_port(0)`.
     pub fn cache_port(&self, at: usize) -> u16 {
         self.client_port(at) + 9
     }

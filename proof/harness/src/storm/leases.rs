@@ -143,7 +143,8 @@ impl Holder {
         self.history.now() < held.renewed_at + held.ttl_s * 1_000_000_000
     }
 
-    /// Reads the key. Returns true if it exists.
+    /// Returns true if the key attached to the lease `held` exists. Records a violation if the key is gone
+    /// although the lease cannot have expired yet.
     async fn look(&self, held: &Lease) -> Result<bool, NoAnswer> {
         let member = self.member();
         let get = raw::range(format!("{PREFIX}{}", held.id), "");

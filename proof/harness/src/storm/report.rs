@@ -16,7 +16,7 @@ pub struct Window {
     pub amid: String,
 }
 
-/// The result of a run.
+/// The statistics of one run of the storm (the fault-injection test).
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Duration of the fault injection.
@@ -50,7 +50,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Computes the quantiles from sorted latencies.
+    /// Sets `latency` to the median, 99th percentile and maximum of the sorted latencies `sorted_ns`.
     pub fn latencies(&mut self, sorted_ns: &[u64]) {
         let rank = |percent: usize| (sorted_ns.len() * percent).div_ceil(100).saturating_sub(1);
         self.latency = [50, 99, 100]

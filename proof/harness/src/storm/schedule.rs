@@ -66,7 +66,8 @@ impl Class {
     }
 }
 
-/// Faults that begin together, and the pause after them.
+/// One step of the fault schedule: faults that begin together and last `lasts_ms`, then `calm_ms` without
+/// any.
 #[derive(Debug)]
 pub struct Step {
     pub classes: Vec<Class>,

@@ -11,7 +11,7 @@ use crate::{Cluster, raw};
 
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Timeout of one attempt.
+/// The timeout of each attempt to query a member during the final checks.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
 /// How long to wait for all leases to expire: the longest time to live, plus the time by which a new leader

@@ -106,7 +106,7 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Running members; killed on drop.
+/// The processes of a cluster that is being benchmarked. They are killed when this is dropped.
 struct Cluster {
     binary: PathBuf,
     protocol: String,

@@ -78,11 +78,11 @@ pub(super) enum Mistake {
     NoGroups,
     /// More nodes than a world of this protocol can have.
     Nodes(Protocol),
-    /// No such bug.
+    /// The value of `--plant` is not the name of a known bug.
     Plant(String),
     /// The planted bug does not apply to this protocol.
     Foreign(Plant, Protocol),
-    /// An error in the faults, settings or actions.
+    /// The value of `--faults`, `--set` or `--actions` is invalid.
     Plan(PlanError),
 }
 

@@ -7,9 +7,9 @@ use quorate_sim::{Size, format_duration};
 
 /// The interval between two lines of progress output, if standard error is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
-/// The interval between two redraws of the bar.
+/// The interval between two redraws of the progress bar.
 const BAR_EVERY: Duration = Duration::from_millis(100);
-/// The width of the bar, in characters.
+/// The width of the progress bar, in characters.
 const BAR: u64 = 30;
 
 /// A rate-limited writer of progress output.

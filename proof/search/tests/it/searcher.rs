@@ -7,7 +7,7 @@ const ALL: Bounds = Bounds { states: 1_000_000, depth: 1_000 };
 /// The water jugs of "Die Hard", as in Lamport's TLA+ course: with jugs of 3 and 5 gallons, measure 4. There
 /// are 16 states, and the goal takes 6 steps.
 struct Jugs {
-    /// Whether the goal counts as a violation, so that the search returns a path to it.
+    /// Whether measuring 4 gallons counts as a violation, so that the search returns the puzzle's solution.
     wanted: bool,
 }
 

@@ -92,7 +92,8 @@ pub struct Env {
     pub damaged: BTreeMap<usize, u64>,
     /// Nodes with a slow disk, and until when it is slow.
     pub slow_disks: BTreeMap<usize, u64>,
-    /// Nodes that hang, each with the time span in which its peers know so from unanswered pings.
+    /// The nodes that hang, each with the time span during which unanswered pings reveal the hang to its
+    /// peers.
     pub silent: BTreeMap<NodeId, Range<u64>>,
     pub releases: Releases,
     /// The notices that the simulated object store has yet to receive. Each comes with the index of its node.

@@ -30,7 +30,7 @@ pub enum Event {
     EndFaults,
     /// Check how far the world has recovered.
     CheckRecovery,
-    /// A timer of the object store's tasks, or of the world of caches, is due.
+    /// A timer is due in the simulation of the object store or of a cache.
     Timer,
 }
 

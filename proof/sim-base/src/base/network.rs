@@ -68,7 +68,7 @@ impl Network {
         std::mem::take(&mut self.cut)
     }
 
-    /// Ends flapping and slowness.
+    /// Restores all flapping links and all slow links to normal.
     pub fn stabilize(&mut self) {
         self.flapping.clear();
         self.slow.clear();

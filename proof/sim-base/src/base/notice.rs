@@ -13,7 +13,7 @@ use quorate_streams as streams;
 use super::env::Env;
 use crate::faults::FaultClass;
 
-/// The first group's state at an index of its log.
+/// The members table and the directory, as of `index` in the first group's log.
 #[derive(Clone)]
 pub struct View {
     pub index: u64,

@@ -50,7 +50,7 @@ pub struct Faults {
     pub down_us: u64,
 }
 
-/// No faults.
+/// By default, no faults are injected.
 impl Default for Faults {
     fn default() -> Self {
         Faults { levels: [0; FaultClass::ALL.len()], every_us: 0, strike_within_us: 0, down_us: 0 }

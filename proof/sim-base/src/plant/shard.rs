@@ -13,7 +13,7 @@ const BATCHES: &[u8] = b"r";
 /// A stored batch is preceded by a timestamp of this size.
 const TIME_BYTES: usize = 8;
 
-/// The position of the producer id in a stored value (the timestamp followed by the batch).
+/// The byte range of the producer id in a batch as a shard stores it, that is, with a timestamp in front.
 const PRODUCER: std::ops::Range<usize> = 51..59;
 
 /// Implements [`Plant::SequencesForgotten`] on a state that was just restored. Copies the store, and erases

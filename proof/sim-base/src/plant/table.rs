@@ -64,15 +64,15 @@ bugs! {
     ApplyUnmatched: "apply-unmatched", ANY,
         "Raft fig. 2: the index of the last new entry",
         "an uncommitted entry is applied";
-    /// A restarted node has forgotten its promise.
+    /// A restarted node has forgotten which ballot it promised.
     ForgetPromiseOnRestart: "forget-promise-on-restart", PROMISING,
         "Lamport 2001 §2.5; Zab §V: acceptedEpoch is persistent",
         "two leaders with a common acceptor";
-    /// An acceptor promises any ballot.
+    /// An acceptor promises any ballot, even one below its current promise.
     PromiseAnyBallot: "promise-any-ballot", PAXOS,
         "a textbook version of Lamport 2001 §2.2, phase 1b",
         "two values chosen in one slot";
-    /// An acceptor accepts under any ballot.
+    /// An acceptor accepts a value under any ballot, even one below its promise.
     AcceptAnyBallot: "accept-any-ballot", PAXOS,
         "a textbook version of Lamport 2001 §2.2, phase 2b",
         "two values chosen in one slot";
@@ -173,11 +173,11 @@ bugs! {
     ImageOlderThanLabel: "image-older-than-label", ANY,
         "data inconsistencies of etcd after a snapshot",
         "a follower with another state";
-    /// The applied index is durable before the data.
+    /// The applied index becomes durable before the changes of the entries that it covers.
     AppliedIndexFirst: "applied-index-saved-first", ANY,
         "etcd issue 13766 (v3.5.0 to v3.5.2)",
         "an entry is never applied";
-    /// The data is durable before the applied index.
+    /// The changes of applied entries become durable before the applied index that covers them.
     DataSavedFirst: "data-saved-before-index", ANY,
         "the reverse of etcd issue 13766",
         "an entry is applied twice";
@@ -292,7 +292,7 @@ bugs! {
     EnquiryUnfenced: "enquiry-unfenced", TWO_PHASE,
         "Mohan, Lindsay and Obermarck 1986 §3.1, where a site has several replicas",
         "one site aborts, another commits";
-    /// The decision is sent before it is durable.
+    /// A coordinator sends its decision on a transaction before that decision is durable.
     CommitBeforeRecord: "commit-before-record", TWO_PHASE,
         "Gray 1978 §5.8.3.3; BHG §7.4, DT log rule 3",
         "a client is told of a commit that is lost";

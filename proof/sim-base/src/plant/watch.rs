@@ -2,7 +2,8 @@
 
 use super::Plant;
 
-/// Returns the revision from which a watcher resumes after it has received everything below `next`.
+/// Returns the revision from which a watcher resumes: `next`, the first one that it has not received, unless
+/// a planted bug skips that.
 pub fn resume_from(plant: Option<Plant>, next: u64) -> u64 {
     match plant {
         Some(Plant::WatchResumesOneLate) => next + 1,
@@ -10,7 +11,8 @@ pub fn resume_from(plant: Option<Plant>, next: u64) -> u64 {
     }
 }
 
-/// Returns the revision from which a node serves a watch that requests `start`.
+/// Returns the revision from which a node serves a watch: the requested `start`, unless a planted bug changes
+/// it.
 pub fn serve_from(plant: Option<Plant>, start: i64) -> i64 {
     match plant {
         Some(Plant::WatchRepeats) if start > 1 => start - 1,

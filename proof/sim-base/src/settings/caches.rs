@@ -16,13 +16,15 @@ impl Swarm {
         swarm.chaos_us = random.between(3_000_000, 6_000_000);
         swarm.segment_bytes = 64 << 10;
         swarm.max_message_bytes *= 8;
-        // A cache repeats a refused proposal only after seconds, which is too slow for the recovery phase.
+        // Make the queues large enough to refuse no proposal. A cache waits for seconds before it retries a
+        // refused proposal, which is too slow for the recovery phase.
         swarm.limits = QueueLimits { patience_tenths: swarm.limits.patience_tenths, ..QueueLimits::ample() };
         swarm.load.clients += 1;
         swarm.load.think_us = one_of(&mut random, &[30_000, 80_000, 150_000]);
         swarm.load.patience_us = one_of(&mut random, &[200_000, 600_000, 2_000_000]);
         swarm.load.leases = false;
-        // A new leader waits for the last lease to end, so it must live longer than in other runs to serve.
+        // A new leader cannot serve until its predecessor's lease has ended. So delay the faults, to let
+        // leaders survive longer than in other runs.
         let faults = &mut swarm.faults;
         if faults.every_us > 0 {
             faults.every_us += 200_000;

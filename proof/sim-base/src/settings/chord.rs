@@ -18,7 +18,8 @@ const ROUGH: [FaultClass; 6] = [
     FaultClass::Jump,
 ];
 
-/// Fault classes that keep to the assumptions of Zave's theorem, and so may occur in every run.
+/// Fault classes that keep to the assumptions of Zave's correctness proof for Chord, so any run may have
+/// them.
 const GENTLE: [FaultClass; 8] = [
     FaultClass::Crash,
     FaultClass::Change,

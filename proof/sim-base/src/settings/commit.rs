@@ -68,7 +68,7 @@ impl Swarm {
     pub fn doubt_us(&self, three_phases: bool) -> u64 {
         let Commit { vote_ticks, retry_ticks, doubt_ticks, .. } = self.commit;
         let termination_ticks = vote_ticks + doubt_ticks + self.groups as u64 * retry_ticks;
-        // Assume the slowest clock.
+        // Assume the slowest clock, whose ticks are 15 % too long.
         let termination_us = termination_ticks * self.tick_us * 115 / 100;
         2 * self.election_us() + if three_phases { termination_us } else { 0 }
     }

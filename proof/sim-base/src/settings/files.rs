@@ -47,7 +47,7 @@ pub struct Store {
     /// The maximum delay between a node applying a change of the directory and its object store seeing that
     /// change. A fault can make the delay longer.
     pub lag_ms: u64,
-    /// The timeout of a call or a command.
+    /// The timeout of a call to another member, or of a proposed command.
     pub timeout_ms: u64,
     /// How long a member must be down before its replicas are replaced.
     pub dead_ms: u64,
@@ -82,7 +82,7 @@ impl Store {
             dead_ms: one_of(random, &[500, 3_000, 60_000]),
             has_versions: random.percent(if has_lifecycle { 75 } else { 20 }),
             has_lifecycle,
-            // This uses a generator of its own, so that the recorded seeds keep their other settings.
+            // Draw without advancing `random`, so that the seeds recorded in tests keep their other settings.
             has_locks: Random::new(random.clone().next_u64()).percent(40),
             is_attended,
             has_one_victim,
@@ -197,7 +197,7 @@ impl Swarm {
         cfg!(not(target_arch = "wasm32")) && self.files.buckets > 0
     }
 
-    /// Returns true if nodes have groups besides the first.
+    /// Returns true if the run has groups other than the first group: further keyspaces, or buckets.
     #[inline]
     pub fn has_directory(&self) -> bool {
         self.keyspaces > 0 || self.has_files()

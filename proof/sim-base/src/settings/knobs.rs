@@ -12,7 +12,7 @@ use crate::faults::{FaultClass, Faults, with_fault_classes};
 
 pub struct Knob {
     pub name: &'static str,
-    /// The least and the greatest value that make sense.
+    /// The least and the greatest value that `--set` accepts for this setting.
     pub bounds: (u64, u64),
     pub get: fn(&Swarm) -> u64,
     pub set: fn(&mut Swarm, u64),

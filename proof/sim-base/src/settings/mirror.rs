@@ -6,7 +6,8 @@ use super::swarm::{Swarm, Timing};
 use crate::draw::{intensity, one_of};
 use crate::faults::{FaultClass, Faults};
 
-/// The fault classes of this world, each with the percentage of runs that have it and with its highest level.
+/// The fault classes of runs with mirrors. Each tuple has a class, the percentage of runs that enable it, and
+/// its maximum strength.
 const CLASSES: [(FaultClass, u64, u64); 28] = [
     (FaultClass::Loss, 40, 200),
     (FaultClass::Duplicates, 30, 100),
@@ -46,7 +47,8 @@ impl Swarm {
         let random = &mut random;
         swarm.tick_us = 100_000;
         swarm.chaos_us = random.between(15_000_000, 45_000_000);
-        // There are no elections, but the nemesis derives the duration of faults from their timeout.
+        // Mirrors hold no elections, but the nemesis derives the duration of faults from the election
+        // timeout.
         swarm.election_ticks = one_of(random, &[4, 10, 25]);
         swarm.mixed = false;
         swarm.skew = false;

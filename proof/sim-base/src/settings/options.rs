@@ -28,7 +28,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the command that repeats this run.
+    /// Returns the command line that reproduces this run.
     pub fn command(&self) -> String {
         let nodes = self.nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
         let plant = self.plant.map_or(String::new(), |plant| format!(" --plant {}", plant.name()));

@@ -115,7 +115,7 @@ pub struct QueueLimits {
     pub patience_tenths: u64,
 }
 
-/// How long things take.
+/// The simulated latencies of the network, of disks, and of applying entries.
 #[derive(Clone, Debug)]
 pub struct Timing {
     /// The minimum and maximum latency of a message.

@@ -36,7 +36,7 @@ enum Weight {
     Milestone,
 }
 
-/// The figure that a line shows across the columns.
+/// What one row of the sequence diagram draws across the nodes' columns.
 enum Shape {
     Blank,
     /// A symbol in the column of a node.
@@ -58,7 +58,7 @@ struct Diagram {
     paused_until: Vec<u64>,
 }
 
-/// Draws a failed run in about `limit` lines.
+/// Draws a failed run as a sequence diagram in text, with a column per node and about `limit` lines.
 pub fn diagram(entries: &[TraceEntry], nodes: usize, failure: &Failure, limit: usize) -> String {
     // Nodes may have been added during the run.
     let last = entries.iter().filter_map(|entry| entry.event.node()).max();

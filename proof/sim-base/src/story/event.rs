@@ -50,7 +50,7 @@ pub enum TraceEvent {
         delivery: Delivery,
     },
     Receive {
-        /// The number of the message, unless it was corrupted.
+        /// The `id` of the matching `Send` event, or `None` if the message was corrupted.
         id: Option<u64>,
         from: u64,
         to: u64,
@@ -59,7 +59,7 @@ pub enum TraceEvent {
     },
     /// A message arrives after the link was cut or the node went down.
     Drop {
-        /// The number of the message, unless it was corrupted.
+        /// The `id` of the matching `Send` event, or `None` if the message was corrupted.
         id: Option<u64>,
         from: u64,
         to: u64,

@@ -39,7 +39,7 @@ use super::store::{History, Transaction};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaId {
-    /// The number of the log, which is the same for all replicas of a group.
+    /// Identifies the replicated log. All replicas of a group have the same number.
     log: usize,
     node: u64,
 }
@@ -63,7 +63,7 @@ pub struct Checks {
     pub failure: Option<(String, String)>,
 }
 
-/// The observers of the replicas of one log.
+/// The property checkers of one group, which observe all its replicas.
 struct Group {
     elections: Elections,
     committed: Committed,
@@ -109,7 +109,7 @@ struct Orders {
     global: GlobalPrimaryOrder,
 }
 
-/// Converts an entry for the checker.
+/// Converts a log entry to the checker's type, which has a digest in place of the entry's content.
 fn recorded_entry(entry: &Entry) -> LogEntry {
     let kind = match entry.kind {
         EntryKind::Noop => 0,
@@ -350,7 +350,7 @@ impl Checks {
         self.check(verdict);
     }
 
-    /// Compares the logs of a group's running nodes.
+    /// Checks the log matching property on a group's running nodes. Does nothing for Paxos, which lacks it.
     pub fn compare_logs<'a, C: Consensus + 'a>(&mut self, cores: impl Iterator<Item = (u64, &'a C)>) {
         if !self.sparse {
             let logs: Vec<Log> = cores.map(|(node, core)| log_of(node, core)).collect();

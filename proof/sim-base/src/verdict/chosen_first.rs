@@ -27,7 +27,7 @@ use quorate_synod::{Learner, Message, Proposal};
 /// An accepted entry: index, ballot, digest of the content.
 type Accepted = (u64, Ballot, u64);
 
-/// The observer of one group of replicas; see the [module](self).
+/// Checks that a group commits an entry only after a quorum has durably accepted it; see the [module](self).
 #[derive(Default)]
 pub struct ChosenFirst {
     /// The writes of each node that may not be durable yet.
@@ -184,7 +184,7 @@ mod tests {
         observer.written(1, Seq(1), &[put(1, 4, 7)], digest);
         observer.written(2, Seq(1), &[put(1, 4, 7)], digest);
         observer.durable(2, Seq(1));
-        // The write was durable, and the power failed before its completion was reported.
+        // Node 1's write had reached the disk, but the power failed before that was reported.
         observer.restarted(1, &Recovered { entries, ..Recovered::default() }, digest);
         observer.restarted(2, &Recovered::default(), digest);
         assert_eq!(observer.committed(1, None, 7, &three), Ok(()));

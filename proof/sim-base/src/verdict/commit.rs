@@ -26,7 +26,7 @@ use quorate_checker::isolation::{self, Level, Op, Status, Transaction, bank};
 
 use super::doubts::{DoubtCause, Doubts};
 
-/// A site that is in doubt about a transaction.
+/// Since when, and why, a site has been in doubt: it has voted Yes, but does not know the decision.
 #[derive(Clone, Copy, Debug)]
 struct InDoubt {
     since: u64,

@@ -25,7 +25,7 @@ pub struct DurableLog {
     slots: BTreeMap<Index, Ballot>,
 }
 
-/// The changes of one write.
+/// How one write to the log will change the `DurableLog` once it is synced.
 #[derive(Clone, Debug, Default)]
 struct Change {
     meta: Option<(Ballot, Ballot)>,
@@ -88,7 +88,7 @@ impl PendingWrites {
     }
 }
 
-/// Returns the key by which the ends of dense logs are ordered.
+/// Returns the sort key that says which of two dense logs is more up to date, given a log's last `id`.
 pub fn log_order(id: LogId) -> (u64, Index) {
     (id.ballot.round, id.index)
 }

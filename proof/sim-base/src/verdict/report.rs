@@ -172,7 +172,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Returns the command that repeats the run.
+    /// Returns the command line that reproduces the failed run.
     pub fn command(&self) -> String {
         self.options.command()
     }

@@ -11,8 +11,9 @@ use quorate_checker::Violation;
 use quorate_keyspace::Executed;
 use quorate_kv::{AuthChange, Command, Error, KeyRange, Op};
 
-/// The names of the two users. Each has a role of the same name.
+/// The name of the user with all permissions, and of its role.
 pub const ROOT: &str = "root";
+/// The name of the user with restricted permissions, and of its role.
 pub const GUEST: &str = "guest";
 
 #[derive(Clone, Debug, Default)]

@@ -49,7 +49,7 @@ pub struct Transaction {
     pub told: Option<u64>,
 }
 
-/// Converts a change for the checker.
+/// Converts a put or delete event of the store to the checker's type.
 pub fn recorded_event(event: &quorate_kv::Event) -> Event {
     let change = match &event.record {
         Record::Put(kv) => Change::Put {
@@ -175,7 +175,8 @@ impl Checks {
         }
     }
 
-    /// Records an output of the first replica that applies an entry.
+    /// Adds the result of applying the entry at `index` to the keyspace's history, and checks leases and
+    /// permissions. Called only for the first replica that applies the entry.
     pub fn first_output(&mut self, group: GroupId, index: u64, output: &Output, now: u64) {
         let (clock_us, history) = (self.clock_us, self.store(group));
         match output {

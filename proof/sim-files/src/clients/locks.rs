@@ -32,7 +32,8 @@ impl Request {
         let version = Some(entry.summary.version());
         let reached_ms = match self.sim.has(Plant::UnlockedByOwnClock) {
             true => self.sim.world().wall_ms(self.member),
-            // The reading of the clocks fails if they leap meanwhile. Then no retention counts as expired.
+            // `reached_ms` fails if the clocks leap ahead while it reads them. Fall back to time 0, at which
+            // no retention has expired.
             false => bucket.reached_ms().await.unwrap_or(0),
         };
         let clearance = Clearance { reached_ms, bypasses_governance: self.below(3) == 0 };

@@ -75,7 +75,7 @@ const TOPICS: [Plan; 5] = [
 
 #[derive(Clone, Copy, Debug)]
 pub struct Partition {
-    /// The partition's number in the history.
+    /// The number that identifies the partition in the checker's history.
     pub number: u64,
     pub shard: u8,
     pub id: PartitionId,
@@ -159,7 +159,7 @@ async fn create_topics(streams: Streams) -> Result<Vec<Arc<Topic>>, Error> {
     TOPICS.iter().map(|plan| catalog.topic(plan.name).cloned().ok_or(Error::NoSuchTopic)).collect()
 }
 
-/// Returns the result for the only item of a request.
+/// Extracts the single result of a batch request that had only one item.
 pub fn only<T>(mut results: Vec<Result<T, Error>>) -> Result<T, Error> {
     results.pop().unwrap_or(Err(Error::Internal))
 }

@@ -37,7 +37,8 @@ impl Sim {
     /// Starts a member's service for topics. It stores its segments on the volumes of the object store.
     pub fn start_streams(&self, id: u64, files: &ObjectStore) {
         let mut world = self.world();
-        // These limits hold only a few batches: each counts a few hundred extra bytes towards a tail's size.
+        // The small limits hold only a few batches, because each batch counts a few hundred bytes of overhead
+        // towards the size of its tail.
         let options = Options {
             segment_bytes: one_of(&mut world.random, &[100, 600, 2_000]),
             tails_bytes: one_of(&mut world.random, &[1_500, 1 << 20]),

@@ -10,7 +10,7 @@ use crate::executor::End;
 #[derive(Default)]
 pub struct Mirror {
     storage: MemoryStorage,
-    /// The state that is restored from `storage` on first use.
+    /// The shard's state, restored from `storage` on first use; `None` until then.
     state: Option<ShardState<MemoryStorage>>,
     pub leader: Option<u64>,
     /// When the last linearizable read of this replica began.

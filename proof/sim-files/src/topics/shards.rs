@@ -39,7 +39,8 @@ impl World {
         }
     }
 
-    /// Checks the segments of a shard's partitions after the shard has applied a command.
+    /// Checks, after a command, that the shard lists exactly the blobs of its segments as in use, and that
+    /// the blocks of new segments are durable.
     fn check_segments(&mut self, id: u32, command: &Command, state: &ShardState<MemoryStorage>) {
         note!(self, "shard {id}: {command:?}");
         let shard = self.topics.shards.entry(id).or_default();

@@ -82,7 +82,7 @@ fn is_refusal(error: Error) -> bool {
 /// A transaction that is not known to have ended.
 struct Open {
     id: u64,
-    /// The partition of a batch that may still be on its way.
+    /// If a batch was sent without awaiting its answer, and so may still arrive, its partition.
     stray: Option<Partition>,
     /// The partition and the consumer group for which the transaction commits an offset.
     offset: Option<(Partition, u64)>,

@@ -15,7 +15,8 @@ fn a_crowd_shares_one_download() {
     assert!(figures.from_origin == 1.0 && figures.from_busiest_node < 1.5, "{figures}");
 }
 
-/// A slow uploader has its own pieces first. If it thereby got all claims, the others would wait for it.
+/// A slow uploader has the pieces that it fetches before any other node does, so it asks for the next pieces
+/// first. If that won it every claim, all other nodes would wait for its uploads.
 #[test]
 fn a_slow_uploader_does_not_set_the_pace() {
     let figures = download(5);

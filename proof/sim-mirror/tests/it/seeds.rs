@@ -72,7 +72,8 @@ fn every_planted_bug_violates_its_property_in_a_seed_that_passes_without_it() {
     }
 }
 
-/// In this run a reader has many pulls at once. If it blamed their holders, a piece would be fetched again.
+/// In this run a reader has so many pulls at once that its own link slows them down. If it reported their
+/// holders as slow, a piece would be fetched from the origin again.
 #[test]
 fn a_reader_with_a_crowded_link_calls_no_holder_slow() {
     assert_eq!(run(&options(7402), None).failure, None);

@@ -83,7 +83,7 @@ impl Keys {
         }
     }
 
-    /// Deletes keys that another node has acknowledged.
+    /// Deletes the keys of the transfer `number`, now that its receiver `from` has acknowledged them.
     pub fn acknowledged(&mut self, from: NodeId, number: u64) {
         if self.offers.get(&number).is_some_and(|offer| offer.to == from)
             && let Some(offer) = self.offers.remove(&number)

@@ -122,7 +122,7 @@ impl<R: Rules + Clone> Member<R> {
             process.keys.held.iter().copied().filter(|key| !process.keys.is_offered(*key)).collect();
         let successors = process.successors_at_leave.clone().unwrap_or_default();
         let ticks = process.ticks;
-        // Rotate through the former successors, and then try a random node.
+        // The receiver of the keys rotates with the ticks: each former successor, then a random node.
         let to = match successors.get(ticks as usize % (successors.len() + 1)) {
             Some(successor) => successor.node,
             None => node_id(env.random.host.below(env.node_count as u64) as usize),

@@ -44,7 +44,7 @@ pub struct Process<R: Rules> {
     pub chord: Chord<R>,
     pub view: View,
     pub keys: Keys,
-    /// The pending lookups, both those of the simulated load and those for misplaced keys, each with its key.
+    /// Maps each pending lookup to its key. Includes lookups of the workload and those for misplaced keys.
     pub lookups: BTreeMap<LookupId, Id>,
     pub results: Vec<LookupResult>,
     /// Pending lookups for other nodes: the node that asked, and the ring position that it asked for.

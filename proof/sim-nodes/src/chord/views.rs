@@ -15,7 +15,7 @@ use quorate_protocol::NodeId;
 use super::member::{Member, place_of};
 use super::node_id;
 
-/// Converts a node's view for the invariant check.
+/// Converts a Chord node's state to the type on which the ring's invariant is checked.
 pub fn node(view: &View) -> Node {
     Node {
         id: view.own.id.0,
@@ -26,7 +26,7 @@ pub fn node(view: &View) -> Node {
     }
 }
 
-/// Selects the reply that is assumed to arrive, among those in flight.
+/// Which reply the invariant check assumes a node to receive, if several are in flight to it.
 #[derive(Clone, Copy)]
 enum InFlight {
     First,
@@ -84,7 +84,8 @@ fn views<R: Rules + Clone>(
     .collect()
 }
 
-/// Checks Zave's invariant. It must hold in at least one of the `CASES`.
+/// Checks Zave's invariant of a Chord ring. It must hold under at least one of the assumptions in `CASES`
+/// about which messages in flight arrive.
 pub fn check<R: Rules + Clone>(nodes: &[Member<R>], principals: usize) -> Result<(), Violation> {
     let check = |case| chord_ring::check(&views(nodes, case, &[]), principals);
     check(CASES[0]).or_else(|violation| {

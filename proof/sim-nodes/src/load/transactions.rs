@@ -213,7 +213,8 @@ enum Progress {
     Retry,
 }
 
-/// Handles a reply to a snapshot read.
+/// Adds the balance in one site's reply to `found`, the results of the snapshot read at timestamp `at`. Once
+/// all sites have replied, records the balances for the checker.
 fn receive_balance(at: Timestamp, found: &mut BTreeMap<usize, i64>, reply: Reply, env: &mut Env) -> Progress {
     match reply {
         Reply::Snapshot { site, result } => {

@@ -16,7 +16,7 @@ use crate::node::ledger::data::{Op, account};
 /// A transaction's operations at each site.
 pub type Work = BTreeMap<usize, Vec<Op>>;
 
-/// After this many transactions a client uses new lists, so that no list becomes long.
+/// A client moves on to fresh list keys after this many transactions, so that no list grows long.
 const WINDOW: u64 = 24;
 
 /// Draws the transactions of one client.

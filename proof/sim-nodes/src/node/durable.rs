@@ -27,7 +27,7 @@ pub struct Durable {
     pub last_frame: (u64, u64),
 }
 
-/// The open log, and the data recovered for each group.
+/// The result of opening a node's log: the log itself, and the data recovered for each group.
 pub type Opened = (Wal<MemoryDisk>, BTreeMap<GroupId, (Stored, Recovered)>);
 
 impl Durable {

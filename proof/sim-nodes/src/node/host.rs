@@ -33,7 +33,7 @@ use crate::cores::AnyMessage;
 use crate::plant::Plant;
 use crate::story::trace::log;
 
-/// A leader checks which cluster levels the other nodes support once in this many ticks.
+/// The interval, in ticks, at which a leader checks which cluster levels the other nodes support.
 const LEVEL_TICKS: u64 = 20;
 
 /// The process on a simulated node, with its replicas. See the [module](self).

@@ -64,7 +64,7 @@ type Problem = String;
 /// the trace hash.
 type Attack<'a> = fn(&LogCopy<'a>, &MemoryDisk, &mut Random) -> Result<&'static str, Problem>;
 
-/// An open log, and what was recovered for each group.
+/// The result of opening a log: the log itself, and what was recovered for each group.
 type Opened = (Wal<MemoryDisk>, BTreeMap<GroupId, Recovered>);
 
 fn segment(number: u64) -> String {
@@ -81,7 +81,8 @@ fn overwrite(disk: &MemoryDisk, file: &str, bytes: Vec<u8>, offset: u64) {
 }
 
 impl<'a> LogCopy<'a> {
-    /// Damages a copy of the node's log in one way and checks the result.
+    /// Runs one randomly chosen test, such as flipping bits, on a copy of the node's log. Returns a word for
+    /// what was tested, or the problem that was found.
     pub fn fuzz(mut self, random: &mut Random) -> Result<&'static str, Problem> {
         let copy = self.disk.duplicate();
         if self.last_frame.0 == 0 {

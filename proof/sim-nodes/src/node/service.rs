@@ -16,7 +16,7 @@ use crate::story::event::TraceEvent;
 use crate::story::trace::{log, record};
 use crate::verdict::checks::ReplicaId;
 
-/// The context in which a replica runs.
+/// What a replica can access while it runs: its group's id, its node's process, and the simulated world.
 pub struct Cx<'a> {
     pub group: GroupId,
     pub process: &'a mut Process,
@@ -74,7 +74,7 @@ pub trait Service: Any {
     /// snapshot.
     fn saved(&mut self) -> &State<MemoryStorage>;
 
-    /// Returns true if a transaction is unfinished.
+    /// Returns true if the replica takes part in a transaction that has not finished.
     fn is_active(&self) -> bool;
 
     fn work(&mut self, work: Work, cx: &mut Cx<'_>);

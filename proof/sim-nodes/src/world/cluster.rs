@@ -159,7 +159,7 @@ impl Cluster {
         self.hosts(site).filter_map(move |host| Some((host.process.id(), host.replicas.get(&group)?)))
     }
 
-    /// Returns the site and group of every log.
+    /// Lists all replicated logs, each as a site number and a group id.
     pub fn logs(&self) -> Vec<(usize, GroupId)> {
         let of = |site| self.base.env.keyspaces().into_iter().map(move |group| (site, group));
         (0..self.operators.len()).flat_map(of).collect()

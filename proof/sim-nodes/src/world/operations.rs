@@ -165,7 +165,7 @@ impl OperationsWorld {
         self.must_serve = served;
     }
 
-    /// Reports a violation unless `groups` is empty.
+    /// Reports a violation of `property` if there are any `groups`. `what` says what is wrong with them.
     fn expect(&mut self, property: &str, groups: BTreeSet<GroupId>, what: &str) {
         if groups.is_empty() {
             return;

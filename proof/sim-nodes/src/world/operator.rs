@@ -43,7 +43,7 @@ pub struct Operator {
     replacements: BTreeMap<NodeId, NodeId>,
     /// Learners that are not to be promoted.
     permanent_learners: BTreeSet<NodeId>,
-    /// Changes that the members table does not show yet.
+    /// The membership changes that the operator wants, and that are not in the members table yet.
     pub(super) wanted: Vec<MemberChange>,
     /// A pending exchange of voters: the new nodes, and the old voters that they will replace in one step.
     exchange: Option<(Vec<NodeId>, Vec<NodeId>)>,
@@ -93,7 +93,7 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
     }
 }
 
-/// The operator's queries.
+/// Methods by which the simulated operator inspects the cluster.
 impl Cluster {
     pub(super) fn most_advanced(&self, group: usize) -> Option<&Host> {
         self.hosts(group).max_by_key(|host| host.first().meta().applied_index)

@@ -28,7 +28,7 @@ pub trait Watched {
     fn digest(&mut self) -> (u64, u64);
 }
 
-/// The last reported state of a node.
+/// A node's state as it was last written to the trace, kept to detect changes.
 #[derive(Clone, Debug, Default)]
 struct Seen {
     state: Option<u64>,

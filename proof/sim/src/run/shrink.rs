@@ -38,7 +38,7 @@ use crate::settings::options::Options;
 use crate::story::event::{TraceEntry, TraceEvent};
 use crate::verdict::report::{Failure, Report};
 
-/// The limits on the work that shrinking may do.
+/// Limits on the work of shrinking, the search for a smaller run with the same failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
     /// The approximate limit on the total number of events in all runs.
@@ -51,7 +51,7 @@ pub struct Effort {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
     pub nodes: usize,
-    /// The number of fault classes.
+    /// The number of fault classes that are enabled in the run.
     pub classes: usize,
     /// The number of actions of the nemesis (the fault injector).
     pub actions: usize,
@@ -75,7 +75,7 @@ impl fmt::Display for Size {
 
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The smallest run that was found.
+    /// The failure of the smallest run found, with the options that reproduce it.
     pub failure: Failure,
     /// The size of the original run.
     pub before: Size,

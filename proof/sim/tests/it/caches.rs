@@ -6,8 +6,8 @@ use quorate_sim::{Options, Plant, Protocol, Sites, run};
 /// The number of seeds within which a planted bug must be found.
 const SEEDS: u64 = 1_000;
 
-/// Each bug with the first seed that found it. The search begins there, and goes on if a change of the
-/// product has changed that run.
+/// Each bug with the first seed that found it. The search begins at that seed, and tries the other seeds if a
+/// change to the product has made that seed miss the bug.
 const PLANTED: &[(Plant, u64)] = &[
     (Plant::ReplyBeforeCommit, 1),
     (Plant::UncommittedKeyRead, 7),

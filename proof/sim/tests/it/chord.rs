@@ -51,7 +51,7 @@ fn the_same_seed_is_the_same_run() {
     assert_ne!(run(&Options { seed: 1, ..chord() }, None), run(&Options { seed: 2, ..chord() }, None));
 }
 
-/// Returns the failure of the lowest of these seeds whose run violates this property.
+/// Runs up to `seeds` seeds, starting at `from`. Returns the violation of `property` with the lowest seed.
 fn first(options: &Options, property: &str, from: u64, seeds: u64) -> Option<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     explore(from..from + seeds, 2, options.clone(), |report| {

@@ -17,11 +17,11 @@ const DECISIONS: &[&str] = &["AC1", "AC2", "AC3", "ToldIsDurable"];
 /// The properties violated by transactions that are not isolated or only partly executed.
 const ISOLATION: &[&str] = &["StrictSerializable", "NoFracturedRead", "Bank"];
 
-/// Settings for short runs. [`options`] keeps the number of sites low.
+/// The `--set` value for short runs. The number of sites is not set here: [`options`] fixes it at four.
 const STORM: &str = "chaos_us=8000000,tick_us=10000,load.think_us=5000,load.patience_us=300000,\
                      timing.network_max_us=5000,timing.tail_us=50000";
 
-/// Settings for short runs with many transactions on few keys. [`options`] keeps the number of sites low.
+/// Like `STORM`, but with many transactions that contend for few keys.
 const CROWD: &str = "chaos_us=8000000,tick_us=10000,load.think_us=1000,load.clients=12,load.keys=2,load.read_percent=50,\
      load.patience_us=300000,timing.network_max_us=5000,timing.tail_us=50000";
 

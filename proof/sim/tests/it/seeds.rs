@@ -2,7 +2,7 @@
 
 use quorate_sim::{FaultClass, Group, Options, Protocol, TraceEntry, explore, run};
 
-/// Enough seeds for every fault to occur. `quorate-lab sim` runs more.
+/// The number of seeds to run: enough for every fault to occur. `quorate-lab sim` runs more.
 const SEEDS: u64 = 100;
 
 #[test]

@@ -66,9 +66,9 @@ fn the_same_seed_is_the_same_run() {
     assert!(lines > 20);
 }
 
-/// A sweep takes its time from the clocks of a majority. While a member is down, that majority can include a
-/// clock that is a year behind. The next sweep must not conclude that the consumer groups have been idle for
-/// a year.
+/// A sweep derives the current time from the clocks of a majority. While a member is down, that majority can
+/// include a clock that is a year behind. The next sweep must not conclude that the consumer groups have been
+/// idle for a year.
 #[test]
 fn a_clock_that_is_behind_expires_no_committed_offset() {
     let settings = "faults.wrong-clock=2,faults.crash=2,faults.every_us=350000,faults.down_us=2000000";
@@ -93,7 +93,8 @@ const PLANTED: &[(Plant, &str)] = &[
 /// Returns the options of a run with a planted bug, and with settings under which that bug shows often.
 fn planted(plant: Plant) -> Options {
     let options = match plant {
-        // With several replicas, the comparison of their states would find the bug before a client does.
+        // Use one member: with several, comparing the replicas' states would find the bug before a client
+        // does.
         Plant::SequencesForgotten => directed(
             1,
             "crash",

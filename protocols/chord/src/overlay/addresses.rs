@@ -26,7 +26,7 @@ pub struct Peer {
 pub(super) struct AddressBook {
     /// Slot i holds the address of `NodeId(i + 1)`.
     slots: Vec<Option<SocketAddr>>,
-    /// The number of addresses added since the last sweep.
+    /// The number of addresses added since unused ones were last dropped.
     added: usize,
 }
 
@@ -39,7 +39,7 @@ impl AddressBook {
         self.slots.iter().position(|slot| *slot == content).map(|at| NodeId(at as u64 + 1))
     }
 
-    /// Returns the number of `address`, and assigns one if it has none.
+    /// Returns the `NodeId` by which the core knows `address`, and assigns one if the address is new.
     pub fn number(&mut self, address: SocketAddr) -> NodeId {
         if let Some(node) = self.find(Some(address)) {
             return node;
@@ -65,7 +65,7 @@ impl AddressBook {
         Peer { id: peer.id, node: self.address(peer.node) }
     }
 
-    /// Removes `peer` from the fingers of `core`, without assigning a number.
+    /// Removes `peer` from the finger table of `core`. An unknown address is not added to the address book.
     pub fn forget_finger<R>(&self, core: &mut Chord<R>, peer: Peer) {
         if let Some(node) = self.find(Some(peer.node)) {
             core.fingers.forget(crate::Peer { id: peer.id, node });
@@ -109,7 +109,7 @@ mod tests {
         let mut node: Overlay = Overlay::among(peer(20), &[10, 20, 30, 40].map(peer), 1);
         let mut receive =
             |port, message| node.step(Event::Receive { from: peer(port).node, message }, &mut Vec::new());
-        // The core checks its predecessor on behalf of 5, and defers 6.
+        // Node 5's `Notify` makes the core query its predecessor, so node 6's `Notify` is deferred.
         receive(5, Message::Notify { own: peer(5) });
         receive(6, Message::Notify { own: peer(6) });
         (100..1_000).for_each(|port| receive(port, Message::Query { token: Token(1) }));

@@ -38,14 +38,15 @@ pub enum Message {
         own: Peer,
         successors: Vec<Peer>,
     },
-    /// Asks to join right after the receiver. `State` admits the sender, and `Absent` turns it away.
+    /// Asks to join right after the receiver. The receiver answers `State` to admit the sender, or `Absent`
+    /// to refuse it.
     Join {
         token: Token,
         id: Id,
     },
     /// The sender's predecessor or successors have changed, so the receiver should stabilise.
     Changed,
-    /// A step of a lookup.
+    /// One step of a lookup: asks the receiver for the owner of `key`, or for nodes nearer to it.
     Find {
         token: Token,
         key: Id,
@@ -56,10 +57,11 @@ pub enum Message {
         id: Id,
         /// Nodes between the sender and the key; empty if the sender is the key's predecessor.
         closer: Vec<Peer>,
-        /// Present if the sender's successor list reaches the key.
+        /// The key's owner and the nodes after it, if the sender's successor list extends as far as the key.
         owners: Option<Owners>,
     },
-    /// Greets a seed. This message and its answer name their senders, whom a load balancer may hide.
+    /// Greets a seed. This message and its answer carry their sender's address, because a load balancer may
+    /// hide that address.
     Hello {
         own: Peer,
         standing: Standing,
@@ -94,7 +96,8 @@ pub enum Standing {
 }
 
 impl Message {
-    /// Returns `None` for the messages of the core's lookups, which an overlay never starts.
+    /// Converts a message of the core into an overlay message. Returns `None` for the core's lookup messages,
+    /// because an overlay runs its own lookups instead.
     pub(super) fn from_core(message: Core, book: &AddressBook) -> Option<Self> {
         let resolve = |peer| book.resolve(peer);
         Some(match message {
@@ -155,7 +158,7 @@ layout!(enum Message "overlay message" {
     13 => Meet { id },
 });
 
-/// Reads a list of at most one node and its successors.
+/// Reads a list of peers. Fails if it has more entries than one node plus a full successor list.
 fn peers(input: &mut Reader) -> Result<Vec<Peer>, Malformed> {
     let peers: Vec<Peer> = input.list()?;
     if peers.len() > SUCCESSORS + 1 {

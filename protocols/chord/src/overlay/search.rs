@@ -11,13 +11,14 @@ use core::net::SocketAddr;
 use super::{Effect, Message, Overlay, Owners, Peer, SUCCESSORS, send};
 use crate::{Id, LookupId, Rules, Token};
 
-/// The maximum number of nearer nodes in an answer.
+/// The maximum number of next-hop candidates in a reply to `Find`.
 const NAMED: usize = 8;
-/// The maximum number of nodes that a search remembers for later.
+/// The maximum number of candidates (nodes not yet asked) that a search keeps.
 const CANDIDATES: usize = 32;
 /// The number of further nodes that are asked after a timeout.
 const WIDTH: usize = 3;
-/// After this many timeouts, a search settles for a successor list that reaches the key.
+/// After this many timeouts, a search stops waiting for the key's predecessor, provided that an earlier node
+/// has reported the key's owner from its successor list.
 const SETTLE_TIMEOUTS: u32 = 2;
 /// After this many timeouts without progress, a search fails.
 const MAX_TIMEOUTS: u32 = 7;
@@ -95,7 +96,8 @@ impl Search {
     /// Returns the number of timeouts at which the search ends.
     fn patience(&self) -> u32 {
         match &self.owners {
-            // The few nodes at the end of a list may all be dead, and a nearer node knows more.
+            // The key is near the end of the reported successor list, so only a few nodes after the key are
+            // known, and all of them may be dead. Wait longer, because a node nearer to the key knows more.
             Some(owners) if owners.nodes.len() < SUCCESSORS / 2 && !self.candidates.is_empty() => {
                 2 * SETTLE_TIMEOUTS
             }
@@ -126,7 +128,8 @@ impl<R: Rules> Overlay<R> {
         peers
     }
 
-    /// Returns the owners of `key`, if the successor list reaches it.
+    /// Returns the owner of `key` and the nodes after it, if this node's successor list extends as far as
+    /// `key`.
     fn owners(&self, key: Id) -> Option<Owners> {
         let own = self.own();
         let list = self.successors();

@@ -1,12 +1,15 @@
 //! Finding, founding and merging rings.
 //!
-//! A node greets a few seeds at a time, and joins through the first that is a member. If none is, it founds a
-//! ring, unless a node that goes first has answered. Seeds go before other nodes, and lower addresses before
-//! higher ones. Answers name the first node that their sender knows, so even a thousand seeds soon agree.
+//! A *seed* is an address at which a ring may be found. A node *greets* a few seeds at a time by sending them
+//! `Hello`, and joins through the first seed that is a member of a ring. If no seed is a member, the node
+//! founds a ring, unless a node with *precedence* has answered. Seeds have precedence over other nodes, and
+//! lower addresses over higher ones. Each answer names the node that its sender expects to found the ring, so
+//! even a thousand seeds soon agree on one founder.
 //!
-//! Several rings can still arise, so members keep greeting, and look themselves up through those who answer.
-//! A member that is missing there introduces itself to its neighbours in that ring. From that place, prompt
-//! stabilisation closes the two rings like a zip.
+//! Several rings can still arise. So each member keeps greeting, and looks up its own identifier through the
+//! nodes that answer. If the member is missing from such a node's ring, it introduces itself to its would-be
+//! neighbours in that ring. Starting there, prompt stabilisation (see `upkeep`) merges the two rings node by
+//! node.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,15 +21,17 @@ use super::upkeep::Upkeep;
 use super::{Effect, Message, Overlay, Peer, Standing, send};
 use crate::{Chord, Phase, Rules};
 
-/// The number of seeds that a node greets at a time, if it has company and if it has none.
+/// The number of seeds that a node greets at a time. `GREETED_ALONE` applies if the node has no successors.
 const GREETED_TOGETHER: usize = 3;
 const GREETED_ALONE: usize = 8;
-/// A node founds a ring after this long without an answer from a member or from a node that goes first.
+/// A node founds a ring after this long without an answer from a member, or from a node that has precedence
+/// as the founder.
 const FOUNDING_TICKS: u64 = 10;
-/// The mean pause between a member's greetings doubles from the first of these to the second.
+/// The mean pause between a member's greetings starts at this value, and doubles up to `MAX_PAUSE_TICKS`.
 const MIN_PAUSE_TICKS: u32 = 10;
 const MAX_PAUSE_TICKS: u32 = 300;
-/// The minimum pause between two checks of the rings of nodes that greet this one.
+/// When a member that is not alone in its ring greets this node, this node checks whether both are in the
+/// same ring. This is the minimum pause between two such checks.
 const CHECK_TICKS: u64 = 50;
 const ACQUAINTANCES: usize = 64;
 
@@ -36,13 +41,16 @@ pub(super) struct Seeds {
     addresses: Vec<SocketAddr>,
     /// The position in `addresses` of the seed greeted last.
     cursor: usize,
-    /// Present and former contacts, the latest last. They lead back to the ring if all seeds are dead.
+    /// Nodes that this node knows or once knew, the most recent last. It can rejoin the ring through them if
+    /// all seed nodes are dead.
     acquaintances: VecDeque<SocketAddr>,
-    /// Whether this node has been greeted. Behind a load balancer, nothing else tells it that it is a seed.
+    /// Whether this node has been greeted. A node behind a load balancer has no other way to learn that it is
+    /// a seed.
     is_seed: bool,
-    /// Of the nodes that go first and have answered since the last greeting, the one with the lowest address.
+    /// The node that is expected to found the ring. It has the lowest address among the nodes that have
+    /// precedence over this node and have answered since the last greeting.
     founder: Option<Peer>,
-    /// The member that this node last asked for admission. The next attempt starts there.
+    /// The member through which this node last tried to join the ring. The next attempt starts there.
     sponsor: Option<Peer>,
     pause: u32,
     greet_at: u64,
@@ -184,14 +192,16 @@ impl<R: Rules> Overlay<R> {
                 if goes_first && is_best(&peer) {
                     self.seeds.founder = Some(peer);
                 }
-                // Addresses fall along a chain of referrals, so it ends.
+                // Greet the founder that `peer` names only if its address is lower than that of `peer`, so
+                // that every chain of such referrals ends.
                 if let Some(founder) = founder.filter(|founder| founder.node < peer.node && is_best(founder))
                 {
                     send(effects, founder.node, self.hello());
                 }
             }
             (_, Standing::Outside) => {}
-            // Of two lone members only one may give up its ring, so the other invites it.
+            // If two lone members meet, only one may give up its ring. This node has precedence, so it keeps
+            // its ring and invites `peer` to join.
             (Standing::Alone, Standing::Alone) if !goes_first && peer.node != self.own().node => {
                 send(effects, peer.node, Message::Welcome { own: self.own(), standing, founder: None });
             }
@@ -199,12 +209,13 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    /// Makes sure that this node comes to be in the same ring as `member`.
+    /// Brings this node into the same ring as `member`, by joining that ring or by merging the two rings.
     fn approach(&mut self, member: Peer, effects: &mut Vec<Effect>) {
         if R::merges_rings() {
             match self.standing() {
                 Standing::Together => return self.search_through(Goal::Merge, member, effects),
-                // A late seed finds a crowd of lone members. Admission sorts them faster than merging.
+                // Give up this ring of one, and join instead. A seed that starts late finds many lone
+                // members, and admitting them as joiners puts them in order faster than merging their rings.
                 Standing::Alone => {
                     self.drive(effects, &mut |core, out| core.end_membership(Phase::Outside, out));
                     self.on_lost(effects);

@@ -1,11 +1,11 @@
-//! What makes a ring settle in seconds.
+//! Three mechanisms that make a ring converge within seconds.
 //!
 //! * **Admission.** Nodes that join the same gap at once all get the same successor, and stabilisation sorts
 //!   them one round at a time. So a member admits one joiner, and turns the others away until its successor
 //!   has changed. Each join splits a gap in two, and N nodes join in O(log N) rounds.
 //! * **Prompt stabilisation.** A node whose pointers have changed tells the node that must learn of it.
-//! * **Roll call.** When the first successor is silent, all successors are queried. So a row of dead nodes
-//!   takes hardly longer to notice than one.
+//! * **Roll call.** When the first successor is silent, all successors are queried. So detecting several
+//!   consecutive dead nodes takes hardly longer than detecting one.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -13,20 +13,23 @@ use core::net::SocketAddr;
 use super::{Effect, Message, Overlay, Peer, send};
 use crate::{Chord, Reason, Rules, Token};
 
-/// How long a member waits for an admitted joiner to become its successor.
+/// After a member has allowed a node to join right after it, it waits this long for that node to become its
+/// successor.
 const ADMISSION_TICKS: u64 = 10;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Upkeep {
-    /// The admitted joiner, and the end of its admission.
+    /// The one node that may currently join right after this node, and the tick at which that permission
+    /// expires.
     admitted: Option<(Peer, u64)>,
-    /// Whether to stabilise as soon as the core is free.
+    /// Whether to stabilise as soon as the core has no pending query.
     pub is_stale: bool,
     /// A node of another ring, which may be a nearer successor.
     pub stranger: Option<Peer>,
-    /// The successors when the predecessor was last told of a change.
+    /// The successor list as it was when this node last announced a change of it to its predecessor.
     announced: Vec<Peer>,
-    /// The successors that have sent nothing since the roll call began, at `called_at`.
+    /// The successors that have sent nothing since tick `called_at`, when this node began a *roll call*: a
+    /// check of which successors are alive.
     silent: Vec<Peer>,
     called_at: u64,
 }
@@ -48,7 +51,7 @@ pub(super) struct Neighbours {
 }
 
 impl<R: Rules> Overlay<R> {
-    /// Returns the joiner for which this node turns all others away.
+    /// Returns the node that has been allowed to join right after this one. Meanwhile all others are refused.
     pub fn admitted(&self) -> Option<Peer> {
         self.upkeep.admitted.map(|(joiner, _)| joiner)
     }
@@ -78,20 +81,23 @@ impl<R: Rules> Overlay<R> {
         peer.id.between(own, self.successors().first().map_or(own, |head| head.id))
     }
 
-    /// Returns `None` if this node is not a member.
+    /// Returns this node's predecessor and first successor, or `None` if it is not a member of a ring.
     pub(super) fn neighbours(&self) -> Option<Neighbours> {
         let successor = self.successors().first().copied();
         self.is_member().then_some(Neighbours { predecessor: self.predecessor(), successor })
     }
 
-    /// Reacts if the neighbours are no longer those of `before`.
+    /// If the predecessor or the first successor differs from `before`, prompts the affected nodes to
+    /// stabilise.
     pub(super) fn follow_up(&mut self, before: Option<Neighbours>, effects: &mut Vec<Effect>) {
         let Some((before, now)) = before.zip(self.neighbours()) else { return };
         if now.successor != before.successor {
-            // An admitted joiner has this node as its predecessor. Any other node may know a nearer one.
+            // Stabilise again, because the new successor's predecessor may be a still nearer successor. That
+            // is unnecessary if the new successor is the admitted joiner, whose predecessor is this node.
             self.upkeep.is_stale |= now.successor != self.admitted();
             self.upkeep.admitted = None;
-            // The former successor may be the only seed, which knows nobody after a restart.
+            // Greet the seeds soon: the former successor may be the only seed, and if it has restarted, it
+            // knows no other node until it is greeted.
             self.greet_soon();
         }
         if now.predecessor != before.predecessor {
@@ -102,7 +108,7 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    /// Starts the exchange that had to wait for the core, if any.
+    /// Once the core has no pending query, starts a query that had to wait: to `stranger`, or to stabilise.
     pub(super) fn catch_up(&mut self, effects: &mut Vec<Effect>) {
         if !self.is_free() {
             return;
@@ -145,7 +151,8 @@ impl<R: Rules> Overlay<R> {
                 }
             }
         } else if age - patience < patience {
-            // The silent nodes have had all their tries. For a while, the core need not wait for them.
+            // The silent nodes have missed every query of the roll call. So for the next `patience` ticks,
+            // fail the core's queries to them at once, instead of letting these queries time out.
             while let Some(exchange) = &self.core.exchange
                 && self.upkeep.silent.contains(&self.book.resolve(exchange.to))
             {

@@ -1,5 +1,5 @@
-//! Expressions that programs written for release 0.3 may contain. A type parameter, even with a default,
-//! would keep them from compiling, and so would an alias in place of an enum.
+//! Checks that expressions from programs written for release 0.3 still compile. They would break if one of
+//! their types gained a type parameter, even with a default, or if an enum were replaced by a type alias.
 
 use quorate_chord::{Effect, Effects, Event, Message, Peer, Reason, Token};
 use quorate_protocol::codec::Writer;

@@ -50,7 +50,7 @@ fn a_node_in_an_exchange_does_not_reveal_its_pointers() {
     ));
     step(&mut node, Event::Stabilise);
     assert_eq!(hear(&mut node, 10, Message::Query { token }), [sent(10, Message::Busy { token })]);
-    // The node still answers steps of lookups.
+    // While it is busy with its own query, the node still answers the `Step` requests of lookups.
     let step = hear(&mut node, 10, Message::Step { token, key: Id(25) });
     assert!(matches!(&step[..], [Effect::Send { message: Message::Owner { successors, .. }, .. }]
         if successors[0] == peer(30)));

@@ -74,7 +74,7 @@ impl<K: std::hash::Hash + Eq, V> Numbered<K, V> {
     }
 }
 
-/// What distinguishes the states of a node: its view, its admitted joiner, and whether it is stale.
+/// What distinguishes a node's states: its view, its admitted joiner, and whether it is due to stabilise.
 type Key = (View, Option<Id>, bool);
 type Packet<S> = (usize, usize, <S as Subject>::Message);
 
@@ -389,7 +389,8 @@ impl<S: Subject> System for Rings<S> {
 /// The limit on the number of states in a search. No search in this file reaches it.
 const STATES: usize = 3_000_000;
 
-/// Returns the outcome, and whether admission has turned a joiner away.
+/// Explores the states of `scenario`. Returns the report, and whether a member ever refused a joining node
+/// because it had already admitted another.
 fn run<S: Subject>(scenario: Scenario) -> (SearchReport, bool) {
     let mut rings = Rings::<S>::new(scenario);
     let outcome = search(&mut rings, Bounds { states: STATES, depth: 1_000 }, |_, _| {});

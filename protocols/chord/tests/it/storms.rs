@@ -19,7 +19,8 @@ use quorate_protocol::NodeId;
 
 const SUCCESSORS: usize = 3;
 
-/// Checks Zave's invariant, for successor lists of this length.
+/// Checks Zave's ring invariant for nodes that each keep `SUCCESSORS` successors. Returns the violation, if
+/// any.
 fn check<R: Rules, const SUCCESSORS: usize>(world: &World<R>) -> Option<String> {
     wrong(&world.views(), SUCCESSORS + 1)
 }

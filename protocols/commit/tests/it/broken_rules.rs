@@ -72,7 +72,8 @@ fn classical_and_skeen_break_under_partitions() {
     }
 }
 
-/// Runs a script of `tests/scripts`, and returns its error.
+/// Runs the script `name` of `tests/scripts` under the faulty rules `R`, and returns the error that exposes
+/// the bug. Panics if the script passes.
 fn caught_by_script<R: Rules>(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(name);
     let input = std::fs::read_to_string(path).expect("the script is there");

@@ -75,7 +75,7 @@ fn concurrent_transactions_are_limited() {
     assert_eq!(refused(&begin(&mut site, txn(1), vec![at(2)])), None);
 }
 
-/// Returns the effects of a prepare request.
+/// Delivers a `Prepare` for `txn` to `site`, and returns the resulting effects.
 fn prepare(site: &mut Site<Store>, txn: TxnId, age: u64, payload: &str) -> Effects {
     let mut effects = Vec::new();
     let body = Body::Prepare {

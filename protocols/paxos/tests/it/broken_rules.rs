@@ -53,11 +53,11 @@ broken_rules! {
         ReadsBeforeItKnows => true,
     }
     fn read_needs_quorum() -> bool {
-        /// A leader does not check whether it still leads.
+        /// A leader serves reads without checking that it still leads.
         ReadsAlone => false,
     }
     fn enter_joint(current: &Membership, target: &Membership) -> Membership {
-        /// The voters are replaced in one step.
+        /// The voters are replaced in one step, without joint consensus.
         SkipsJoint => target.clone(),
     }
     fn may_change(commit: Index, last: Index, caught_up: Index) -> bool {

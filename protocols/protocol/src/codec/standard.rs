@@ -148,7 +148,7 @@ fn ascending<T, C: Default + Extend<T>>(items: Vec<T>, is_less: fn(&T, &T) -> bo
     if !items.is_sorted_by(is_less) {
         return Err(Malformed("keys: they do not ascend"));
     }
-    // `collect` would compile a sorting algorithm for each type of item.
+    // Avoid `collect`, which would instantiate a sorting algorithm for each type of item.
     let mut all = C::default();
     all.extend(items);
     Ok(all)

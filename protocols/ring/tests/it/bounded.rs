@@ -128,7 +128,8 @@ proptest! {
         }
         let owned = |(key, owner): (Key, Option<NodeId>)| owner.map(|owner| (key, owner));
         prop_assert_eq!(&followed, &directory.owners().filter_map(owned).collect());
-        // Building the placement in one step puts every key on the same node.
+        // A placement built from scratch must assign each key to the same node as the one built
+        // incrementally.
         let mut whole = Bounded::new(directory.ring().clone(), Factor::percent(percent));
         whole.insert(directory.owners().map(|(key, _)| key));
         prop_assert!(whole.owners().eq(directory.owners()));

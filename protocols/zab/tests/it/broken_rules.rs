@@ -11,7 +11,7 @@ use quorate_zab::{History, Paper, Rules};
 
 broken_rules! {
     fn may_lead(leader: History, own: History) -> bool {
-        /// The elected node leads, whatever its history.
+        /// The elected node leads even if a follower has a more recent log.
         AnyHistoryLeads => true,
         /// Histories are compared by their last zxid alone, ignoring currentEpoch.
         ForgetsCurrentEpoch => (leader.rank().1, leader.rank().2) >= (own.rank().1, own.rank().2),

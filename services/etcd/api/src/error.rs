@@ -20,7 +20,7 @@ use std::fmt;
 
 use tonic::{Code, Status};
 
-/// Defines the enum from one table, so that every error has a code and a text.
+/// Defines `ApiError` from one table, so that every variant has a gRPC status code and a message.
 macro_rules! errors {
     ($($(#[$doc:meta])* $name:ident: $code:ident, $text:literal;)*) => {
         /// An error for clients.
@@ -32,7 +32,7 @@ macro_rules! errors {
         impl ApiError {
             pub const ALL: &'static [ApiError] = &[$(ApiError::$name),*];
 
-            /// Returns the gRPC code on the wire.
+            /// Returns the gRPC status code with which this error is sent.
             pub const fn code(self) -> Code {
                 match self { $(ApiError::$name => Code::$code),* }
             }
@@ -104,7 +104,7 @@ errors! {
     NotSupportedForLearner: FailedPrecondition, "etcdserver: rpc not supported for learner";
     /// The leadership cannot be transferred to the requested member.
     BadLeaderTransferee: FailedPrecondition, "etcdserver: bad leader transferee";
-    /// Members needed for the change cannot be reached.
+    /// A membership change is refused, because members that it needs cannot be reached.
     UnhealthyCluster: Unavailable, "etcdserver: unhealthy cluster";
 
     // Users and roles.
@@ -161,8 +161,9 @@ errors! {
     TooManyKeyspaces: FailedPrecondition, "quorate: too many keyspaces";
     LastReplica: FailedPrecondition, "quorate: the member has the only replica of a keyspace";
     KeyspaceUnreachable: Unavailable, "quorate: no member that has the keyspace can be reached";
-    /// Ends a watch stream whose watchers must be authorized again. After they were created, the keyspace
-    /// began to require the cluster's users, or switched from those to users of its own.
+    /// Ends a watch stream whose watchers must be authorized again. Since the watchers were created, the
+    /// keyspace has begun to require the cluster's users, or has switched from the cluster's users to its
+    /// own.
     KeyspaceClosed: Unavailable, "quorate: the keyspace now requires other users: watch again";
     NotEmpty: FailedPrecondition,
         "quorate: a snapshot is loaded into a keyspace that has never been written, and this one has been";
@@ -176,7 +177,7 @@ errors! {
     NoLeader: Unavailable, "etcdserver: no leader";
     /// Only the leader can do this.
     NotLeader: FailedPrecondition, "etcdserver: not leader";
-    /// The leader changed while the read waited for its confirmation.
+    /// The leader changed while a linearizable read was waiting for it to confirm its commit index.
     LeaderChanged: Unavailable, "etcdserver: leader changed";
     /// The member does not know the cluster's version yet.
     NotCapable: FailedPrecondition, "etcdserver: not capable";

@@ -47,7 +47,8 @@ pub fn received_too_large(found: u64, limit: u64) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})"))
 }
 
-/// Replaces the transport's errors with etcd's; other statuses are unchanged.
+/// Replaces tonic's error for an oversized message with the one that etcd sends. Returns any other status
+/// unchanged.
 pub fn in_etcds_words(status: Status) -> Status {
     if status.code() != Code::OutOfRange {
         return status;

@@ -75,7 +75,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns the path after the name of the service.
+    /// Returns the method's name, such as `Range` for the path `/etcdserverpb.KV/Range`.
     pub(crate) fn method(&self) -> &str {
         self.request.uri().path().splitn(3, '/').nth(2).unwrap_or_default()
     }
@@ -128,7 +128,7 @@ impl Call {
     }
 
     /// Serves a service whose only method is that of `Q`. The handler returns the whole body: the encoded
-    /// messages, and trailers with the status. tonic's encoder would copy each message.
+    /// messages, and trailers with the status. This bypasses tonic's encoder, which would copy each message.
     pub fn bidirectional_encoded<Q: Rpc<Bidirectional>, F>(
         self,
         handler: impl FnOnce(Request<Streaming<Q>>) -> F + Send + 'static,

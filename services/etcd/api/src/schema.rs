@@ -28,7 +28,7 @@ pub struct Schema {
 #[derive(Debug)]
 pub struct File {
     pub name: String,
-    /// A `google.protobuf.FileDescriptorProto`.
+    /// The proto file's descriptor: an encoded `google.protobuf.FileDescriptorProto`.
     pub descriptor: Vec<u8>,
 }
 

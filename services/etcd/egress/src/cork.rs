@@ -15,12 +15,13 @@ use tokio::task::coop;
 
 const BUFFER_BYTES: usize = 120 << 10;
 
-/// What a full buffer takes from the task's budget of 128 operations. So a connection yields to the thread's
-/// other connections after about 1 MiB.
+/// How much writing a full buffer takes from the task's budget for cooperative scheduling, which in Tokio is
+/// 128 operations. At this cost, a connection yields to the thread's other connections after about 1 MiB.
 const BUFFER_COST: usize = 12;
 
 thread_local! {
-    /// The sockets of a thread take turns with one buffer. Only a socket that is congested keeps its own.
+    /// The buffer that the sockets of a thread take turns to use. A socket gives its buffer back after each
+    /// complete flush, so only a congested socket keeps one.
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
@@ -48,7 +49,8 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
         let mut work = pin!(work);
         std::future::poll_fn(|cx| {
             let progress = work.as_mut().poll(cx);
-            // Flush even if `work` has used up the budget. A client that keeps sending would get no answers.
+            // Flush even if `work` has used up the task's Tokio budget. Otherwise a client that keeps sending
+            // would get no answers.
             let flush = std::future::poll_fn(|cx| self.0.lock().poll_flush(cx));
             match pin!(coop::unconstrained(flush)).poll(cx) {
                 Poll::Ready(Err(error)) if progress.is_pending() => Poll::Ready(Err(error)),

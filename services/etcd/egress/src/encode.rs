@@ -7,14 +7,16 @@ use quorate_api::proto::etcdserverpb::{RangeResponse, WatchResponse};
 
 use crate::Rope;
 
-/// One byte for the compression flag, and four for the length.
+/// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
 const PREFIX_BYTES: usize = 5;
 
-/// Copying is cheaper than sharing for a smaller value, and for an answer with fewer bytes of large values.
+/// A value is shared instead of copied only if it has at least this size, and if such values add up to at
+/// least `MIN_SHARED_BYTES` in the answer. Below these sizes, copying is cheaper.
 const MIN_SHARED_VALUE_BYTES: usize = 512;
 const MIN_SHARED_BYTES: usize = 16 << 10;
 
-/// The heads of a watch stream's messages are cut from buffers of this size.
+/// The size of the buffers from which the heads of watch messages are cut. A *head* is the part that is
+/// written anew for each watcher: the gRPC prefix, the header and the watch id.
 const HEADS_BYTES: usize = 1000;
 
 // Field numbers in `rpc.proto` and `kv.proto`.
@@ -24,7 +26,7 @@ const KVS: u32 = 2;
 const VALUE: u32 = 5;
 const LEASE: u32 = 6;
 
-/// Encodes a message into one buffer.
+/// Encodes a message, preceded by its gRPC prefix, into one contiguous buffer.
 pub fn whole(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut out = Vec::with_capacity(PREFIX_BYTES + length);
@@ -33,7 +35,7 @@ pub fn whole(message: &impl Message) -> Bytes {
     out.into()
 }
 
-/// Encodes the answer to a range without copying its large values.
+/// Encodes the response to a `Range` request without copying its large values.
 pub fn range(mut response: RangeResponse) -> Rope {
     let lengths = response.kvs.iter().map(|kv| kv.value.len());
     let shared_bytes: usize = lengths.filter(|&length| length >= MIN_SHARED_VALUE_BYTES).sum();
@@ -41,7 +43,7 @@ pub fn range(mut response: RangeResponse) -> Rope {
         return whole(&response).into();
     }
     let length = response.encoded_len();
-    // Everything but the shared values, which are listed with their positions.
+    // Large values are not copied into `out`. `values` lists each with the position at which it belongs.
     let mut out = Vec::with_capacity(PREFIX_BYTES + length - shared_bytes);
     let mut values = Vec::with_capacity(response.kvs.len());
     put_prefix(length, &mut out);
@@ -54,7 +56,8 @@ pub fn range(mut response: RangeResponse) -> Rope {
             kv.encode_raw(&mut out);
             continue;
         }
-        // Fields with default values are omitted, so what is left of `kv` is the part before the value.
+        // Protobuf omits fields with default values. So once the value and the lease are taken out, `kv`
+        // encodes to just the fields that precede the value.
         let value = std::mem::take(&mut kv.value);
         let lease = std::mem::take(&mut kv.lease);
         kv.encode_raw(&mut out);
@@ -68,7 +71,7 @@ pub fn range(mut response: RangeResponse) -> Rope {
 
 /// An encoded watch response that can be sent with any watch id.
 pub struct SharedResponse {
-    /// The prefix, the header, `watch_id`, and the other fields.
+    /// The encoded message: the gRPC prefix, the response header, `watch_id`, and then the other fields.
     bytes: Bytes,
     header_end: usize,
     watch_id: i64,
@@ -86,7 +89,9 @@ impl SharedResponse {
         self.bytes.len()
     }
 
-    /// Returns a watcher's message in one or two pieces. `heads` is an empty buffer that the caller reuses.
+    /// Returns the message with this watch id. If the id differs from the encoded one, the message comes as a
+    /// new head and the shared remainder, if any. The head is cut from `heads`, an empty buffer that the
+    /// caller reuses.
     pub fn pieces(&self, watch_id: i64, heads: &mut BytesMut) -> (Bytes, Option<Bytes>) {
         if watch_id == self.watch_id {
             return (self.bytes.clone(), None);

@@ -38,7 +38,8 @@ pub fn queue() -> (Sender, Receiver) {
 /// Moves the hub's outbox to the streams' queues. Encodes each distinct message once, and wakes the readers
 /// only at the end.
 pub fn distribute(hub: &mut Hub, streams: &BTreeMap<StreamId, Sender>, answering: Answering) {
-    // All messages exist before the loop, so no two have the same address.
+    // The encoded responses, by the address of their message. All messages are allocated before the loop
+    // begins, so a freed address cannot reappear as that of another message.
     let mut encoded = BTreeMap::new();
     let mut readers = Vec::new();
     for (to, message) in hub.drain_shared() {

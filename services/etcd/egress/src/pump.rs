@@ -1,8 +1,9 @@
 //! Runs many futures in one task.
 //!
-//! Waking a task of a single-threaded runtime from outside takes a system call. And a connection that this
-//! task wakes runs before the next such task. With a task for each watch stream, an event would thus cost two
-//! system calls for each stream. In one task, all streams queue their frames before any connection writes.
+//! With a task for each watch stream, an event would cost two system calls per stream. The first wakes the
+//! stream's task, because its single-threaded runtime is woken from outside. The second writes the frame: the
+//! stream's task wakes its connection, which runs before the next stream's task. If the streams share one
+//! task, they all queue their frames before any connection writes.
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -13,7 +14,8 @@ use tokio::sync::mpsc;
 pub struct Pump(mpsc::UnboundedSender<BoxFuture<'static, ()>>);
 
 impl Pump {
-    /// Starts the task on the current runtime. It ends once all handles are dropped and all futures are done.
+    /// Spawns the task that polls the added futures, on the current runtime. It ends once all clones of the
+    /// `Pump` are dropped and all futures are done.
     pub fn start() -> Pump {
         let (sender, mut added) = mpsc::unbounded_channel();
         tokio::spawn(async move {

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 
-/// A rope of one piece needs no allocation.
+/// A sequence of bytes that is stored as a list of shared pieces. With only one piece, it allocates nothing.
 #[derive(Debug, Default)]
 pub struct Rope {
-    /// Empty only if the whole rope is.
+    /// The first piece. It is empty only if the whole rope is empty.
     first: Bytes,
     rest: VecDeque<Bytes>,
     remaining: usize,

@@ -109,7 +109,7 @@ fn an_event_is_encoded_once_for_all_streams() {
     assert!(Arc::ptr_eq(&first.1, &second.1));
 }
 
-/// Records the size of each write.
+/// A fake socket that records the size of each write.
 struct Sizes(Vec<usize>);
 
 impl AsyncWrite for Sizes {
@@ -146,7 +146,7 @@ async fn the_writes_of_a_turn_are_joined() -> io::Result<()> {
     Ok(())
 }
 
-/// The server's socket holds bytes back until it is flushed, as one with TLS may.
+/// The server's socket buffers its output until it is flushed, as a TLS socket may.
 #[tokio::test]
 async fn a_large_answer_arrives_before_the_connection_ends() -> Result<(), h2::Error> {
     for (socket_bytes, window_bytes) in [(1000, 8 << 20), (8 << 20, 8 << 20), (8 << 20, 65_535)] {

@@ -49,7 +49,7 @@ use crate::keyspace::KeyspaceReplica;
 use admission::Service;
 use reflection::Reflection;
 
-/// The name of a service, and the function that finds its handlers.
+/// The name of a gRPC service, and the function that dispatches a call to the handler of its method.
 type Route<T> = (&'static str, fn(Arc<T>, Call) -> ResponseFuture);
 
 const SERVICES: &[Route<Service>] = &[

@@ -47,7 +47,7 @@ use write_limit::WriteLimit;
 
 pub type StateMachine = Keyspace<Store>;
 
-/// The keyspace whose data a group holds.
+/// Which keyspace a replica belongs to: the default keyspace, or a named one.
 pub enum Scope {
     /// The default keyspace, which is the first group.
     Default,

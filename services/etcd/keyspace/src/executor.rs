@@ -64,7 +64,7 @@ pub enum Output {
     Events(i64, Vec<Event>),
     /// The store was loaded from a snapshot, and is now at this revision. A load produces no events.
     Loaded(i64),
-    /// This replica leads, and has leases that may expire.
+    /// This replica has become the leader, and is now responsible for expiring the existing leases.
     LeasesTakenOver,
     /// This many leases have expired, and the leader has proposed to revoke them.
     LeasesExpired(usize),

@@ -24,7 +24,7 @@ use crate::state::Keyspace;
 /// the host must answer it before the state changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockWait {
-    /// For a read of one key, the transaction that held the key's lock at the first check.
+    /// For a read of one key: the transaction that held the key's lock when the read first checked it.
     holder: Option<TxnId>,
 }
 
@@ -33,7 +33,7 @@ impl LockWait {
         self.is_blocked(state, || Work { reads: Vec::from([span(&range.range)]), ..Work::default() })
     }
 
-    /// Returns true if a read-only transaction must wait.
+    /// Returns true if the read-only `txn` must wait for the locks of a transaction across keyspaces.
     pub fn is_txn_blocked<S: Storage>(&mut self, state: &Keyspace<S>, txn: &Txn) -> bool {
         self.is_blocked(state, || txn_work(txn))
     }

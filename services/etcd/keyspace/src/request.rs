@@ -34,21 +34,21 @@ pub const ANONYMOUS_VERSION: u8 = 1;
 /// The version byte of a request that names its caller (a `Principal`).
 pub const PRINCIPAL_VERSION: u8 = 2;
 
-/// Why a command is not encoded.
+/// Why a command cannot be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EncodeError {
     /// Transactions are nested deeper than [`MAX_DEPTH`].
     Depth,
-    /// Some members may not be able to decode the command yet.
+    /// The command needs a higher cluster level than the current one, so some members could not decode it.
     Level { needs: u32, level: u32 },
 }
 
-/// See [`Command::level`].
+/// Returns the lowest cluster level at which members can decode `command`.
 pub fn level_of(command: &Command) -> u32 {
     command.level()
 }
 
-/// A command with the member that proposed it, and that member's number for it.
+/// A proposed command, with its caller, the member that proposed it, and that member's request number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The proposing member.

@@ -52,7 +52,7 @@ pub fn decode_result(result: &Bytes) -> Option<(i64, TxnOutcome)> {
 impl<S: Storage> Resource for Data<S> {
     fn evaluate(&self, payload: &Bytes) -> Evaluation {
         let compared = decode_txn(payload).map(|txn| Txn { compare: txn.compare, ..Txn::default() });
-        // The transaction has only comparisons here, so the store cannot refuse it.
+        // `compared` has only comparisons and no operations, so the store cannot refuse it.
         let holds = compared.is_some_and(|txn| self.store.txn_read(&txn).is_ok_and(|found| found.succeeded));
         Evaluation { holds, answer: Bytes::new() }
     }
@@ -82,7 +82,7 @@ impl<S: Storage> Resource for Data<S> {
         Bytes::new()
     }
 
-    /// Encodes only the blocked commands. The store is saved in files of its own.
+    /// Encodes only the commands that wait for locks. The key-value store is saved in files of its own.
     fn encode(&self, out: &mut Writer) {
         out.list(&self.blocked);
     }

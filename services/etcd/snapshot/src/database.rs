@@ -33,7 +33,7 @@ pub enum Bucket {
     Inline(Vec<u8>),
 }
 
-/// A callback for a key, its value and its flags.
+/// A callback that is called for each entry of a bbolt B+tree, with its key, its value and its flags.
 type Visit<'v> = &'v mut dyn FnMut(&[u8], &[u8], u32) -> Result<(), SnapshotError>;
 
 /// A callback for a key and its value. It returns `None` if they are malformed.

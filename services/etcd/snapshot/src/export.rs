@@ -23,7 +23,7 @@ use crate::page::{self, PAGE_BYTES};
 use crate::tree::{Pages, Tree};
 use crate::{SnapshotError, access};
 
-/// The number of pages before the first tree: two meta pages.
+/// The number of the first B+tree page in a bbolt file. Pages 0 and 1 are the meta pages.
 const FIRST_PAGE: u64 = 2;
 
 /// The names of etcd's bbolt buckets, in ascending order.
@@ -63,7 +63,7 @@ pub struct FilePlan {
 }
 
 impl FilePlan {
-    /// Returns the length of the file without its hash.
+    /// Returns the length of the snapshot file, not counting the SHA-256 hash at its end.
     pub fn bytes(&self) -> u64 {
         self.pages * PAGE_BYTES as u64
     }

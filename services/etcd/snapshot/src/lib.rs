@@ -56,7 +56,7 @@ pub enum SnapshotError {
     Io(#[from] io::Error),
     #[error("{path} is not an etcd snapshot, or is damaged: {what}")]
     Damaged { path: PathBuf, what: &'static str },
-    /// The file has no hash: it was copied from a data directory instead of being saved.
+    /// The file has no hash: it was copied from a data directory instead of being saved as a snapshot.
     #[error("{path} has no hash at its end: if it is a copy of a member's file `db`, use --skip-hash-check")]
     NoHash { path: PathBuf },
     #[error("{path} does not have the SHA-256 at its end: it is incomplete or damaged; save it again")]

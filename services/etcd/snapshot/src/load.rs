@@ -10,7 +10,7 @@ use crate::SnapshotError;
 use crate::database::open_file;
 use crate::import::{read_leases, read_meta, read_records};
 
-/// The approximate size of a command's content, unless a single record is larger.
+/// The approximate amount of snapshot data in one load command. A single record may exceed it.
 const SLICE_BYTES: usize = 256 << 10;
 
 /// The snapshot's puts and deletions that are collected for the next load command.

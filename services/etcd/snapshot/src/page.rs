@@ -30,14 +30,14 @@ pub const BUCKET: u32 = 0x01;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 
-/// Marks a file without a free list. The list is then built when the file is opened.
+/// Stored in a meta page if the file has no list of free pages. bbolt then builds the list on opening it.
 const NO_FREE_LIST: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
     pub page_bytes: u32,
     pub root: u64,
-    /// The number of pages.
+    /// The number of pages in the file.
     pub pages: u64,
     /// The transaction id. The meta page with the larger id is the current one.
     pub transaction: u64,

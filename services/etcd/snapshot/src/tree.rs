@@ -103,7 +103,7 @@ impl Node {
 
 /// A tree under construction.
 pub struct Tree {
-    /// The last page of each level of the tree; leaves first.
+    /// The page that is being filled on each level of the tree, starting with the leaf level.
     levels: Vec<Node>,
 }
 

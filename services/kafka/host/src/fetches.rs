@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct Fetches(Mutex<HashMap<PartitionId, Vec<Arc<Notify>>>>);
 
-/// One waiting fetch. It is registered until it is dropped.
+/// A fetch request that waits for new records. It stays registered in `Fetches` until it is dropped.
 pub struct Waiting {
     fetches: Arc<Fetches>,
     partitions: Vec<PartitionId>,
@@ -34,7 +34,8 @@ impl Fetches {
 }
 
 impl Waiting {
-    /// Waits for an append to any of the fetch's partitions. Every append since the registration counts.
+    /// Waits for an append to any of the fetch's partitions. Returns at once if there has been one since
+    /// `Fetches::register`.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }

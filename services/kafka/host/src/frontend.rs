@@ -13,7 +13,7 @@ use quorate_node::{NodeContext, Task};
 /// The maximum number of connections that have not logged in. Each can make the member hold about 100 KB.
 const MAX_STRANGERS: usize = 2048;
 
-/// See [`Socket::limit_unsent`](quorate_node::ports::Socket::limit_unsent).
+/// Writes to a client's socket wait while the kernel holds this many unsent bytes (only on Linux).
 const MAX_UNSENT_BYTES: u32 = 512 << 10;
 
 /// The minimum interval between warnings about requests that cannot be answered. Clients reconnect and repeat

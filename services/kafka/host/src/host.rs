@@ -34,7 +34,8 @@ impl Interface for ShardCalls {
 }
 
 pub struct MemberHost {
-    /// Weak, because tasks in the clients' runtime hold the host, and can outlive the services.
+    /// A weak reference, because tasks in the runtime that serves clients hold this host, and can outlive the
+    /// member's services.
     cluster: Weak<Cluster>,
     cache: Mutex<SegmentCache>,
     pub allowances: Arc<Allowances>,

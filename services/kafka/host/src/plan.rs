@@ -24,12 +24,13 @@ use quorate_node::disk_limits::MAX_PINNED_SEGMENTS;
 /// two checkpoints.
 const MAX_ALLOWANCE: u64 = 1 << 30;
 
-/// The allowance on a disk that is full of blocks, unless the disk is small. It admits batches of 1 MiB.
+/// The allowance (the limit on each shard's tails and on its log since the last checkpoint) that remains when
+/// blocks have filled the disk. It admits batches of 1 MiB. Small disks get less.
 const BASE_ALLOWANCE: u64 = 2 << 20;
 
 const MIN_ALLOWANCE: u64 = 64 << 10;
 
-/// Producers wait once a shard's tails reach this size, whatever the allowance.
+/// Producers wait once a shard's tails reach this size, however much disk space is available.
 const MAX_TAILS_BYTES: u64 = 64 << 20;
 
 /// The worst-case size of a state file, as a multiple of its tails. The engine reuses a checkpoint's pages
@@ -39,21 +40,22 @@ const STATE_FACTOR: u64 = 6;
 /// The allowance is at most the disk's size divided by this number, which leaves most of the disk to blocks.
 const DISK_FRACTION: u64 = 256;
 
-/// Like `DISK_FRACTION`, for the base allowance. The state files can then take just over half of the disk.
+/// `base_allowance` is at most the disk's size divided by this number. At that limit, the shards' state files
+/// can take just over half of the disk.
 const BASE_FRACTION: u64 = 128;
 
-/// Blocks leave a margin free beyond the space for the allowance: the disk's size divided by this number,
-/// clamped to `MARGIN_BYTES`. Without the margin, the next writes to a keyspace would lower the allowance on
-/// a disk that is full of blocks.
+/// Block storage leaves a margin free, in addition to the space that the allowance needs. The margin is the
+/// disk's size divided by this number, clamped to `MARGIN_BYTES`. Without it, the next writes to a keyspace
+/// would lower the allowance on a disk that is full of blocks.
 const MARGIN_FRACTION: u64 = 64;
 const MARGIN_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 30;
 
-/// A group may always retain this much of its log, so that a short lag does not cost a snapshot.
+/// A group may always retain this much of its log, so that a follower that lags briefly needs no snapshot.
 const MIN_RETAINED_BYTES: u64 = 256 << 10;
 
-/// These two constants limit the log that a shard retains, and the log between two of its checkpoints. Both
-/// parts are also kept in memory. At these limits, the entries of twelve busy shards fit into the segments
-/// that the log may keep from reuse, so no entry has to be rewritten.
+/// These two constants limit the log that a shard retains for lagging followers, and the log between two of
+/// its checkpoints. Both parts are also kept in memory. At these limits, the entries of twelve busy shards
+/// fit into the log segments that may be pinned (kept from reuse), so no entry has to be rewritten.
 const MAX_RETAINED_BYTES: u64 = 4 << 20;
 const MAX_CHECKPOINT_BYTES: u64 = 12 << 20;
 
@@ -132,8 +134,8 @@ impl Measurement {
     }
 
     /// Returns the limit on the retained log of each non-shard group, in bytes. `groups` is the number of
-    /// such groups. Together they must stay well within the log segments that they may keep from reuse, or
-    /// each rewrite of their entries would trigger another rewrite.
+    /// such groups. Their retained entries together must fit well within `pinned_segments`, or each rewrite
+    /// of these entries would trigger another rewrite.
     pub fn retained_by_others(&self, allowance: u64, groups: usize) -> u64 {
         match self.pinned_segments(allowance) {
             pinned if pinned == MAX_PINNED_SEGMENTS as u64 => u64::MAX,
@@ -183,7 +185,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Returns a new member with one disk. The sizes are in MiB.
+    /// Returns the `Measurement` of a new member with one disk. `usable` and `spare` are in MiB.
     fn member(usable: u64, spare: u64) -> Measurement {
         let disk = Disk { device: 1, usable_bytes: usable * MIB, spare_bytes: Some(spare * MIB) };
         Measurement {

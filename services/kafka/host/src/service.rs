@@ -28,7 +28,7 @@ use crate::shard::ShardReplica;
 use crate::space::{self, Allowances, SpaceCalls};
 use crate::usage::{self, Usage, UsageCalls};
 
-/// How often a member checks that the catalog has its addresses.
+/// How often a member checks that the catalog lists the addresses that it advertises to Kafka clients.
 const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
 
 pub struct KafkaBuilder;
@@ -97,7 +97,8 @@ impl KafkaService {
         all
     }
 
-    /// Delays a worker until the shards exist, so that it never wakes a member without topics.
+    /// Delays a worker until the shards exist, so that the worker causes no wake-ups in a cluster without
+    /// topics.
     fn after_shards(&self, (name, task): Worker) -> Worker {
         let mut has_shards = self.has_shards.subscribe();
         let delayed = async move {

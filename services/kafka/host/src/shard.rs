@@ -42,7 +42,7 @@ pub struct ShardReplica {
     state: RwLock<ShardSite<Store>>,
     machine: SharedMachine<Self>,
     proposer: Proposer<Outcome>,
-    /// One permit for each byte of `MAX_PROPOSED_BYTES`.
+    /// Limits the batches that are proposed but not yet applied to `MAX_PROPOSED_BYTES`; one permit per byte.
     proposed: Semaphore,
     /// The requests that wait for the group coordinator.
     group_requests: Waiters<Result<GroupAnswer, Error>>,
@@ -83,8 +83,8 @@ impl ShardReplica {
         let bytes = command.appended_bytes();
         let turn = self.proposed.acquire_many(bytes.min(MAX_PROPOSED_BYTES) as u32);
         let _turn = tokio::time::timeout_at(deadline.at, turn).await.map_err(|_| Error::Overloaded)?;
-        // With `Some`, `reserve` waits while checkpoints lag behind. The amount is 0, because a shard has no
-        // quota.
+        // For a command with batches, pass `Some`, which makes `reserve` wait while checkpoints lag behind.
+        // The number in it counts against the quota, and is 0 because a shard has no quota.
         let ticket = self.proposer.reserve((bytes > 0).then_some(0), deadline).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);
         ticket.propose(entry).await.map_err(|error| match error {
@@ -110,7 +110,8 @@ impl ShardReplica {
         }
     }
 
-    /// See [`ShardHost::appended`](quorate_streams::ShardHost::appended).
+    /// Returns a task that completes once the end offset of any partition differs from its value in `ends`.
+    /// The task may also complete spuriously.
     pub fn appended(&self, ends: &[(PartitionId, i64)]) -> Task<'static, ()> {
         // Register first, so that no append falls between the check and the wait.
         let waiting = self.fetches.register(ends.iter().map(|(id, _)| *id).collect());

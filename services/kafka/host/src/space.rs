@@ -25,7 +25,8 @@ use crate::shard::ShardReplica;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// The measurement interval while the allowance is at least `AMPLE_ALLOWANCE`, when gigabytes are free.
+/// How often disk space is measured while gigabytes are free, that is, while the allowance (the limit on each
+/// shard's tails and recent log) is at least `AMPLE_ALLOWANCE`.
 const LONG_INTERVAL: Duration = Duration::from_secs(1);
 const AMPLE_ALLOWANCE: u64 = 64 << 20;
 
@@ -39,14 +40,15 @@ pub struct SpaceCalls;
 impl Interface for SpaceCalls {
     const PREFIX: &'static [u8] = b"\0topic-space";
 
-    /// The caller's id and allowance.
+    /// The calling member's id, and its allowance: its limit in bytes on each shard's tails and recent log.
     type Request = (u64, u64);
     /// The allowance of the member that is called, or nothing if it has not measured its disks yet.
     type Response = Option<u64>;
     type Error = Error;
 }
 
-/// The latest announced allowance of each member, by member id. The local member is included.
+/// The allowance (the limit on each shard's tails and recent log) that each member has last announced, by
+/// member id. The local member is included.
 #[derive(Default)]
 pub struct Allowances(Mutex<BTreeMap<u64, u64>>);
 
@@ -71,7 +73,7 @@ struct Planner {
     cluster: Arc<Cluster>,
     streams: Streams,
     allowances: Arc<Allowances>,
-    /// The latest allowances, oldest first.
+    /// This member's allowances from its last `REMEMBERED` measurements of disk space, oldest first.
     recent: VecDeque<u64>,
     announcements: BTreeMap<u64, Announcement>,
     round: usize,
@@ -135,8 +137,9 @@ impl Planner {
         self.allowances.set(self.cluster.member(), allowance);
         for (entry, shard) in own_shards(&self.cluster) {
             let Some(shard) = shard else { continue };
-            // Appends wait once the log since the last checkpoint reaches the least allowance of all
-            // replicas. So checkpoints must be due before that, even if that allowance is another member's.
+            // Appends wait once the log since the last checkpoint reaches the smallest allowance among the
+            // replicas. A checkpoint must be due before the log gets that long, even if the smallest
+            // allowance is another member's.
             let least = self.streams.allowance(&entry).filter(|bytes| *bytes > 0).unwrap_or(own);
             shard.replica().unsaved_log.set_due_bytes(checkpoint_bytes(least));
             // An unchanged limit is set again periodically, for replicas that have started in the meantime.
@@ -216,7 +219,8 @@ fn own_shards(cluster: &Cluster) -> Vec<(DirectoryEntry, Option<Arc<ShardReplica
     own.map(|(_, entry)| (entry.clone(), cluster.host(entry.id))).collect()
 }
 
-/// Measures the files before the free space, so that what is written in between counts as used.
+/// Measures this member's files and disks. The files are measured before the free space, so that bytes
+/// written in between count as used.
 fn measure(cluster: &Cluster) -> Measurement {
     let config = &cluster.node.config;
     let log = config.wal_dir.as_ref().unwrap_or(&config.data_dir);
@@ -257,7 +261,7 @@ fn device(path: &Path) -> u64 {
     ancestors.find_map(|ancestor| fs::metadata(ancestor).ok()).map_or(0, |metadata| metadata.dev())
 }
 
-/// A file system that does not report its size counts as having room.
+/// Measures the file system that holds `path`. One that does not report its size counts as unlimited.
 fn disk(path: &Path) -> Disk {
     let unlimited = Capacity { usable_bytes: u64::MAX, spare_bytes: Some(u64::MAX) };
     let Capacity { usable_bytes, spare_bytes } = Capacity::of(path).unwrap_or(unlimited);

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::shard::ShardReplica;
 
-/// The number of topics, and of consumer groups, that are reported.
+/// The metrics list at most this many topics, and this many consumer groups.
 const REPORTED: usize = 20;
 
 /// The pause after a measurement is `PAUSE_FACTOR` times the measurement's duration, clamped between
@@ -43,7 +43,7 @@ const OFFSET_BYTES: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub topics: Vec<TopicUsage>,
-    /// The lag of consumer groups in records, each with its name.
+    /// The name of each reported consumer group, and the number of records by which it lags.
     pub lags: Vec<(String, u64)>,
 }
 
@@ -54,7 +54,7 @@ pub struct TopicUsage {
     pub records: u64,
 }
 
-/// The offsets that a consumer group has committed, with its name.
+/// The name of a consumer group, and the offset that it has committed in each partition.
 type Committed = (String, Vec<(PartitionId, i64)>);
 
 #[derive(Clone)]
@@ -213,7 +213,8 @@ fn topic_usage(topic: &Topic, bounds: &BTreeMap<PartitionId, Bounds>) -> Option<
     Some(usage)
 }
 
-/// Returns the number of records from these offsets on, or `None` if the end of a partition is not known.
+/// Returns a consumer group's lag: the total number of records from its committed `offsets` to the ends of
+/// the partitions. Returns `None` if `bounds` lacks one of the partitions.
 fn lag(offsets: &[(PartitionId, i64)], bounds: &BTreeMap<PartitionId, Bounds>) -> Option<u64> {
     offsets.iter().try_fold(0, |sum: u64, (id, offset)| {
         let Bounds { start_offset, end_offset, .. } = *bounds.get(id)?;

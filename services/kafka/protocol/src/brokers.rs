@@ -13,7 +13,7 @@ use quorate_streams::{Address, Catalog, SHARDS};
 
 use crate::calls::Call;
 
-/// How long a request waits for this member's addresses to be recorded.
+/// How long a request waits for the catalog to record this member's advertised addresses.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replaces `ANNOUNCEMENT_TIMEOUT` for the cluster's first client, which must also wait for the new catalog
@@ -27,7 +27,7 @@ const UNLISTED: i32 = 0;
 /// The brokers of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Placement {
-    /// `None` if the shard has no majority.
+    /// The broker id that clients get as the shard's leader, or `None` if the shard has no majority.
     pub leader: Option<i32>,
     pub replicas: Vec<i32>,
     pub offline: Vec<i32>,
@@ -110,7 +110,7 @@ impl Call<'_> {
         let place = |(members, leader): (Vec<u64>, Option<u64>)| {
             let mut replicas: Vec<i32> =
                 members.iter().filter_map(|member| ids.get(member)).copied().collect();
-            // If the leader is not a broker, another replica or this member passes the requests on.
+            // If the leader is not a broker, name a live replica or this member, which relays requests.
             let fallback = replicas.iter().copied().find(|id| alive.contains_key(id)).unwrap_or(own);
             let leader = leader.map(|member| ids.get(&member).copied().unwrap_or(fallback));
             replicas.extend(leader);

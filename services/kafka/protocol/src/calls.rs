@@ -58,7 +58,7 @@ fn invalid(why: impl ToString) -> io::Error {
 }
 
 impl<'a> Call<'a> {
-    /// Reads a request's header. Returns the call, and the reader of the rest.
+    /// Parses a request's header. Returns the `Call`, and a reader for the request's body.
     fn begin(connection: &'a Connection<'a>, request: Bytes) -> io::Result<(Self, Reader)> {
         let (header, reader) = Reader::header(request).map_err(invalid)?;
         let api = APIS.iter().find(|api| api.key == header.key);
@@ -96,7 +96,7 @@ pub(crate) fn is_produce(connection: &Connection<'_>, request: &[u8]) -> bool {
         && !connection.expects_bare_token()
 }
 
-/// Serves either one request, or several for which [`is_produce`] holds.
+/// Serves `requests`, which is either a single request of any type, or several `Produce` requests.
 pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>) -> io::Result<Reply> {
     if connection.expects_bare_token() {
         return Ok(connection.take_bare_token(&requests[0]).await);
@@ -108,7 +108,7 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
             match Call::begin(connection, request).and_then(|(call, rest)| Ok((call, decode(rest)?))) {
                 Ok(begun) => valid.push(begun),
                 Err(error) if valid.is_empty() => return Err(error),
-                // The requests before one that ends the connection are still served.
+                // An invalid request ends the connection, but the requests before it are still served.
                 Err(_) => {
                     is_last = true;
                     break;
@@ -119,8 +119,8 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         return Ok(Reply { is_last: is_last || reply.is_last, ..reply });
     }
     let (call, reader) = Call::begin(connection, requests.remove(0))?;
-    // Each method has the name of its call. The `custom` methods build their own reply. Each call's future is
-    // boxed, so that an idle connection does not hold memory for the largest future.
+    // Each Kafka call is served by the method of `Call` with the same name. The `custom` methods build their
+    // own reply. Each future is boxed, so that an idle connection does not hold memory for the largest one.
     macro_rules! dispatch {
         (custom: $($custom:ident),*; $($plain:ident),* $(,)?) => {
             match call.header.key {

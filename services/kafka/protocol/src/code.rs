@@ -84,7 +84,7 @@ codes! {
 }
 
 impl Code {
-    /// Returns the code for a call that changes something: records or topics.
+    /// Converts `error` into Kafka's error code, for a request that changes records or topics.
     pub(crate) fn of(error: Error) -> Code {
         match error {
             Error::NoSuchTopic => Code::UNKNOWN_TOPIC_OR_PARTITION,
@@ -122,12 +122,12 @@ impl Code {
         }
     }
 
-    /// Returns the code for a call that reads records or their offsets.
+    /// Converts `error` into Kafka's error code, for a request that reads records or their offsets.
     pub(crate) fn of_read(error: Error) -> Code {
         if error == Error::OutcomeUnknown { Code::NOT_LEADER_OR_FOLLOWER } else { Code::of(error) }
     }
 
-    /// Returns the code for a call to the coordinator of a consumer group or a transaction.
+    /// Converts `error` into Kafka's error code, for a request to a group or transaction coordinator.
     pub(crate) fn of_group(error: Error) -> Code {
         match Code::of(error) {
             Code::NOT_LEADER_OR_FOLLOWER => Code::COORDINATOR_NOT_AVAILABLE,
@@ -138,7 +138,7 @@ impl Code {
     }
 }
 
-/// An error code with a message that names the cause. Not every call has room for the message.
+/// An error code with a message that names the cause. Not every Kafka response has a field for the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: Code,

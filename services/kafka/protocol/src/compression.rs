@@ -29,7 +29,7 @@ impl Compression for Codecs {
     }
 }
 
-/// `codec` is the number in the batch's attributes.
+/// Decompresses a batch's records. `codec` is the compression type in the batch's attributes; 0 means none.
 pub(crate) fn decompress(codec: i16, mut data: &[u8]) -> Result<Cow<'_, [u8]>, Malformed> {
     let mut out = Vec::new();
     match codec {

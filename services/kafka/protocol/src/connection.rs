@@ -62,7 +62,7 @@ pub(crate) struct Connection<'a> {
     is_closed: watch::Sender<bool>,
 }
 
-/// A request, with its share of the budgets.
+/// A request that has been read from the socket. It counts against the member's budgets until it is dropped.
 struct Received {
     data: Bytes,
     _lease: Lease,
@@ -200,7 +200,7 @@ impl Connection<'_> {
 
     async fn write(&self, output: &mut (impl AsyncWrite + Unpin), reply: Reply) -> io::Result<()> {
         let bytes: usize = reply.pieces.iter().map(Bytes::len).sum();
-        // A large response counts against the budget until a slow client has read it.
+        // A large response counts against the memory budget until the client has read it.
         let _lease = match reply.lease {
             None if bytes > MAX_STRANGER_BYTES => Some(
                 self.service
@@ -226,7 +226,7 @@ impl Connection<'_> {
     }
 }
 
-/// Fills `buffer`, unless the client is too slow.
+/// Fills `buffer` from `input`. Fails if the client sends more slowly than `pace` allows.
 async fn read_exact(
     input: &mut (impl AsyncRead + Unpin),
     buffer: &mut [u8],

@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 
 use crate::wire::Field;
 
-/// A call of Kafka's protocol.
+/// Describes one request type of Kafka's protocol, such as `Produce` or `Fetch`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Api {
     pub key: i16,
@@ -24,7 +24,7 @@ pub struct Api {
     pub first_flexible: i16,
 }
 
-/// The request of a call.
+/// The body of a Kafka request. `API` identifies its type.
 pub trait Request: Field {
     const API: &'static Api;
 
@@ -44,7 +44,7 @@ macro_rules! apis {
             }
         )*
 
-        /// All calls, ordered by key.
+        /// All request types that are served, ordered by their API key.
         pub const APIS: &[&Api] = &[$(<$module::Request as Request>::API),*];
     };
 }

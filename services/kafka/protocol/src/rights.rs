@@ -21,17 +21,17 @@ pub trait Users: Send + Sync {
 /// What a caller wants to do with a topic, a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// Consume a topic: needs to read `kafka/topic/NAME`.
+    /// Consume a topic. Requires read permission on the key `kafka/topic/NAME`.
     Consume,
-    /// Produce to a topic, or create it: needs to write `kafka/topic/NAME`.
+    /// Produce to a topic, or create it. Requires write permission on the key `kafka/topic/NAME`.
     Produce,
-    /// Change, trim or delete a topic: needs to write `kafka/admin/NAME`.
+    /// Change, trim or delete a topic. Requires write permission on the key `kafka/admin/NAME`.
     Manage,
-    /// See that a topic exists, with its offsets and settings: needs any of the three rights above.
+    /// See that a topic exists, with its offsets and settings. Requires `Consume`, `Produce` or `Manage`.
     Describe,
-    /// Do anything with a consumer group: needs to write `kafka/group/NAME`.
+    /// Do anything with a consumer group. Requires write permission on the key `kafka/group/NAME`.
     Group,
-    /// Do anything with a transactional id: needs to write `kafka/transaction/NAME`.
+    /// Do anything with a transactional id. Requires write permission on the key `kafka/transaction/NAME`.
     Transaction,
 }
 

@@ -14,7 +14,7 @@ use crate::rights::Users;
 pub struct Options {
     /// The advertised address of each listener of this member.
     pub addresses: Vec<Address>,
-    /// `Metadata` creates a topic that a client asks for, if the client allows that.
+    /// If true, a `Metadata` request for a missing topic creates it, provided that the request allows that.
     pub creates_topics: bool,
     pub cluster_id: u64,
 }
@@ -36,7 +36,8 @@ pub struct Service {
     counts: Vec<CallCounts>,
     pub received_bytes: AtomicU64,
     pub sent_bytes: AtomicU64,
-    /// These warnings are logged only once, because clients repeat the requests that cause them.
+    /// These two flags ensure that each warning is logged only once, although clients repeat the requests
+    /// that cause it.
     pub(crate) has_warned_of_loopback: AtomicBool,
     pub(crate) has_warned_of_shards: AtomicBool,
 }

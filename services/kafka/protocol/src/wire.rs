@@ -11,7 +11,7 @@ use crate::messages::{Api, Request, api_versions};
 /// The maximum number of items in all lists of one message.
 const MAX_ITEMS: usize = 100_000;
 
-/// Batches of at least this size are not copied into the output.
+/// Record batches of at least this size become separate pieces of a `Frame`, instead of being copied.
 const GATHER_BYTES: usize = 4096;
 
 /// A value that can be part of a message.
@@ -54,7 +54,8 @@ macro_rules! structs {
                 }
             }
 
-            // With `inline`, a binary gets the code of `read` or of `write` only if it calls it.
+            // `#[inline]` ensures that `read` and `write` are each compiled only into the binaries that call
+            // them.
             impl Field for $Name {
                 #[inline]
                 fn read(input: &mut Reader) -> Result<Self, Malformed> {
@@ -165,7 +166,7 @@ impl Reader {
         value.map(|value| value as usize).ok_or(Malformed("variable-length integer"))
     }
 
-    /// Reads a length, or `None` for null. `T` is its type in versions that are not flexible.
+    /// Reads a length prefix; `None` means null. It is a varint in flexible versions (KIP-482), else a `T`.
     fn length<T: Field + TryInto<usize>>(&mut self) -> Result<Option<usize>, Malformed> {
         if self.is_flexible { Ok(self.varint()?.checked_sub(1)) } else { Ok(T::read(self)?.try_into().ok()) }
     }
@@ -188,7 +189,8 @@ impl Reader {
     }
 }
 
-/// Returns false only for `ApiVersions`: a client reads that response before it knows the broker's versions.
+/// Returns true if the response header has tagged fields in flexible versions. Only that of `ApiVersions` has
+/// none, because a client reads that response before it knows the broker's versions.
 fn has_tagged_response_header(api: &Api) -> bool {
     api.key != api_versions::Request::API.key
 }
@@ -201,7 +203,7 @@ pub struct Frame {
     pub has_error: bool,
 }
 
-/// A tag, and a function that writes its field. That field holds no batches.
+/// A tag, and a function that writes the tagged field. The field must not contain record batches.
 type TaggedField<'a> = (u64, &'a dyn Fn(&mut Writer));
 
 #[derive(Debug, Default)]
@@ -249,7 +251,8 @@ impl Writer {
         self.version
     }
 
-    /// Writes a length, or null for `None`. It has `width` bytes in versions that are not flexible.
+    /// Writes a length prefix; `None` means null. It is a varint in flexible versions (KIP-482), and
+    /// otherwise takes `width` bytes.
     fn length(&mut self, length: Option<usize>, width: usize) {
         match self.is_flexible {
             true => put_varint(length.map_or(0, |length| length as u64 + 1), &mut self.tail),
@@ -346,8 +349,8 @@ impl Field for String {
 }
 
 impl Field for Bytes {
-    /// Copies the bytes, because a coordinator keeps them for long, and a slice would keep the whole request
-    /// in memory.
+    /// Copies the bytes, because a coordinator keeps them for a long time, and a slice would keep the whole
+    /// request in memory.
     fn read(input: &mut Reader) -> Result<Self, Malformed> {
         let length = input.length::<i32>()?.unwrap_or(0);
         Ok(Bytes::copy_from_slice(&input.take(length)?))
@@ -359,7 +362,7 @@ impl Field for Bytes {
     }
 }
 
-/// Record batches: the concatenation of these pieces. A reader gets a single piece.
+/// A message field that holds record batches. Encoding concatenates the pieces; decoding yields one piece.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records(pub Vec<Bytes>);
 

@@ -36,7 +36,7 @@ pub struct Header {
     pub last_offset_delta: i32,
     pub first_timestamp: i64,
     pub max_timestamp: i64,
-    /// Negative if the producer is not idempotent.
+    /// The producer's id, which is negative if the producer is not idempotent.
     pub producer: i64,
     pub producer_epoch: i16,
     pub first_sequence: i32,
@@ -105,7 +105,7 @@ impl Header {
 pub fn assemble(header: &Header, records: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(HEADER_BYTES + records.len());
     out.put_i64(header.base_offset);
-    // The length, the leader epoch, the format and the checksum.
+    // The length, leader epoch, format version (2) and checksum. `seal` fills in the length and checksum.
     out.put_slice(&[0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0]);
     out.put_i16(header.attributes);
     out.put_i32(header.last_offset_delta);

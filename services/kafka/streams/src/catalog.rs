@@ -28,7 +28,8 @@ pub struct Address {
 /// A member as Kafka's clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Brokers are numbered from 1, because Kafka's ids have only 32 bits.
+    /// The broker's id, counted from 1. The member's id cannot be used, because Kafka's ids have only 32
+    /// bits.
     pub number: u32,
     /// The advertised address of each of the member's listeners.
     pub addresses: Vec<Address>,
@@ -43,7 +44,7 @@ pub struct NewTopic {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CatalogChange {
-    /// `salt` is random: see [`Topic::salt`].
+    /// Creates a topic. `salt` is the random part of its UUID: see [`Topic::salt`].
     Create {
         topic: NewTopic,
         salt: u64,
@@ -129,7 +130,7 @@ impl Catalog {
         self.undeleted(*self.ids.get(name)?).filter(|entry| entry.is_restoring).map(|entry| &entry.topic)
     }
 
-    /// Returns what identifies the backup from which a topic has been restored, or is being restored.
+    /// Returns the id of the backup from which the topic `name` has been restored, or is being restored.
     pub fn origin(&self, name: &str) -> Option<&Bytes> {
         self.undeleted(*self.ids.get(name)?)?.origin.as_ref()
     }

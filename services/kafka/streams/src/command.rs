@@ -37,7 +37,8 @@ pub struct Append {
     pub partition: PartitionId,
     /// One batch. The proposer has checked its records and its checksum.
     pub batch: Bytes,
-    /// See [`Topic::first_new_producer`](crate::Topic::first_new_producer).
+    /// Producers with a smaller id may begin with any sequence number: see
+    /// [`Topic::first_new_producer`](crate::Topic::first_new_producer).
     pub first_new_producer: i64,
     /// The coordinator's permission to write. A batch has a ticket if and only if it belongs to a
     /// transaction.
@@ -62,8 +63,8 @@ pub struct Import {
     /// If true, the partition starts at `first_offset`, and loses all earlier records. If false, the
     /// partition must end at `first_offset` before the import.
     pub is_start: bool,
-    /// Whole batches with their base offsets. Those before `first_offset` are ignored. There are none if the
-    /// backup has lost them.
+    /// Whole batches with their base offsets. Batches that lie entirely before `first_offset` are ignored.
+    /// The field is empty if the backup has lost the batches.
     pub batches: Bytes,
 }
 
@@ -79,8 +80,8 @@ pub struct GroupOffset {
 pub enum Command {
     /// Appends batches, in this order. The outcome is [`Outcome::Appended`].
     Append(Vec<Append>),
-    /// Replaces the oldest batches of tails by segments. It is refused for a tail that no longer begins with
-    /// these batches, and for a blob that is fenced. The outcome is [`Outcome::Each`].
+    /// Replaces the oldest batches of tails by segments. An offload is refused if its tail no longer begins
+    /// with these batches, or if its blob is fenced (too many epochs old). The outcome is [`Outcome::Each`].
     Offload(Vec<Offload>),
     /// Raises the start offsets of partitions, and removes the records before them. An offset of -1 means the
     /// end of the partition. The outcome is [`Outcome::Trimmed`].
@@ -108,17 +109,18 @@ pub enum Command {
     Import(Import),
     /// Sets committed offsets of consumer groups from a backup. An offset that is already set is left alone.
     ImportOffsets(Vec<GroupOffset>),
-    /// Aborts the transactions that the imports of a topic have left open.
+    /// Aborts the transactions that are still open in the records that a topic has imported from a backup.
     FinishImports(TopicId),
-    /// Takes a step as the coordinator of a transactional id. The outcome is [`Outcome::Transaction`].
+    /// Applies `step` to the coordinator's state for the transactional id `id`. The outcome is
+    /// [`Outcome::Transaction`].
     Transact { id: String, step: Step },
     /// Adds offsets of a consumer group to a transaction. The outcome is [`Outcome::Each`].
     HoldOffsets { ticket: Ticket, group: String, offsets: Vec<(PartitionId, Offset)> },
     /// Applies a transaction's commit or abort marker, unless the transaction has already ended in this
     /// shard.
     Mark(Marker),
-    /// Replaces segments by their compacted form. It is refused unless all the old segments are listed, and
-    /// for a blob that is fenced. The outcome is [`Outcome::Each`].
+    /// Replaces segments by their compacted form. It is refused if the partition no longer has all the old
+    /// segments, or if the new blob is fenced (too many epochs old). The outcome is [`Outcome::Each`].
     Replace(Replacement),
     /// Records that a compaction is done, and whether it left tombstones for a later compaction to remove.
     Compacted { done: Due, has_tombstones: bool },
@@ -138,15 +140,16 @@ pub enum Outcome {
     Appended(Vec<Result<Appended, Error>>),
     /// The new start offset of each partition.
     Trimmed(Vec<Result<i64, Error>>),
-    /// The error of each item, if it has failed.
+    /// One entry for each item of the command: its error, or `None` if it succeeded.
     Each(Vec<Option<Error>>),
     Producer(i64),
-    /// The transaction after the step.
+    /// The state of the transaction after a `Command::Transact`.
     Transaction(Result<Transaction, Error>),
 }
 
 impl Command {
-    /// Returns true if the command stores its time, or allocates ids.
+    /// Returns true if the command must be proposed with a timestamp, which it stores or uses to allocate
+    /// ids.
     pub fn needs_time(&self) -> bool {
         match self {
             Command::Append(appends) => !appends.is_empty(),

@@ -3,10 +3,10 @@
 //! A shard's leader compacts one partition at a time, in two passes over its segments. The tail is left
 //! alone.
 //!
-//! 1. It reads the *dirty* records, which no earlier compaction has seen, and notes the newest offset of each
-//!    key. If the keys fill their memory, the remaining records stay dirty.
-//! 2. It reads all segments up to there, from the oldest on, and replaces them by what is left of them.
-//!    Aborted batches are dropped, too. Offsets never change.
+//! 1. The first pass reads the *dirty* records, which no earlier compaction has seen, and notes the newest
+//!    offset of each key. If the memory for the keys runs out, the remaining records stay dirty.
+//! 2. The second pass reads all segments, from the oldest up to where the first pass ended, and replaces them
+//!    by their surviving records. Aborted batches are dropped, too. Offsets never change.
 //!
 //! Segments are replaced in order, so a tombstone or a transaction marker is never removed before the records
 //! that it refers to. Both are kept for at least `delete.retention.ms` after their first compaction. That
@@ -29,7 +29,7 @@ use crate::record::{self, NO_TIMESTAMP, Record};
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::Aborted;
 
-/// An estimate of the memory that a key takes besides its bytes.
+/// An estimate of the memory that compaction needs to track one record key, in addition to the key's bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// Says when the partitions of a topic are compacted.
@@ -38,18 +38,18 @@ pub struct Rule {
     pub topic: TopicId,
     /// Records that were appended after this time are not compacted.
     pub appended_until_ms: u64,
-    /// The share of bytes not yet compacted at which a partition is due for compaction.
+    /// A partition is due for compaction once at least this percentage of its segments' bytes is uncompacted.
     pub dirty_percent: u8,
     /// Tombstones that were first compacted at this time or later are kept.
     pub tombstones_since_ms: u64,
 }
 
-/// The compaction of one partition.
+/// A partition that is due for compaction, with the offsets that bound the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
     pub partition: PartitionId,
     pub start_offset: i64,
-    /// The records before this offset have been compacted before.
+    /// Earlier compactions have already processed the records before this offset.
     pub dirty_offset: i64,
     /// The records from this offset on are left alone. All transactions before it have ended.
     pub end_offset: i64,
@@ -75,7 +75,7 @@ pub struct Replacement {
     pub cleaned_offset: i64,
 }
 
-/// The compression of the records in a batch.
+/// The codecs with which compaction decompresses a batch's records, and compresses them again.
 pub trait Compression {
     /// `codec` is the number in the batch's attributes, which may be 0 for none.
     ///
@@ -215,7 +215,8 @@ impl Cleaner {
         is_young
     }
 
-    /// A marker is treated like a tombstone once its transaction has no batches left.
+    /// Returns true if compaction must keep this commit or abort marker. Once its transaction has no batches
+    /// left, a marker expires like a tombstone.
     fn keeps_marker(&mut self, marker: &Header) -> bool {
         self.unmarked.remove(&marker.producer) || self.keeps_tombstone(marker.base_offset)
     }

@@ -4,9 +4,9 @@
 //! are stored when a rebalance ends, and the members learn their assignment only after that. So a new leader
 //! continues with a stable group, and gives each member a whole session timeout.
 //!
-//! The coordinator checks the generation of a commit, and then proposes the offsets as a command of the
-//! leader. The log orders that command before the record of any later generation, so the next owner of a
-//! partition finds the offset. A leader that has been deposed can commit nothing.
+//! When a consumer commits offsets, the coordinator checks the consumer's generation, and then proposes the
+//! offsets as a command of the leader. The log orders that command before the `GroupRecord` of any later
+//! generation, so the next consumer to own a partition finds the offset. A deposed leader can commit nothing.
 
 mod membership;
 mod rebalance;
@@ -33,7 +33,8 @@ const MAX_IN_FLIGHT: usize = 10_000;
 /// A command that has been proposed but not applied.
 #[derive(Debug)]
 enum InFlight {
-    /// The request with this token gets this answer once the command is applied.
+    /// A consumer's request waits for the command. Holds the request's token, and the answer to send once the
+    /// command is applied.
     Request(u64, GroupAnswer),
     /// The command stores the `GroupRecord` of this consumer group, as of this generation.
     Record(String, i32),
@@ -47,7 +48,7 @@ pub(crate) struct Coordinator {
     /// The request numbers of the commands that the orderer has dropped since the last tick.
     dropped: Vec<u64>,
     next_request: u64,
-    /// An upper bound of the memory that the members of all consumer groups take. Each tick makes it exact.
+    /// An upper bound on the memory that the members of all consumer groups take. Each tick recomputes it.
     bytes: usize,
 }
 

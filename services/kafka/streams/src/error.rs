@@ -34,7 +34,7 @@ pub enum Error {
     /// The producer has no ongoing transaction, or has not added this write's partition or consumer group to
     /// it.
     NotInTransaction,
-    /// The markers of the producer's previous transaction are still being sent.
+    /// The commit or abort markers of the producer's previous transaction are still being sent.
     TransactionIsEnding,
     TooManyTransactions,
     TooManyPendingOffsets,
@@ -57,7 +57,7 @@ pub enum Error {
     /// The member that was asked has no replica of the shard, or does not lead it. Used only between members.
     NotHere,
     Full,
-    /// No replica of a segment's blocks could deliver them.
+    /// A segment's blocks could not be read from any replica.
     Unreadable,
     Unavailable,
     Overloaded,

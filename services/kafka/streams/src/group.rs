@@ -141,7 +141,8 @@ pub struct Joined {
     pub id: String,
     /// The consumer group. Its members are listed only for the consumer that leads it.
     pub group: GroupRecord,
-    /// A consumer with a known instance id has returned to a stable group, so no new assignment is wanted.
+    /// True if a static member (one with an instance id) has rejoined a stable group, so the partitions need
+    /// not be assigned again.
     pub keeps_assignment: bool,
 }
 
@@ -166,7 +167,7 @@ pub enum GroupAnswer {
         protocol: String,
         assignment: Bytes,
     },
-    /// The error of each item of the request, if it has failed.
+    /// One entry for each item of the request: its error, or `None` if it succeeded.
     Each(Vec<Option<Error>>),
     Described {
         state: GroupState,

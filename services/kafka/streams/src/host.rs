@@ -13,7 +13,7 @@ use crate::message::{Request, Response};
 use crate::query::{Answer, Query};
 use crate::topic::PartitionId;
 
-/// A request in flight: see [`ShardHost::call`].
+/// The pending response to a request that [`ShardHost::call`] has sent to another member.
 pub type Call = Task<'static, Result<Response, Error>>;
 
 /// A member's replicas of the shards and of the catalog. `shard` is the id of such a group. A method that
@@ -61,6 +61,6 @@ pub trait ShardHost: Send + Sync {
         0
     }
 
-    /// Calls `change` on the member's cache, under a lock. `change` must not call the host.
+    /// Calls `change` on the member's `SegmentCache`, under a lock. `change` must not call this `ShardHost`.
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache));
 }

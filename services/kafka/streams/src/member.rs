@@ -71,7 +71,7 @@ pub struct Options {
     /// twice this size, producers wait.
     pub tails_bytes: u64,
     pub cache_bytes: usize,
-    /// The memory for the keys of the partition that this member compacts.
+    /// The memory limit for the table of record keys that is built while a partition is compacted.
     pub compaction_bytes: usize,
     /// The interval at which a shard applies retention and begins a new epoch of its blobs.
     pub sweep_ms: u64,
@@ -96,7 +96,7 @@ pub struct Streams {
     volumes: Volumes,
     host: Arc<dyn ShardHost>,
     options: Options,
-    /// See [`waiting_appends`](Self::waiting_appends).
+    /// The number of appends that wait at this member because their shard has no room.
     waiting_appends: Arc<AtomicUsize>,
     /// For each shard by number, the size of the batches that this member has admitted and not yet applied.
     admitted_bytes: Arc<[AtomicUsize; SHARDS as usize]>,

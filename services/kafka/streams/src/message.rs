@@ -8,7 +8,7 @@ use crate::query::{Answer, Query};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// See [`ShardHost::query`](crate::ShardHost::query).
+    /// Reads from a shard's state: see [`ShardHost::query`](crate::ShardHost::query).
     Query {
         shard: u32,
         query: Query,
@@ -18,7 +18,7 @@ pub enum Request {
         shard: u32,
         command: Command,
     },
-    /// Only the shard's leader serves this request.
+    /// A request to the coordinator of consumer groups. Only the shard's leader serves it.
     Coordinate {
         shard: u32,
         request: GroupRequest,

@@ -22,7 +22,8 @@ pub struct Read {
     pub partition: PartitionId,
     pub offset: i64,
     pub max_bytes: u32,
-    /// The read ends at the [stable offset](Bounds::stable_offset), and learns of aborted transactions.
+    /// If true, the read ends at the [stable offset](Bounds::stable_offset), and its answer lists the aborted
+    /// transactions (Kafka's `read_committed`).
     pub is_committed: bool,
 }
 
@@ -54,11 +55,11 @@ pub enum Query {
         max_bytes: u32,
         has_minimum: bool,
     },
-    /// The answer is [`Answer::Data`].
+    /// Searches a partition by timestamp. The answer is [`Answer::Data`].
     Seek(Seek),
     Bounds(Vec<PartitionId>),
-    /// Asks for the start offsets to which retention would raise partitions. The answer is
-    /// [`Answer::Expired`].
+    /// Asks for the new start offsets that partitions would have after applying these retention limits. The
+    /// answer is [`Answer::Expired`].
     Expired(Vec<Retention>),
     /// Asks for at most `count` prefixes of tails that should be offloaded, each of at most `segment_bytes`.
     /// A tail is due when it has that size. While all tails together exceed `total_bytes`, the largest tails
@@ -75,15 +76,16 @@ pub enum Query {
         group: String,
         partitions: Option<Vec<PartitionId>>,
     },
-    /// See [`Owner::blobs`](quorate_volumes::Owner::blobs).
+    /// Asks for a page of the shard's blobs in `volumes`: see
+    /// [`Owner::blobs`](quorate_volumes::Owner::blobs).
     Blobs {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     },
-    /// See [`Owner::unlisted`](quorate_volumes::Owner::unlisted).
+    /// Asks which of these blobs are not in use: see [`Owner::unlisted`](quorate_volumes::Owner::unlisted).
     Unlisted(Vec<BlobId>),
-    /// Asks for a page of the offsets that any consumer group has committed for a topic. `from` is `next` of
-    /// the page before, or empty.
+    /// Asks for a page of the offsets that any consumer group has committed for a topic. `from` is the field
+    /// `next` of the previous page, or empty for the first page.
     TopicOffsets {
         topic: TopicId,
         from: Bytes,

@@ -76,7 +76,8 @@ fn take_signed(input: &mut &[u8]) -> Option<i64> {
     take_varint(input).map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
-/// Takes a length and that many bytes. The inner `None` is null.
+/// Takes a length-prefixed byte string from the front of `input`. Returns `Some(None)` for null (a negative
+/// length), and `None` if `input` is malformed.
 fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match usize::try_from(take_signed(input)?) {
         Ok(length) => input.split_off(..length).map(Some),
@@ -164,7 +165,7 @@ pub(crate) fn build_marker(producer: Producer, is_commit: bool, time_ms: u64) ->
     let record = Record {
         timestamp: time_ms as i64,
         key: Some(if is_commit { &COMMIT_KEY } else { &ABORT_KEY }),
-        // A version and the coordinator's epoch, which are always 0.
+        // A marker's value is a version (2 bytes) and the coordinator's epoch (4 bytes), both always 0 here.
         value: Some(&[0; 6]),
         ..Record::default()
     };

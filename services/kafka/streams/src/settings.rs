@@ -24,7 +24,7 @@ pub enum Values {
     /// A number from 0 to 1.
     Ratio,
     OneOf(&'static [&'static str]),
-    /// Some of these words, separated by commas. If no words are given, all are accepted.
+    /// A comma-separated list of words from this slice. An empty slice allows any word.
     ListOf(&'static [&'static str]),
 }
 
@@ -93,7 +93,7 @@ pub fn find(name: &str) -> Option<&'static Setting> {
     ALL.binary_search_by_key(&name, |setting| setting.name).ok().map(|at| &ALL[at])
 }
 
-/// Returns the words of a list.
+/// Splits a comma-separated value, such as `compact, delete`, into its words.
 pub fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
@@ -141,9 +141,9 @@ pub enum Edit {
     Set(String),
     /// Restores the default.
     Reset,
-    /// Adds these words to a list.
+    /// Adds these comma-separated words to a setting whose value is a list.
     Append(String),
-    /// Removes these words from a list.
+    /// Removes these comma-separated words from a setting whose value is a list.
     Subtract(String),
 }
 
@@ -199,7 +199,7 @@ impl Settings {
         self.0.get(name).map_or_else(|| find(name).map_or("", |setting| setting.default), String::as_str)
     }
 
-    /// Returns a limit, or `None` if its value is negative, which means that there is no limit.
+    /// Returns the value of the numeric setting `name`, or `None` if it is negative, which means "no limit".
     fn limit(&self, name: &str) -> Option<u64> {
         self.get(name).parse().ok()
     }
@@ -256,7 +256,7 @@ impl Settings {
     }
 }
 
-/// Returns a value as Kafka reports it. Tools compare such values as text.
+/// Normalizes a setting's value to Kafka's spelling, such as `true` for `TRUE`. Tools compare values as text.
 fn canonical(name: &str, value: &str) -> String {
     let parsed = find(name).and_then(|setting| match setting.values {
         Values::Boolean => Some(value.to_ascii_lowercase()),

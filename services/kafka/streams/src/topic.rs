@@ -36,7 +36,7 @@ impl TopicId {
 pub struct Topic {
     pub id: TopicId,
     pub name: String,
-    /// A random number that completes the [UUID](Self::uuid), which thus differs from cluster to cluster.
+    /// The random part of the topic's [UUID](Self::uuid). It makes UUIDs differ from cluster to cluster.
     pub salt: u64,
     pub partitions: u32,
     /// The shard of partition 0. The other partitions are assigned round-robin from there.

@@ -47,8 +47,9 @@ pub enum Phase {
 pub struct Transaction {
     /// The only producer that may begin, continue or end a transaction.
     pub producer: Producer,
-    /// The incarnation before `producer`, as long as it may still ask for the current id and epoch. That is
-    /// allowed if it may have missed the answer that carried them, or if its transaction has timed out.
+    /// The incarnation before `producer`, kept for as long as it is allowed to ask for the current id and
+    /// epoch. It is allowed to if it may have missed the answer with that id and epoch, or if its transaction
+    /// has timed out.
     pub previous: Option<Producer>,
     pub timeout_ms: u32,
     /// The transaction's number, which grows with each transaction. It also grows with the cluster's time, so
@@ -76,7 +77,7 @@ pub struct Enlistment {
     pub partitions: BTreeSet<PartitionId>,
 }
 
-/// Lets a producer write to a participant, as a part of the transaction with this number.
+/// The coordinator's permission for `producer` to write to a shard as part of the transaction `number`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     /// The transactional id.
@@ -85,7 +86,7 @@ pub struct Ticket {
     pub number: u64,
 }
 
-/// Ends a transaction in a participant.
+/// Tells a participating shard to commit or abort the transaction `number` of `producer`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
     pub producer: Producer,
@@ -135,7 +136,8 @@ pub struct ActiveProducer {
 }
 
 impl Phase {
-    /// The names that Kafka's tools show. The last two never occur here.
+    /// The names of transaction states, as Kafka's tools show them. The last two states never occur in
+    /// Quorate.
     pub const NAMES: [&str; 8] = [
         "Empty",
         "Ongoing",
@@ -163,7 +165,7 @@ impl Phase {
 }
 
 impl Transaction {
-    /// Returns the marker of the transaction, once that is decided.
+    /// Returns the transaction's commit or abort marker, or `None` if the transaction is not decided.
     pub fn marker(&self) -> Option<Marker> {
         let (Phase::Ending { is_commit } | Phase::Ended { is_commit }) = self.phase else { return None };
         Some(Marker { producer: self.writer, number: self.number, is_commit })

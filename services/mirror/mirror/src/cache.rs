@@ -1,4 +1,5 @@
-//! The account of the disk: which pieces and records it has, which are in use, and which go first.
+//! The accounting of the disk: which pieces and records it has, which are in use, and which are evicted
+//! first.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -10,14 +11,17 @@ use crate::{Effect, File, FileId, Id, Name, PIECE_BYTES, Piece, Record, Verdict}
 /// The number of successors of a name that keep its value.
 pub const KEEPERS: usize = 3;
 
-/// What a record costs, and the least that a piece costs. Each is a file, which takes a block of the disk.
+/// The cache space charged for a record, and the minimum charged for a piece. Each is stored as a file, which
+/// takes at least one disk block.
 pub const BLOCK_BYTES: u64 = 4096;
 
-/// The time of last use of what is probably not needed again, and goes before all else.
+/// The time of last use that marks an item as *surplus*: it is probably not needed again, so it is evicted
+/// before all other items.
 const SURPLUS: u64 = 0;
-/// A full disk lowers the limit for this time.
+/// How long the cache's limit stays lowered after the disk was full.
 const LOWERED_MS: u64 = 60_000;
-/// Writes that fail within this time lower the limit once.
+/// After a full disk has lowered the cache's limit, further failed writes do not lower it again for this
+/// long.
 const SAME_SHORTAGE_MS: u64 = 1000;
 
 pub fn cost(bytes: u32) -> u64 {
@@ -30,7 +34,7 @@ pub fn value_cost(size: u64) -> u64 {
     (size - rest).saturating_add(BLOCK_BYTES + if rest == 0 { 0 } else { cost(rest as u32) })
 }
 
-/// A record is evicted before pieces of the same age.
+/// Something that the cache can evict. At the same age, records sort before pieces, and so are evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
     Record(Name),
@@ -45,11 +49,12 @@ pub struct CachedPiece {
 
 pub struct CachedRecord {
     pub record: Record,
-    /// The keepers that need not be sent the record again. A keeper that restarts has a new identifier.
+    /// The keepers that have given a verdict, and so need not be sent the record again. A keeper that
+    /// restarts has a new identifier, so its old verdict no longer counts.
     pub verdicts: [Option<(Id, Verdict)>; KEEPERS],
-    /// The node that has brought the value, and is told when it is replaced.
+    /// The node that supplied the value. It is notified when the value is replaced.
     pub supplier: Option<SocketAddr>,
-    /// The record is from before the start, so its earlier verdicts are unknown.
+    /// The record was found on the disk at startup, so the keepers' earlier verdicts on it are unknown.
     pub is_recovered: bool,
     used: u64,
 }
@@ -57,7 +62,7 @@ pub struct CachedRecord {
 #[derive(Default)]
 pub struct Cache {
     max_bytes: u64,
-    /// Nothing is admitted beyond this. It is `max_bytes` unless the disk was lately full.
+    /// The cache's current size limit in bytes. It is `max_bytes`, unless the disk was recently full.
     pub limit: u64,
     lowered_at: Option<u64>,
     pub bytes: u64,
@@ -68,7 +73,7 @@ pub struct Cache {
     pub uncopied: BTreeSet<Name>,
     /// The number of records for each value. Names with equal values share the pieces.
     references: BTreeMap<FileId, u32>,
-    /// The pieces that homes should know of, in the order of the ring. Those of values are left out.
+    /// The pieces to announce to their homes, in ring order. The pieces of the store's values are left out.
     pub announced: BTreeSet<(Id, Piece)>,
     /// The number of users of each piece, whether it is cached or not.
     pub pins: BTreeMap<Piece, u32>,
@@ -103,7 +108,8 @@ impl Cache {
         self.record(name).filter(|record| self.missing_bytes(record.file()) == 0)
     }
 
-    /// Returns the room that there would be after evicting only what is surplus.
+    /// Returns the bytes that would be free after evicting only the items marked `SURPLUS` (probably
+    /// unneeded).
     pub fn spare_bytes(&self) -> u64 {
         self.limit.saturating_sub(self.bytes + self.reserved - self.surplus_bytes)
     }
@@ -142,7 +148,7 @@ impl Cache {
         true
     }
 
-    /// Sets the limit an eighth below what has filled the disk: the cache, and these temporary files.
+    /// Lowers the limit after the disk has filled up, to 7/8 of what the cache and the temporary files take.
     pub fn lower_limit(&mut self, temporary_bytes: u64, now: u64) {
         if self.lowered_at.is_none_or(|at| now - at >= SAME_SHORTAGE_MS) {
             self.lowered_at = Some(now);
@@ -156,7 +162,7 @@ impl Cache {
         }
     }
 
-    /// Adds an absent piece, for which room is reserved.
+    /// Adds a piece that is not cached yet. The caller must have reserved room for it.
     pub fn insert(&mut self, piece: Piece, bytes: u32, is_announced: bool) {
         self.reserved -= cost(bytes);
         self.bytes += cost(bytes);
@@ -167,7 +173,8 @@ impl Cache {
         self.touch(piece);
     }
 
-    /// Adds or replaces a record, which the caller must give an age. Returns `None` if there is no room.
+    /// Adds or replaces a record. The caller must then set its time of last use. Returns `None` if there is
+    /// no room.
     pub fn insert_record(&mut self, record: Record, link: &mut Link) -> Option<&mut CachedRecord> {
         if !self.remove_record(record.name) && !self.evict_for(BLOCK_BYTES, link) {
             return None;
@@ -179,7 +186,8 @@ impl Cache {
         Some(self.records.entry(record.name).or_insert(cached))
     }
 
-    /// The pieces stay as surplus, because a peer may be about to pull them.
+    /// Returns false if there is no such record. The value's pieces stay cached as surplus, because a peer
+    /// may be about to pull them.
     fn remove_record(&mut self, name: Name) -> bool {
         self.mark_surplus(name);
         let Some(cached) = self.records.remove(&name) else { return false };
@@ -234,7 +242,7 @@ impl Cache {
         self.set_used(Item::Piece(piece), self.uses);
     }
 
-    /// Notes a use of a value.
+    /// Marks the record of `name` and the pieces of its value as just used, so that they are evicted last.
     pub fn touch_value(&mut self, name: Name) {
         let Some(record) = self.record(name) else { return };
         self.uses += 1;
@@ -283,7 +291,8 @@ impl Cache {
         }
     }
 
-    /// Keeps a record even if its value is not whole, because the next put of the name must be newer.
+    /// Adds a record that was found on the disk. It is kept even if its value is incomplete, because the next
+    /// put of the name must get a later time than this record has.
     pub fn recover_record(&mut self, record: Record, link: &mut Link) {
         for piece in record.file().pieces() {
             self.announced.remove(&(piece.key(), piece));

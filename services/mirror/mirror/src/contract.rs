@@ -30,8 +30,9 @@ pub struct Config {
 }
 
 impl Config {
-    /// Places a node on the ring by its address, so that it keeps the same names after a restart. The low
-    /// bits of its identifier are `incarnation`, a random number that tells it from its former process.
+    /// Places a node on the ring by its address, so that it is a keeper of the same names after a restart.
+    /// The low bits of its identifier are `incarnation`, a random number that distinguishes this process from
+    /// earlier ones at that address.
     pub fn at(address: SocketAddr, incarnation: u32, max_bytes: u64) -> Config {
         let place = Name(Sha256::digest(address.to_string()).into()).key().0 >> u32::BITS;
         Config { own: Peer { id: Id(place << u32::BITS | u64::from(incarnation)), node: address }, max_bytes }
@@ -76,20 +77,22 @@ pub enum Event {
     /// The process is about to end.
     Leave,
 
-    /// The host has found this piece on its disk at the start. The least recently used comes first.
+    /// The host has found this piece on its disk at startup. It reports the least recently used piece first.
     RecoveredPiece {
         piece: Piece,
         bytes: u32,
     },
-    /// The host has found this record on its disk at the start, after all pieces.
+    /// The host has found this record on its disk at startup. It reports records after all pieces.
     RecoveredRecord(Record),
-    /// A cached piece is lost, or has a wrong checksum. If that fails an [`Effect::Deliver`] or an
-    /// [`Effect::Verify`], `request` names it, and the node repeats the effect once it has the piece again.
+    /// A cached piece is lost, or has a wrong checksum. If this has made an [`Effect::Deliver`] or an
+    /// [`Effect::Verify`] fail, `request` is that effect's request, and the node repeats the effect once it
+    /// has the piece again.
     Damaged {
         piece: Piece,
         request: Option<RequestId>,
     },
-    /// Like [`Event::Damaged`], but the piece may be sound and stays: the host lacks file descriptors, say.
+    /// Like [`Event::Damaged`], but the piece may be intact, so it stays cached. For example, the host may
+    /// have run out of file descriptors.
     Unreadable(RequestId),
     /// The disk has had no room for the bytes of a put.
     DiskFull,
@@ -122,7 +125,8 @@ pub enum Event {
         transfer: TransferId,
         result: Result<(), Failure>,
     },
-    /// A peer has asked for a piece, and the host sends it. A deletion does not disturb an upload.
+    /// The host has begun to send a piece that a peer asked for. Deleting the piece does not affect the
+    /// upload.
     UploadBegan {
         piece: Piece,
         to: SocketAddr,
@@ -146,8 +150,8 @@ pub enum Event {
         size: u64,
         time_us: u64,
     },
-    /// A client asks for these pieces of a value, as far as it has them. The node answers with
-    /// [`Effect::Found`], [`Outcome::Missing`] or [`Outcome::NoRoom`].
+    /// A client asks for these pieces of a value; the range may reach past the value's end. The node answers
+    /// with [`Effect::Found`], [`Outcome::Missing`] or [`Outcome::NoRoom`].
     Get {
         request: RequestId,
         name: Name,
@@ -218,7 +222,8 @@ pub enum Effect {
         request: RequestId,
         piece: Piece,
     },
-    /// Compare the hash of the delivered pieces and of this last one with the digest. Send nothing yet.
+    /// Check whether the pieces delivered so far, followed by the file's last piece `piece`, hash to the
+    /// file's digest. Do not send `piece` yet.
     Verify {
         request: RequestId,
         piece: Piece,
@@ -253,9 +258,10 @@ pub enum Outcome {
     /// The cache cannot be used. Pass the rest on from the origin, from the first piece that was not
     /// delivered, with the same condition on the version and the same check of the digest.
     Relay,
-    /// The origin does not give the rest in pieces. Try to relay it, or cut the connection.
+    /// The rest of the file cannot be fetched in pieces. Try to relay it, or cut the client's connection.
     Failed(Failure),
-    /// The file does not have its digest; or it recently did not, and the client asks for a range of it.
+    /// The file does not match its digest; or it recently failed that check, and the client asks for a range
+    /// of it.
     WrongDigest,
     /// No whole value was found for the name.
     Missing,
@@ -271,7 +277,7 @@ pub struct Status {
     pub predecessor: Option<Peer>,
     pub successors: Vec<Peer>,
     pub cached_bytes: u64,
-    /// This is less than [`Config::max_bytes`] for a while after the disk was full.
+    /// The cache's current size limit. It is below [`Config::max_bytes`] for a while after the disk was full.
     pub limit_bytes: u64,
     pub cached_pieces: usize,
     pub records: usize,

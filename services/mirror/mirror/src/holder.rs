@@ -13,7 +13,8 @@ const SLOTS: usize = 4;
 const OFFER_MS: u64 = 1000;
 /// An upload frees its slot after this time, so that slow receivers cannot keep all others out.
 const UPLOAD_MS: u64 = 30_000;
-/// This is long, because a home repeats its call only to the latest holders, and the others should help too.
+/// How long a holder remembers that a piece is wanted. This is long, because a home repeats `Wanted` only to
+/// the most recent holders, and earlier holders should keep offering the piece too.
 const WANTED_MS: u64 = 30_000;
 const SLOW_MS: u64 = 60_000;
 const MAX_WANTED: usize = 4096;
@@ -24,7 +25,7 @@ struct Call {
     is_scarce: bool,
 }
 
-/// An offer to a home, or an upload to a reader.
+/// One of a holder's upload slots, occupied by an offer to a home or by an upload to a reader.
 struct Slot {
     piece: Piece,
     peer: SocketAddr,
@@ -33,7 +34,8 @@ struct Slot {
 
 #[derive(Default)]
 pub struct Holder {
-    /// By piece and home. While the ring changes, a piece may have several homes.
+    /// The `Wanted` messages received, by piece and home. While the ring changes, a piece may have several
+    /// homes.
     wanted: BTreeMap<(Piece, SocketAddr), Call>,
     offers: Vec<Slot>,
     uploads: Vec<Slot>,

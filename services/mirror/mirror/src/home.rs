@@ -1,7 +1,7 @@
 //! The home of pieces: it brings waiters and holders together, and grants claims.
 //!
-//! A node serves any peer that takes it for a home, so standing in for one needs no protocol. The
-//! waiters' repeated wants drive all repetitions here.
+//! A node serves any peer that treats it as a home, so standing in for another home needs no protocol. A home
+//! has no retry timers: the waiters repeat their wants, and that drives all retries here.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,14 +14,15 @@ const MAX_HOLDERS: usize = 16;
 const MAX_PIECES_PER_GENERATION: usize = 1 << 16;
 const MAX_DEMANDS: usize = 8192;
 const MAX_WAITERS: usize = 1 << 17;
-/// A serial that is further behind than this comes from a new process.
+/// A want whose serial is behind the waiter's last one by this much or more was not reordered: it comes from
+/// a new process.
 const MAX_REORDERING: u64 = 1 << 32;
 
 struct Waiter {
     serial: u64,
     stance: Stance,
     heard: u64,
-    /// The holder of the last offer that it was given.
+    /// The holder whose offer was last passed on to this waiter.
     holder: Option<SocketAddr>,
 }
 
@@ -33,7 +34,7 @@ struct Claim {
     fetched: u32,
 }
 
-/// A piece that somebody waits for.
+/// A home's state for a piece that at least one node is waiting for.
 #[derive(Default)]
 struct Demand {
     waiters: BTreeMap<SocketAddr, Waiter>,
@@ -46,11 +47,13 @@ struct Demand {
     strained: Option<SocketAddr>,
     /// When a waiter was last chosen for the claim.
     claimed: Option<u64>,
-    /// A slow holder gets as much time as the origin took, before the piece is fetched again.
+    /// The earliest time at which the piece is fetched again because its only holder is slow. That holder
+    /// first gets as much time as the fetch from the origin took.
     refetch_at: u64,
 }
 
-/// The holders of pieces, the latest last. A piece that nobody announces for two generations is forgotten.
+/// The holders of each piece, the most recent last. The entries are kept in two generations, `young` and
+/// `old`. A piece that nobody announces during either is forgotten.
 #[derive(Default)]
 struct Directory {
     young: BTreeMap<Piece, Vec<SocketAddr>>,
@@ -81,7 +84,7 @@ impl Directory {
 pub struct Home {
     directory: Directory,
     demands: BTreeMap<Piece, Demand>,
-    /// An upper bound, which each tick makes exact.
+    /// An upper bound on the number of waiters in all demands. Each tick resets it to the exact number.
     waiter_count: usize,
     claims_expire: bool,
     grants_one_claim: bool,
@@ -181,10 +184,11 @@ impl Home {
         link.send(holder, Message::Unwanted { piece });
     }
 
-    /// Asks the holders for offers. If there is no holder, sees to it that somebody has the claim.
+    /// Asks the holders for offers. If there is no holder, ensures that a waiter has the claim.
     ///
-    /// One slow holder counts as none. It has its own pieces before all others, so it would stay ahead of
-    /// them, get every claim, and set their pace. The price is a second fetch of the piece.
+    /// A piece whose only holder is slow is treated as having none. That holder has the pieces that it
+    /// fetches before any other node, so it would stay ahead, get every claim, and limit all nodes to its
+    /// upload rate. The price is a second fetch of the piece.
     fn serve(&mut self, piece: Piece, link: &mut Link) {
         let Some(demand) = self.demands.get_mut(&piece) else { return };
         let now = link.now;
@@ -199,7 +203,8 @@ impl Home {
             }
         }
         if let Some(claim) = &mut demand.claim {
-            // Either the grant or the owner's `Have` may have been lost. Another grant fixes both.
+            // Repeat a grant whose claim is not renewed: the `Grant` or the owner's `Have` may have been
+            // lost.
             if now - claim.renewed > 2 * RETRY_MS && now - claim.granted >= RETRY_MS {
                 claim.granted = now;
                 link.send(claim.owner, Message::Grant { piece, serial: claim.serial });

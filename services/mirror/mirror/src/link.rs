@@ -12,7 +12,7 @@ use crate::{Effect, Message, Name, Outcome, Peer, Piece, RequestId};
 pub const RETRY_MS: u64 = 300;
 /// A peer that answers nothing for this time is passed over, until it answers again.
 pub const SILENCE_MS: u64 = 2000;
-/// A want that the home has answered is repeated after this time.
+/// Once a home has answered a node's `Want` message, the node repeats the message at this interval.
 pub const REPEAT_MS: u64 = 1000;
 /// A holder announces its pieces again after this time.
 pub const ANNOUNCE_MS: u64 = 300_000;
@@ -21,7 +21,7 @@ const MAX_WATCHED: usize = 4096;
 
 pub type Member = Peer;
 
-/// Who needs a piece.
+/// An operation that needs a piece: a client's read of a file, a client's get, or a keeper's copy of a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum User {
     Read(RequestId),
@@ -39,7 +39,7 @@ pub enum Purpose {
     Sweep(Subject),
 }
 
-/// What a sweep walks through.
+/// The items that a sweep of the cache visits: pieces, to announce them, or records, to send them to keepers.
 #[derive(Clone, Copy)]
 pub enum Subject {
     Pieces,
@@ -50,9 +50,10 @@ pub enum Subject {
 pub enum Work {
     /// A message from the node to itself.
     Receive(Message),
-    /// The owner of a key and its successors; none if the lookup has failed.
+    /// The result of a ring lookup: the node that owns the key, and its successors. Empty if the lookup
+    /// failed.
     Located(Purpose, Vec<Member>),
-    /// A piece has arrived or has been given up.
+    /// Resume this operation: a piece that it needs has arrived, or the node has given up on the piece.
     Wake(User),
 }
 
@@ -87,7 +88,8 @@ impl Link {
         }
     }
 
-    /// Returns a growing number. It starts at random, so that those of an earlier process are far away.
+    /// Returns the next serial number. Serials start at a random value, so that they are far from the serials
+    /// of an earlier process.
     pub fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
@@ -132,7 +134,8 @@ impl Link {
         }
     }
 
-    /// Returns for how long a sign of life has been expected.
+    /// Returns for how many milliseconds this node has been waiting for an answer from `peer`; 0 if it is
+    /// not.
     pub fn silence(&self, peer: SocketAddr) -> u64 {
         self.watched.get(&peer).map_or(0, |watch| self.now - watch.since)
     }
@@ -141,8 +144,8 @@ impl Link {
         self.silence(peer) >= SILENCE_MS
     }
 
-    /// Returns the first nodes that are not silent. If one of them is late, all nodes are watched, so that a
-    /// row of dead ones costs one timeout.
+    /// Returns the first `count` nodes that are not silent. If one of them is late with an answer, all of
+    /// `nodes` are watched, so that several consecutive dead nodes cost only one timeout.
     pub fn first_live(&mut self, nodes: &[Member], count: usize) -> Vec<Member> {
         let live: Vec<_> =
             nodes.iter().copied().filter(|peer| !self.is_silent(peer.node)).take(count).collect();

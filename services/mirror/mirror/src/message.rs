@@ -20,7 +20,8 @@ pub enum Message {
     Ping,
     Pong,
 
-    /// Waiter to home. `serial` grows when the stance changes; `fetched` counts the bytes from the origin.
+    /// Waiter to home: I need this piece. `serial` grows whenever `stance` changes, and `fetched` counts the
+    /// bytes that the waiter has fetched from the origin.
     Want {
         piece: Piece,
         serial: u64,
@@ -36,7 +37,7 @@ pub enum Message {
         piece: Piece,
         fetched: u32,
     },
-    /// Home to waiter: fetch the piece from the origin, if your stance still has this serial.
+    /// Home to waiter: fetch the piece from the origin, if `serial` is still that of your latest `Want`.
     Grant {
         piece: Piece,
         serial: u64,
@@ -84,8 +85,9 @@ pub enum Message {
         records: Vec<Record>,
         reason: Reason,
     },
-    /// From a keeper: what has become of these records. If it has a newer record than it was sent, it names
-    /// that one. It also tells the writer of a value when that is replaced.
+    /// From a keeper: its verdicts on these records. If the keeper has a newer record than the one it was
+    /// sent, it names the newer one. It also sends this message to the supplier of a value when that value is
+    /// replaced.
     Verdicts {
         verdicts: Vec<(Record, Verdict)>,
     },
@@ -94,12 +96,12 @@ pub enum Message {
         name: Name,
         bytes: u64,
     },
-    /// To a keeper: which value has this name?
+    /// To a keeper: which value does this name have?
     Ask {
         request: RequestId,
         name: Name,
     },
-    /// From a keeper, which has the whole value of the record.
+    /// A keeper's reply to `Ask`. It includes a record only if the keeper has that record's whole value.
     Answer {
         request: RequestId,
         name: Name,
@@ -123,7 +125,8 @@ impl Message {
     }
 }
 
-/// What a waiter does about a piece, and what it could do.
+/// What a waiter tells a piece's home about itself, such as whether it can fetch the piece from the origin or
+/// pull it from a peer, and whether it is doing so already.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stance {
     pub can_fetch: bool,
@@ -141,20 +144,20 @@ pub struct Stance {
 pub enum Reason {
     /// A client waits for its put.
     Put,
-    /// Perhaps no keeper has the value.
+    /// The sender passes on a value that may not have reached any keeper yet.
     Handover,
-    /// Keepers have had the value. One more copy is not worth an eviction.
+    /// The value has reached keepers before, so this further copy is not worth evicting anything.
     Repair,
 }
 
-/// A keeper's last word on a record.
+/// A keeper's final answer to a record that it was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It has the whole value.
+    /// The keeper has the whole value.
     Kept,
-    /// It would have to evict for a [`Reason::Repair`].
+    /// The keeper would have to evict something, which it does not do for a [`Reason::Repair`].
     Full,
-    /// The value exceeds its whole cache.
+    /// The value is larger than the keeper's whole cache.
     TooLarge,
 }
 

@@ -9,8 +9,8 @@ use quorate_protocol::Violation;
 use crate::roles::Roles;
 use crate::{Config, Correct, Effect, Event, Message, Peer, Rules, Status, TICK_MS};
 
-/// A longer gap between two events counts as this one. The process has stood still, and the answers of its
-/// peers are probably waiting to be read.
+/// The node's clock advances by at most this much between two events. A longer gap means that the process was
+/// paused, and the answers of its peers are probably waiting to be read.
 const MAX_GAP_MS: u64 = 5 * TICK_MS;
 
 /// One node of a mirror.
@@ -27,7 +27,7 @@ impl<R: Rules> Mirror<R> {
         Self::on(Overlay::new(config.own, seed), config, seed)
     }
 
-    /// Creates a member of a finished ring, whose members are sorted by identifier.
+    /// Creates a node that is already part of a ring. `sorted` lists the ring's members by identifier.
     pub fn among(config: Config, sorted: &[Peer], seed: u64) -> Self {
         Self::on(Overlay::among(config.own, sorted, seed), config, seed)
     }
@@ -77,7 +77,7 @@ impl<R: Rules> Mirror<R> {
                     routes.located(lookup.0, after, &nodes, link)
                 }
                 overlay::Effect::Failed { lookup } => routes.failed(lookup.0, link),
-                // These show as changes of the neighbours.
+                // `note_neighbours` notices these events as changes of the node's neighbours.
                 overlay::Effect::Joined | overlay::Effect::Lost | overlay::Effect::Given { .. } => {}
             }
         }

@@ -32,7 +32,8 @@ pub struct Piece {
 }
 
 impl File {
-    /// Returns the file that these fields and the size identify. Different lists give different files.
+    /// Creates a `File` whose id is the hash of `size` and `fields`, the values that identify its version,
+    /// such as an ETag. Each field's length is hashed too, so `["ab", "c"]` and `["a", "bc"]` differ.
     pub fn identified_by(fields: &[&[u8]], size: u64) -> File {
         use sha2::Digest as _;
         let mut hash = sha2::Sha256::new_with_prefix(size.to_le_bytes());
@@ -60,7 +61,7 @@ impl File {
         self.pieces_in(&ALL_PIECES)
     }
 
-    /// Returns those of these pieces that the file has.
+    /// Returns the pieces whose index is in `range`, up to the end of the file.
     pub fn pieces_in(self, range: &Range<u32>) -> impl Iterator<Item = Piece> + use<> {
         (range.start..range.end.min(self.piece_count())).map(move |index| self.piece(index))
     }

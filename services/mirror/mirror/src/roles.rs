@@ -25,10 +25,11 @@ use sweep::Sweeps;
 use transfer::Transfers;
 use want::{Queues, Want};
 
-/// The limit for requests of each kind.
+/// The maximum number of requests in progress on a node, counted separately for reads, puts, gets and so on.
 pub const MAX_REQUESTS: usize = 4096;
 
-/// It holds the [`Rules`] as values, so that it is compiled once for all of them.
+/// The state of all roles. It holds the [`Rules`] as flags, not as a type parameter, so that its code is
+/// compiled only once.
 pub struct Roles {
     pub link: Link,
     pub routes: Routes,
@@ -175,7 +176,7 @@ impl Roles {
         self.sweeps.records.hurry(self.link.now);
     }
 
-    /// Does all the work that needs nobody else.
+    /// Processes the work that the node has queued for itself, until none is left.
     pub fn drain(&mut self) {
         loop {
             match self.link.work.pop_front() {

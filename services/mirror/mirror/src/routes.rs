@@ -30,15 +30,15 @@ struct Lookup {
 pub struct Routes {
     /// The node's successors. There are none if it is alone, or in no ring.
     pub successors: Vec<Member>,
-    /// The lookups that the ring has yet to be given.
+    /// The lookups that have not been passed to the Chord core yet.
     pub unsent: VecDeque<(u64, Id)>,
-    /// By the identifier of the arc's owner.
+    /// The cached results of lookups, by the identifier of the node that owns the arc.
     arcs: BTreeMap<Id, Route>,
     lookups: BTreeMap<u64, Lookup>,
 }
 
 impl Routes {
-    /// Leads to exactly one [`Work::Located`].
+    /// Looks up the successors of a key. Each call leads to exactly one [`Work::Located`].
     pub fn locate(&mut self, key: Id, purpose: Purpose, link: &mut Link) {
         let nodes = match self.route(key) {
             _ if self.successors.is_empty() => vec![link.own],

@@ -14,7 +14,8 @@ pub trait Rules: quorate_chord::Rules {
         true
     }
 
-    /// The last piece waits for the digest. Otherwise a client has the whole of a wrong file.
+    /// A file's last piece is sent only after the digest has been checked. Otherwise a client could complete
+    /// the download of a wrong file.
     fn verifies_before_last_piece() -> bool {
         true
     }
@@ -30,7 +31,7 @@ pub trait Rules: quorate_chord::Rules {
     }
 }
 
-/// The rules as they are meant.
+/// The rules used in production, without any planted bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Correct;
 

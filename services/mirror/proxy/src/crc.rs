@@ -13,7 +13,7 @@ static NVME: LazyLock<CrcParams> = LazyLock::new(|| {
     CrcParams::new("CRC-64/NVME", 64, 0xad93_d235_94c9_3659, !0, true, !0, 0xae8b_1486_0a79_9888)
 });
 
-/// The default is the checksum of no bytes.
+/// A running checksum. The default value is the checksum of empty input.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Crc(u64);
 

@@ -36,13 +36,14 @@ pub struct Disk {
     failures: Counter,
 }
 
-/// A file that is removed unless it is kept.
+/// A temporary file. It is deleted on drop, unless `keep` has moved it into the cache.
 pub struct Temporary {
     disk: Arc<Disk>,
     pub path: PathBuf,
 }
 
-/// Returns the size of the piece in a file of this length.
+/// Returns the size of the piece stored in a cache file of `length` bytes, which includes a checksum. Returns
+/// `None` if no piece's file can have that length.
 pub fn piece_bytes(length: u64) -> Option<u32> {
     let bytes = length.checked_sub(CRC_BYTES as u64)?;
     (1..=PIECE_BYTES).contains(&bytes).then_some(bytes as u32)
@@ -78,7 +79,8 @@ impl Disk {
         Ok((Arc::new(disk), events))
     }
 
-    /// Waits for all earlier changes, and leaves the folder to the next mirror.
+    /// Waits for all queued disk operations, and unlocks the cache's folder so that another mirror can use
+    /// it.
     pub async fn close(&self) {
         _ = self.in_turn(self.root.clone(), File::open).await;
         _ = self.lock.unlock();
@@ -112,7 +114,7 @@ impl Disk {
         self.remove(self.record_path(name));
     }
 
-    /// Logs a failure to write, the less often the more there are.
+    /// Logs a failed write, but only the 1st, 2nd, 4th, 8th and so on.
     fn warn(&self, error: &io::Error) {
         if self.failures.add(1).is_power_of_two() {
             tracing::warn!("cannot write to {}: {error}", self.root.display());

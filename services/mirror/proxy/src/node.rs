@@ -24,7 +24,7 @@ use crate::source::Source;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(25);
 const STATUS_INTERVAL: Duration = Duration::from_millis(20);
-/// A record that is further in the future than this is worth a warning.
+/// The node logs a warning if a record's timestamp is further ahead of its own clock than this.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
 
 pub struct Node {
@@ -47,7 +47,8 @@ struct State {
 }
 
 struct Request {
-    /// The mirror waits for the answer to an effect before it emits the next, so this stays short.
+    /// Passes effects to the request's task. The queue stays short, because the mirror waits for the answer
+    /// to one effect before it emits the next.
     effects: mpsc::UnboundedSender<Effect>,
     source: Option<Arc<Source>>,
     value: Vec<Temporary>,
@@ -62,7 +63,7 @@ enum Transfer {
 }
 
 enum Supplier {
-    /// There is no source if the request has ended.
+    /// Fetch from the origin on behalf of a client's request; `None` if that request has already ended.
     Origin(Option<Arc<Source>>),
     Peer(SocketAddr),
 }
@@ -119,7 +120,7 @@ impl Node {
         Session { id, effects, node: self.clone() }
     }
 
-    /// Reports a failed read. The piece is deleted only if the fault is its own.
+    /// Reports a failed read. The piece is deleted only if the error shows that its file is damaged or lost.
     pub fn report_damage(self: &Arc<Self>, piece: Piece, request: Option<RequestId>, error: &io::Error) {
         if !is_damage(error) {
             if self.counters.unreadable_pieces.add(1).is_power_of_two() {

@@ -24,7 +24,7 @@ use crate::web::url::{HostPattern, Redirect, Server, Url, judge_redirect};
 
 /// How long an origin may take for the head of an answer, and how long any body may pause.
 const STALL: Duration = Duration::from_secs(60);
-/// The addresses of a name share this time, but each gets a fifth at least.
+/// The timeout for connecting. It is divided among a host's addresses, but each gets at least a fifth.
 const CONNECT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 10;
 const BUFFER_BYTES: usize = 128 << 10;
@@ -33,14 +33,14 @@ type Connection = SendRequest<Empty<Bytes>>;
 
 pub struct Origins {
     pub pool: Pool<Server, Connection>,
-    /// The system's authorities are loaded when they are first needed.
+    /// The TLS client for origins. If it uses the system's CA certificates, it is created on first use.
     tls: OnceLock<quorate_tls::Client>,
     allowed: Vec<HostPattern>,
     unfollowed: Counter,
     counters: Arc<Counters>,
 }
 
-/// A URL, and the headers that its server may see.
+/// A request to send upstream: its URL, and the headers that the URL's server is allowed to see.
 #[derive(Clone)]
 pub struct Question {
     pub url: Url,
@@ -50,7 +50,7 @@ pub struct Question {
 pub struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// What has become of the question after all redirects.
+    /// The URL and the headers of the last request, after all redirects.
     pub reached: Question,
     body: Incoming,
     counters: Arc<Counters>,
@@ -97,7 +97,7 @@ impl Origins {
                 .filter(|_| matches!(head.status.as_u16(), 301..=303 | 307 | 308))
                 .and_then(|location| question.url.resolve(location));
             let Some(next) = next.filter(|next| self.follows(origin, &question.url, next)) else {
-                // A client would take another host's challenge or cookie for the origin's.
+                // Drop another host's challenges and cookies: a client would mistake them for the origin's.
                 let mut headers = headers::filtered(&headers::end_to_end(&head.headers), &|name| {
                     !(headers::describes_file(name)
                         || has_left && ["set-cookie", "www-authenticate"].contains(&name))
@@ -153,7 +153,7 @@ impl Origins {
                 None => self.connect(&server).await?,
             };
             match connection.send_request(request).await {
-                // The origin may have closed the idle connection just now.
+                // Retry on a new connection: the origin may have just closed the pooled one.
                 Err(_) if is_reused => {}
                 Err(error) => return Err(io::Error::other(error)),
                 Ok(response) => {

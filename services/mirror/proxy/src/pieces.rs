@@ -63,7 +63,8 @@ impl Arriving {
         Ok(self.temporary)
     }
 
-    /// The file is open only during this call, since a large value has hundreds of unsealed pieces.
+    /// Writes the buffered chunks to the temporary file. The file is open only during this call, since the
+    /// put of a large value has hundreds of unfinished pieces at once.
     pub async fn flush(&mut self) -> io::Result<()> {
         let path = self.temporary.path.clone();
         let chunks = self.unwritten.clone();
@@ -77,7 +78,7 @@ impl Arriving {
                 IoSlice::advance_slices(&mut rest, count);
                 offset += count as u64;
             }
-            // The kernel's own time for files lags by some milliseconds.
+            // Set the time explicitly, because the kernel's clock for files lags by some milliseconds.
             _ = file.set_modified(SystemTime::now());
             Ok(())
         };
@@ -172,7 +173,7 @@ impl Checked {
         Ok(checked)
     }
 
-    /// Fails if the chunk is no longer the one that was checked.
+    /// Reads the chunk at `index`. Fails if its bytes have changed since `open` verified the piece.
     pub async fn chunk(&self, index: u32) -> io::Result<Bytes> {
         let chunk = self.stored.chunk(index).await?;
         let crc = self.states[index as usize].and(&chunk);

@@ -24,7 +24,7 @@ use crate::peers::secret::{Keys, MIN_SECRET_BYTES};
 use crate::peers::seeds::SeedNames;
 use crate::settings::{Settings, StartError};
 
-/// The limit for all clients together, and again for all peers.
+/// The limit on connections from all clients together. Peers have a separate limit of the same size.
 const MAX_CONNECTIONS: u64 = 1024;
 const MAX_SECRET_BYTES: usize = 64 << 10;
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -202,7 +202,7 @@ async fn bind_peer_port(wanted: SocketAddr, keys: Keys) -> io::Result<(PeerPort,
         let address = listener.local_addr()?;
         match UdpSocket::bind(address).await {
             Ok(socket) => {
-                // Until the runtime has seen this once, it would drop what is sent without waiting.
+                // Non-blocking sends are dropped until the runtime has once seen the socket writable.
                 socket.writable().await?;
                 return Ok((PeerPort { address, socket, keys, pool: Pool::new() }, listener));
             }
@@ -212,7 +212,8 @@ async fn bind_peer_port(wanted: SocketAddr, keys: Keys) -> io::Result<(PeerPort,
     }
 }
 
-/// White space at the end of a text does not count, since editors and shells add and drop line breaks.
+/// Reads the file given by `--secret-file`. If it is ASCII, trailing white space is ignored, since editors
+/// and shells add and drop line breaks.
 fn read_secret(path: &Path) -> Result<Vec<u8>, StartError> {
     let mut secret = Vec::new();
     let length = std::fs::File::open(path)
@@ -231,7 +232,8 @@ fn read_secret(path: &Path) -> Result<Vec<u8>, StartError> {
     Ok(secret)
 }
 
-/// Leaves most file descriptors to pieces and to outgoing connections.
+/// Raises the process's limit on file descriptors, and returns how many connections to accept. That is a
+/// small share of the limit, which leaves most descriptors for pieces and outgoing connections.
 fn connection_limit() -> usize {
     let maximum = getrlimit(Resource::Nofile).maximum;
     _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

@@ -17,13 +17,14 @@ pub struct Settings {
     /// The seeds, each as `HOST[:PORT]`.
     pub join: Vec<String>,
     pub secret_file: Option<PathBuf>,
-    /// By default, the address that leads to the seeds. Without seeds, no port for peers is opened.
+    /// The address on which the node listens for peers. It defaults to the local address that has a route to
+    /// the seeds. With neither this nor seeds, no port for peers is opened.
     pub peer_address: Option<SocketAddr>,
     pub data_dir: PathBuf,
     pub max_bytes: u64,
     /// Further hosts to which an origin may redirect, each as `[*.]HOST[:PORT]`.
     pub allow_redirect: Vec<String>,
-    /// The authorities that are trusted in the place of the system's.
+    /// A file of CA certificates with which to verify origins, instead of the system's.
     pub origin_ca_file: Option<PathBuf>,
 }
 
@@ -48,11 +49,11 @@ impl Settings {
 #[derive(Clone, Debug)]
 pub struct OriginPort {
     pub(crate) address: SocketAddr,
-    /// Its path does not end with a slash, and may be empty.
+    /// The origin's base URL. Its path does not end with a slash, and may be empty.
     pub(crate) url: Url,
 }
 
-/// `[ADDRESS:]PORT[,read-only]`: the port for values by name.
+/// `[ADDRESS:]PORT[,read-only]`: the port of the mirror's store, where clients put and get values by name.
 #[derive(Clone, Debug)]
 pub struct StorePort {
     pub(crate) address: SocketAddr,

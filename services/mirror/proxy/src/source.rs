@@ -32,7 +32,7 @@ pub struct Part {
     source: Arc<Source>,
     wanted: Range<u64>,
     answer: Answer,
-    /// What the answer has yet to give. It may begin before what is wanted.
+    /// The range of the file that `answer` has yet to deliver. It may begin before `wanted`.
     given: Range<u64>,
 }
 
@@ -51,7 +51,8 @@ impl Source {
         }
     }
 
-    /// Reads a piece. This fails if the origin ignores the range: each piece would cost all before it.
+    /// Reads a piece. Fails if the origin ignores the range, because each piece would then cost a download of
+    /// all the bytes before it.
     pub async fn read(self: &Arc<Self>, range: Range<u64>) -> Result<Part, Failure> {
         let part = self.read_skipping(range).await?;
         if part.given.start == part.wanted.start { Ok(part) } else { Err(Failure::Denied) }
@@ -62,8 +63,9 @@ impl Source {
         let reached = self.reached.lock().clone();
         let mut answer = self.ask(&reached, &wanted, true).await?;
         if matches!(answer.status.as_u16(), 400..=404 | 410 | 412) {
-            // The ETag is that of the last server. One that redirects, or that names a digest, may have
-            // another for the same bytes.
+            // Start again at the original URL, without the ETag, which came from the last server in the chain
+            // of redirects. A server that redirects, or that names a digest, may have another ETag for the
+            // same bytes.
             answer = self.ask(&self.asked, &wanted, false).await?;
         }
         let given = self.check(&answer, wanted.start)?;

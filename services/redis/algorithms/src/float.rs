@@ -11,11 +11,12 @@ use alloc::string::String;
 use literal::Literal;
 use natural::Natural;
 
-/// Redis reads no longer text as a `long double`.
+/// The length of the longest text that Redis parses as a `long double`.
 const MAX_TEXT_BYTES: usize = 5119;
 const DECIMAL_PLACES: usize = 17;
 
-/// A binary format. Its exponents are those of the mantissa's lowest bit.
+/// A binary floating-point format. Values are `mantissa * 2^exponent`, with an integer mantissa of `bits`
+/// bits.
 struct Format {
     bits: i32,
     min_exponent: i32,
@@ -26,7 +27,8 @@ const DOUBLE: Format = Format { bits: 53, min_exponent: -1074, max_exponent: 971
 const EXTENDED: Format = Format { bits: 64, min_exponent: -16445, max_exponent: 16320 };
 
 impl Format {
-    /// Returns the nearest mantissa and exponent. The exponent exceeds the maximum after an overflow.
+    /// Rounds `mantissa * 2^exponent` to this format, and returns the new mantissa and exponent. On overflow,
+    /// the exponent exceeds `max_exponent`.
     fn round(&self, mantissa: u128, exponent: i32) -> (u64, i32) {
         let Some(top) = mantissa.checked_ilog2() else { return (0, self.min_exponent) };
         let shift = (top as i32 + 1 - self.bits).max(self.min_exponent - exponent);
@@ -75,7 +77,7 @@ pub struct LongDouble {
 }
 
 impl LongDouble {
-    /// Returns the units of work that it takes to compute with this text.
+    /// Estimates the cost of arithmetic on the number in `text`. It grows with the length and the exponent.
     pub fn work(text: &[u8]) -> usize {
         text.len() + Literal::parse(text).map_or(0, |literal| literal.exponent.unsigned_abs() as usize)
     }

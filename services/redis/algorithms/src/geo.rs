@@ -19,10 +19,11 @@ const LONGITUDE: Axis = Axis { limit: 180.0 };
 const LATITUDE: Axis = Axis { limit: 85.051_128_78 };
 const STANDARD_LATITUDE: Axis = Axis { limit: 90.0 };
 
-/// The steps east and north to the cells of a search. Unsorted results come in this order.
+/// The nine grid cells that a search visits, as (east, north) offsets from the cell of its centre. Unsorted
+/// results come in this order.
 const CELLS: [(i32, i32); 9] = [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
-/// The degrees from `-limit` to `limit`, which a grid divides into `2^bits` cells.
+/// A coordinate axis from `-limit` to `limit` degrees. A grid divides it into `2^bits` cells.
 struct Axis {
     limit: f64,
 }
@@ -145,7 +146,8 @@ impl Area {
         }
     }
 
-    /// Returns the disjoint ranges of scores that a search reads.
+    /// Returns the disjoint ranges of scores (geohashes) that must be read to search this area around
+    /// `centre`.
     pub fn score_ranges(self, centre: Point) -> Vec<Range<f64>> {
         let (east_m, north_m, radius) = match self {
             Area::Circle { radius } => (radius, radius, radius),
@@ -176,7 +178,8 @@ impl Area {
     }
 }
 
-/// Chooses a grid whose cells are wider than a radius. Cells get narrower towards the poles.
+/// Returns the bits per axis of a grid whose cells are wider than `radius` metres at `latitude`. Cells get
+/// narrower towards the poles.
 fn grid_bits(radius: f64, latitude: f64) -> u32 {
     let doublings = (0..30).take_while(|bits| radius * f64::from(1 << bits) < HALF_EQUATOR_M).count() as u32;
     let margin = 1 + u32::from(latitude.abs() > 66.0) + u32::from(latitude.abs() > 80.0);

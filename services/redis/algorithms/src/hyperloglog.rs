@@ -28,7 +28,7 @@ const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 pub enum Invalid {
     /// The string is not a HyperLogLog at all.
     Header,
-    /// The runs do not add up to the number of registers.
+    /// The run lengths of the sparse encoding do not add up to the number of registers.
     Runs,
 }
 
@@ -45,7 +45,7 @@ impl Default for HyperLogLog {
 }
 
 impl HyperLogLog {
-    /// Checks the header and the length. Runs are checked only when they are used.
+    /// Checks the header and the length. The runs of a sparse encoding are checked only when they are used.
     pub fn parse(bytes: &[u8]) -> Result<Self, Invalid> {
         match (bytes.strip_prefix(MAGIC), bytes.len()) {
             (Some([SPARSE, ..]), len) if len > HEADER_BYTES + 2 * REGISTERS => Err(Invalid::Runs),
@@ -62,7 +62,7 @@ impl HyperLogLog {
         self.0[ENCODING_AT] == DENSE
     }
 
-    /// Returns true if a register has changed.
+    /// Adds `element`. Returns true if that changed a register.
     pub fn add(&mut self, element: &[u8]) -> Result<bool, Invalid> {
         let hash = murmur_hash_64a(element);
         let zeros = (hash >> INDEX_BITS).trailing_zeros().min(u64::BITS - INDEX_BITS);

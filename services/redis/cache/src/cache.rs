@@ -34,16 +34,16 @@ use replay::Replay;
 pub use replay::loader::Loader;
 use rewrite::Rewrite;
 
-/// The interval between batches for which no client waits.
+/// The interval at which a leader proposes its mutations while no client waits for their commit.
 const BATCH_INTERVAL_MS: u64 = 5;
 
-/// The interval at which `Begin` is proposed until it is committed.
+/// The interval at which a new leader proposes `Entry::Begin`, which starts its epoch, until it is committed.
 const BEGIN_INTERVAL_MS: u64 = 500;
 
-/// How often a cache looks whether its limits or the cluster's time now allow what waits.
+/// How often a cache checks whether waiting work can proceed under its current limits and the cluster's time.
 const POLL_MS: u64 = 20;
 
-/// The most that a leader leaves in flight when it steps down.
+/// A leader that steps down proposes its remaining entries, until this many bytes are in flight.
 const HANDOVER_BYTES: usize = 8 << 20;
 
 #[derive(Debug)]
@@ -94,7 +94,7 @@ pub struct Cache<R = Correct> {
     confirmations: u64,
     /// Identifies this replica's next `Begin`.
     nonce: u64,
-    /// The table's seed, if this replica should be the first leader.
+    /// The hash seed that this replica proposes for the table if it becomes the cache's first leader.
     seed: Seed,
     rules: PhantomData<fn() -> R>,
 }
@@ -134,7 +134,8 @@ impl<R: Rules> Cache<R> {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Returns the size of this replica's mutations whose fate is open. A member that stops waits for 0.
+    /// Returns the size of this replica's mutations that are not yet known to be committed or lost. A member
+    /// that is stopping waits for this to reach 0.
     pub fn uncommitted_bytes(&self) -> usize {
         self.pipeline.bytes() + self.engine.table().log_len()
     }
@@ -178,7 +179,7 @@ impl<R: Rules> Cache<R> {
     pub fn flush(&mut self, clock: Clock, out: &mut Vec<Output>) {
         self.begin_step(clock);
         self.propose_begin(out);
-        // Expiry comes first, because the waiting writes may fill the window again.
+        // Expire keys first: the writes that resume below may use up `window_bytes` again.
         if let Some(conditions) = self.conditions(false).filter(|_| self.is_serving()) {
             self.engine.tick(conditions);
             self.send_responses(out);
@@ -223,7 +224,8 @@ impl<R: Rules> Cache<R> {
         self.clients.sent_bytes = 0;
     }
 
-    /// Ends this replica's epoch, if it has one. With a round, the replica prepares to begin the next.
+    /// Ends this replica's epoch, if it has one. If `round` is set, the replica leads in that round, and
+    /// prepares to begin the next epoch.
     fn change_role(&mut self, round: Option<u64>, out: &mut Vec<Output>) {
         if self.is_serving() {
             self.pipeline.seal(self.engine.table_mut(), self.limits.entry_bytes);
@@ -240,7 +242,8 @@ impl<R: Rules> Cache<R> {
         self.role = round.map_or(Role::Follower, elected);
     }
 
-    /// Returns the time at which `Begin` is to be proposed. Before the first epoch, no lease can exist.
+    /// Returns the time at which to propose `Begin`: once the previous leader's lease has ended. The first
+    /// epoch has no lease to wait for.
     fn begin_ms(&self) -> Option<u64> {
         let Role::Elected { since_ms, retry_ms, .. } = self.role else { return None };
         let delay_ms = if self.replay.epoch == 0 { 0 } else { R::takeover_delay_ms(LEASE_MS) };

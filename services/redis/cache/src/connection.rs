@@ -31,7 +31,7 @@ const MAX_STRANGER_BYTES: usize = 16 << 10;
 /// write a whole pipeline before they read.
 const PAUSE_OUTPUT_BYTES: usize = 1 << 20;
 
-/// While the client does read, no more input is wanted once this much waits for its turn.
+/// Input pauses once this much of it is buffered, but only while the client keeps reading its replies.
 const PAUSE_INPUT_BYTES: usize = 1 << 20;
 
 /// A client that leaves this many bytes of pushed messages unread is closed.
@@ -55,7 +55,7 @@ pub struct Connection {
     requests: Bytes,
     output: VecDeque<Bytes>,
     output_bytes: usize,
-    /// An upper bound of the pushed messages among `output_bytes`.
+    /// An upper bound on how many of `output_bytes` are pushed messages, as opposed to replies.
     pushed_bytes: usize,
     session: Vec<u8>,
     /// The flags of the last answer; `None` before the first.
@@ -63,12 +63,12 @@ pub struct Connection {
     /// The member to which the connection is attached.
     member: Option<u64>,
     attachment: u32,
-    /// A follower has changed the session, so the attached member has an old copy.
+    /// A local read on a follower has changed the session, so the copy at `member` is out of date.
     is_attachment_outdated: bool,
     is_calling: bool,
     called_ms: u64,
     is_closed: bool,
-    /// The call in progress is the last.
+    /// The connection closes as soon as the call in progress, if any, has ended.
     is_cancelled: bool,
     /// The time at which the first unanswered request became due.
     due_ms: Option<u64>,
@@ -96,7 +96,7 @@ impl Connection {
         match self.is_authenticated() {
             _ if self.is_closed => false,
             true if buffered < PAUSE_INPUT_BYTES || self.requests.is_empty() || self.is_paused() => true,
-            // Only the end of its input shows that a blocked client has left.
+            // Keep reading, because only the end of its input shows that a blocked client has left.
             true => may_block(&self.requests),
             false => buffered <= MAX_STRANGER_BYTES,
         }
@@ -107,7 +107,7 @@ impl Connection {
         &self.output
     }
 
-    /// Removes the first bytes of the output.
+    /// Removes the first `count` bytes of the output, which the host has written to the socket.
     pub fn on_written(&mut self, mut count: usize) {
         self.output_bytes -= count;
         self.pushed_bytes = self.pushed_bytes.min(self.output_bytes);
@@ -143,8 +143,9 @@ impl Connection {
         self.is_closed = true;
     }
 
-    /// Gives up a request that may block, since the client has left or the member stops. The connection
-    /// closes, but first delivers what the request has popped already. The step precedes any poll.
+    /// Cancels a request that may block, because the client has left or the member is stopping. The
+    /// connection closes, but first delivers what the request has popped already. The host must carry out the
+    /// returned step before it polls again.
     pub fn cancel_blocking(&mut self) -> Option<Step> {
         if self.is_cancelled || !may_block(&self.requests) {
             return None;
@@ -180,7 +181,7 @@ impl Connection {
                 self.write(bytes);
             }
             Response::Detached(reason) => {
-                // A blocking command may have been with its leader for hours.
+                // Restart the timeout for finding a leader: the command may have been blocked for hours.
                 if reason == Reason::SteppedDown {
                     self.searching_ms = None;
                 }
@@ -192,9 +193,10 @@ impl Connection {
         }
     }
 
-    /// Returns the requests that this member's follower may be able to answer. The host asks before it polls.
+    /// Returns the pending requests if the follower on this member may be able to answer them. The host calls
+    /// this before `poll`.
     pub fn local_call(&mut self, client: ClientId, has_leader: bool) -> Option<LocalCall<'_>> {
-        // A client attaches to a leader if there is one, so that `CLIENT KILL` finds it.
+        // If there is a leader, attach to it before reading locally, so that `CLIENT KILL` finds the client.
         let is_wanted = self.last.as_ref().is_some_and(|last| last.reads_locally) && self.member.is_some();
         if has_leader && !is_wanted || self.is_calling || self.is_cancelled || self.gets_pushes() {
             return None;
@@ -214,7 +216,8 @@ impl Connection {
         let Some(member) = self.member.take() else { return };
         let is_subscribed = self.last.as_ref().is_some_and(|last| last.is_subscribed);
         self.is_closed |= is_subscribed || self.is_calling && !is_repeatable(&self.requests);
-        // The time for which a read was blocked at its leader is not a part of the search for the next.
+        // The time that a read spent blocked at the old leader does not count towards the timeout for finding
+        // a new one.
         self.searching_ms.take_if(|_| now_ms >= self.called_ms + LEADER_TIMEOUT_MS / 2);
         self.is_calling = false;
         self.declined = Some((member, now_ms, Reason::NotServing));
@@ -312,7 +315,8 @@ impl Connection {
         }
     }
 
-    /// A call without requests attaches the connection, or finds out whether the client needs a password.
+    /// Returns true if a call must be sent. Even without requests, one may be needed to attach the
+    /// connection, or to find out whether the client needs a password.
     fn needs_call(&self) -> bool {
         !self.requests.is_empty() && !self.is_paused()
             || self.member.is_none() && self.gets_pushes()

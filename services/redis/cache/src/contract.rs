@@ -22,20 +22,21 @@ pub struct Clock {
     pub unix: Option<UnixTime>,
 }
 
-/// Where a connection is.
+/// Identifies the connection that a request comes from, or that a response goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The host's number for the link to the connection's member. A link delivers in order until it closes.
     pub link: u64,
     pub client: ClientId,
-    /// How often the connection has presented its session. Messages of earlier attachments are ignored.
+    /// Counts the times that the connection has attached, that is, sent its session to a leader. Messages
+    /// with an older count are ignored.
     pub attachment: u32,
 }
 
 /// A batch of requests. A connection has at most one call in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// The session, in the first call of an attachment.
+    /// The client's encoded session. Only the call that attaches the connection to a leader carries it.
     pub session: Option<Bytes>,
     pub requests: Bytes,
     /// How long the first request has waited so far. It shortens the timeout of a blocking command.
@@ -63,9 +64,9 @@ pub struct Limits {
     /// Calls wait while the responses that the host has not taken yet have this size.
     pub response_bytes: usize,
     pub is_disk_full: bool,
-    /// A larger batch of mutations is cut into pieces.
+    /// A batch of mutations larger than this is cut into pieces.
     pub entry_bytes: usize,
-    /// A smaller journal is not rewritten.
+    /// A journal smaller than this is not rewritten.
     pub min_rewrite_bytes: u64,
     /// The pace of a rewrite while no client writes.
     pub rewrite_bytes_per_ms: u64,
@@ -85,7 +86,8 @@ impl Default for Limits {
     }
 }
 
-/// All entries that were committed at a monotonic time lie before the offset `end` of the journal.
+/// Shows how current a follower is: all entries that were committed by the monotonic time `requested_ms` lie
+/// before the journal offset `end`.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     pub requested_ms: u64,
@@ -111,7 +113,7 @@ pub enum Input {
     Marked(Option<Mark>),
 }
 
-/// What the host must do, in this order.
+/// An action for the host, which must carry out the outputs in the order in which they are emitted.
 #[derive(Debug)]
 pub enum Output {
     Respond(Address, Response),
@@ -126,7 +128,7 @@ pub enum Output {
     Confirm(u64),
     /// [Read](crate::JournalState::read) the journal from this offset.
     Read(u64),
-    /// Drop this on a thread that has time for it.
+    /// Drop this garbage on a thread that can afford the time to free it.
     Free(Garbage),
     /// The journal cannot be replayed. The cache serves nothing until it is restored.
     Damaged(Malformed),

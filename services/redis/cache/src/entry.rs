@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use quorate_protocol::layout;
 
-/// The key of the table's hash function. All replicas share it, so that cursors outlive a leader.
+/// The key of the table's hash function. All replicas share it, so that `SCAN` cursors survive a failover.
 pub(crate) type Seed = (u64, u64);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
     Noop,
-    /// Begins the epoch after `ends`. A leader recognizes its own entry by its round and a random nonce.
+    /// Ends the epoch numbered `ends`, and begins the next. A leader recognizes its own entry by its round
+    /// and a random nonce.
     Begin {
         ends: u64,
         round: u64,

@@ -18,7 +18,8 @@ use quorate_protocol::layout;
 use crate::entry::{Content, Entry};
 use crate::rules::{Correct, Rules};
 
-/// The size of a record, which is a part of the format. A record just fits into a page of 64 KiB.
+/// The journal is stored in records of this size, which just fit into a page of 64 KiB. The size is part of
+/// the storage format.
 const RECORD_BYTES: u64 = 65_000;
 
 pub(crate) const LENGTH_BYTES: usize = 4;
@@ -67,7 +68,7 @@ fn record_key(offset: u64) -> Bytes {
     Bytes::copy_from_slice(&(offset / RECORD_BYTES).to_be_bytes())
 }
 
-/// Returns the head and the unfinished record.
+/// Decodes the journal's `Head` and the bytes of its last, partly filled record from the store's metadata.
 fn read_head(meta: &Meta) -> Result<(Head, Bytes), Malformed> {
     let saved = meta.transactions.clone();
     let (head, unfinished): (Head, Bytes) =

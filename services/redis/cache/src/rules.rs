@@ -10,7 +10,8 @@ pub trait Rules {
         outgoing.needs
     }
 
-    /// Returns true if the journal takes an entry. Each pair is an epoch and a number.
+    /// Returns true if the journal should append `entry`. Both arguments are (epoch, number within that
+    /// epoch).
     fn is_next(entry: (u64, u64), expected: (u64, u64)) -> bool {
         entry == expected
     }
@@ -37,7 +38,7 @@ pub trait Rules {
     }
 }
 
-/// The rules as they ship.
+/// The production rules, without any planted bug.
 #[derive(Debug)]
 pub struct Correct;
 

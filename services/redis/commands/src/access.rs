@@ -1,4 +1,4 @@
-//! Decides which requests a user may make. One of its selectors must allow the whole request.
+//! Decides which requests a user may make. One of the user's selectors must allow the whole request.
 
 mod keys;
 
@@ -28,7 +28,7 @@ const CHANGED_MEANWHILE: &[u8] =
     b"NOPERM ACLs rules changed between the moment the transaction was accumulated \
     and the EXEC call. This command is no longer allowed for the following reason: no permission to ";
 
-/// What makes a request.
+/// Where a request comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
     Client,
@@ -36,7 +36,8 @@ pub(crate) enum Source {
     Script,
 }
 
-/// What is forbidden, with its position in the request. The greatest denial of all selectors is reported.
+/// The forbidden part of a request, with its position. If all selectors deny a request, the denial that sorts
+/// last is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Denial {
     Command,
@@ -78,7 +79,8 @@ impl Denial {
     }
 }
 
-/// A pattern that is too costly to match allows nothing. As in Redis, no star matches the empty name.
+/// Returns true if an ACL `pattern` matches a key or channel `name`, and false if matching is too costly. As
+/// in Redis, even `*` does not match the empty name.
 fn covers(pattern: &[u8], name: &[u8]) -> bool {
     name.is_empty() == pattern.is_empty() && glob::matches(pattern, name, &mut 0) == Ok(true)
 }
@@ -99,7 +101,8 @@ impl Selector {
         self.keys.iter().any(|(pattern, access)| access & needed == needed && covers(pattern, key))
     }
 
-    /// A subscriber's pattern must be literally one of the selector's.
+    /// Returns true if the selector allows the channel `name`. If `name` is itself a pattern, it must equal
+    /// one of the selector's patterns, unless all channels are allowed.
     fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.has_all_channels()
             || self.channels.iter().any(|own| if is_pattern { own == name } else { covers(own, name) })
@@ -113,7 +116,7 @@ impl Selector {
         }
         let mut outcome = Ok(None);
         command.for_each_key(args, &mut |at| {
-            // A script may ask about a request that is too short.
+            // A script may ask for the rights of a request that is too short to have this key.
             if at < args.len() && matches!(outcome, Ok(None)) && !self.has_all_keys() {
                 let is_allowed = || self.allows_key(args[at], needed_access(command, args, at));
                 outcome = spend(self.keys.len(), at).map(|()| (!is_allowed()).then_some(Denial::Key(at)));
@@ -209,7 +212,8 @@ impl Engine {
             return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
         };
         client.profile.user = Some(login);
-        // Otherwise a subscriber could keep a channel for good by becoming a user that never had it.
+        // Check the subscriptions against the new user. Otherwise a subscriber could keep a channel forever
+        // by logging in as a user that never had the right to it.
         client.closes |= self.is_revoked(client);
         Ok(())
     }

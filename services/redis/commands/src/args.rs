@@ -73,7 +73,7 @@ pub(crate) fn integer32(word: &[u8]) -> Result<i64> {
     integer_in(word, i32::MIN.into()..=i32::MAX.into())
 }
 
-/// Reads an integer that has one error for all that can be wrong with it.
+/// Reads an integer of at least `min`. Fails with `error` whether it is malformed or out of range.
 pub(crate) fn at_least(word: &[u8], min: u64, error: &'static str) -> Result<u64> {
     let value = parse_integer(word).and_then(|value| u64::try_from(value).ok());
     value.filter(|value| *value >= min).ok_or(Error::text(error))
@@ -88,12 +88,14 @@ pub(crate) fn double(word: &[u8]) -> Result<f64> {
     parse_double(word).filter(|parsed| parsed.is_in_range).map(|parsed| parsed.value).ok_or(NOT_FLOAT)
 }
 
-/// Reads the end of a range of scores. It may also be empty, begin with spaces, overflow or underflow.
+/// Parses a bound of a score range. Unlike `double`, it accepts an empty word, leading spaces, overflow and
+/// underflow.
 pub(crate) fn lenient_double(word: &[u8]) -> Option<f64> {
     if word.is_empty() { Some(0.0) } else { parse_double(word.trim_ascii_start()).map(|parsed| parsed.value) }
 }
 
-/// Returns the positions from `first` to `last` among `len` elements. Negative ones count from the end.
+/// Converts the inclusive indexes `first` and `last` into a range within `0..len`. Negative indexes count
+/// from the end.
 pub(crate) fn index_range(first: i64, last: i64, len: usize) -> core::ops::Range<usize> {
     let position = |index: i64| if index < 0 { index + len as i64 } else { index };
     let start = position(first).clamp(0, len as i64);

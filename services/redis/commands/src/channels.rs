@@ -21,7 +21,7 @@ pub(crate) enum Topic {
     Channel,
     Pattern,
     ShardChannel,
-    /// All commands. The name is empty.
+    /// The feed of executed commands, for `MONITOR`. Such a subscription has an empty name.
     Monitor,
 }
 
@@ -82,7 +82,7 @@ impl Message {
         }
     }
 
-    /// Takes bytes that are the same in both protocols.
+    /// Creates a message whose encoding is `bytes` in both RESP2 and RESP3.
     pub fn raw(bytes: Bytes) -> Self {
         Message { resp2: bytes.clone(), resp3: Some(bytes) }
     }
@@ -105,7 +105,8 @@ impl Database {
         Ok(count)
     }
 
-    /// Returns a message for each subscribed name that matches a channel, with its receivers.
+    /// Builds the messages that deliver `payload`, each with its receivers: one for the subscribers of
+    /// `channel`, and one for each subscribed pattern that matches it.
     pub fn messages(
         &mut self,
         topic: Topic,

@@ -11,7 +11,7 @@ use crate::session::Client;
 /// The words of a request, beginning with the command's name. Their number fits the command's arity.
 pub(crate) type Args<'a> = &'a [&'a [u8]];
 
-/// Commands with the ACL category of their subject, which is empty for those about the server.
+/// An ACL category and its commands. The category is empty for commands about the server.
 pub(crate) type Group = (&'static str, &'static [Command]);
 
 /// The flags of commands.
@@ -34,9 +34,10 @@ pub(crate) mod flags {
     pub const NO_TOUCH: u32 = 1 << 10;
     /// The command changes nothing but its own session, so it can be repeated if the leader is lost.
     pub const REPEATABLE: u32 = 1 << 11;
-    /// Although the command sees the clients, a rollback of the database undoes all that it does.
+    /// Rolling back the database undoes all that the command does, although its handler can also access
+    /// clients.
     pub const REVERSIBLE: u32 = 1 << 12;
-    /// The command is throttled like a write, although clients do not know it as one.
+    /// The command is throttled like a write, although it is not reported to clients as a write.
     pub const MAY_WRITE: u32 = 1 << 19;
     /// The command may wait for a key.
     pub const BLOCKING: u32 = 1 << 20;
@@ -49,18 +50,20 @@ pub(crate) mod flags {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Keys {
     None,
-    /// The first, the last and the step. A negative last position counts from the end.
+    /// The positions of the first and the last key, and the step between keys. A negative last position
+    /// counts from the end.
     Range(u8, i8, u8),
-    /// The keys follow their number, which is at the position `at`. A target is one more key, at position 1.
+    /// The argument at position `at` is the number of keys, and the keys follow it. If `has_target`, there is
+    /// one more key at position 1.
     Counted {
         at: u8,
         has_target: bool,
     },
     /// The first half of the words after `STREAMS`.
     Streams,
-    /// The first word, and the target of the last `STORE` among the options of `SORT`.
+    /// The first argument, and the target of the last `STORE` among the options of `SORT`.
     Sort,
-    /// The first word, and the targets of `STORE` and `STOREDIST` among the options of `GEORADIUS`.
+    /// The first argument, and the targets of `STORE` and `STOREDIST` among the options of `GEORADIUS`.
     Radius,
     /// There are no keys, but clients route by the channels from position 1 to this one.
     ShardChannels(i8),
@@ -73,10 +76,11 @@ pub(crate) type ServerFunction = fn(&mut Engine, &mut Client, Args, &mut Reply) 
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Handler {
-    /// Such a function must not fail after its first write.
+    /// A function that sees only the database. It must not fail after its first write.
     Data(DataFunction),
     Server(ServerFunction),
-    /// Subcommands are named like `config|get`. One with the container's own name serves the bare command.
+    /// Subcommands, named like `config|get`. One that has just the parent's name handles a request without a
+    /// subcommand.
     Subcommands(&'static [Command]),
     /// The command is not served, for this reason.
     Refused(&'static str),
@@ -86,7 +90,7 @@ pub(crate) enum Handler {
 pub struct Command {
     /// The name in lower case.
     pub name: &'static str,
-    /// The number of words. A negative number is a minimum.
+    /// The number of words in a request, including the command's name. `-n` means at least `n`.
     pub arity: i8,
     pub(crate) flags: u32,
     pub(crate) keys: Keys,

@@ -13,7 +13,7 @@ pub type ClientId = u64;
 /// which is right. Keys then expire late.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UnixTime {
-    /// The time from which new lifetimes count, and which clients see.
+    /// The time that clients see, and from which new TTLs are counted.
     pub now_us: u64,
     /// A key has expired if its time of expiry is before this.
     pub expiry_ms: u64,
@@ -59,9 +59,10 @@ pub struct Answer {
     pub replies: Bytes,
     pub session: SessionUpdate,
     pub is_authenticated: bool,
-    /// The client must not miss a message without noticing.
+    /// The client has subscriptions, so it must not miss a message without noticing.
     pub is_subscribed: bool,
-    /// The client caches keys, so it must hear from each new leader.
+    /// The client takes part in client-side caching (`CLIENT TRACKING`), so it must attach to each new
+    /// leader.
     pub is_tracking: bool,
     /// The connection ends after these replies.
     pub closes: bool,
@@ -113,7 +114,7 @@ impl Response {
 
 layout!(enum Response "response" { 0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed });
 
-/// Why a replica sends a client away.
+/// Why a replica detaches a client, which must then look for the leader again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The client was attached, and the replica's epoch has ended.
@@ -140,13 +141,13 @@ pub struct Facts {
     pub name: String,
     /// The host and port at which clients reach this member's replica.
     pub address: (String, u16),
-    /// The same for the other replicas.
+    /// The hosts and ports at which clients reach the other replicas.
     pub replicas: Vec<(String, u16)>,
     /// Those of `replicas` that do not answer this member.
     pub unreachable: Vec<(String, u16)>,
     /// The names of the running members that do not listen on the cache's port.
     pub not_listening: Vec<String>,
-    /// The connections that this member takes for all its caches together.
+    /// The maximum number of connections that this member accepts, over all its caches.
     pub max_clients: usize,
     pub process_id: u32,
     pub resident_bytes: u64,

@@ -30,7 +30,8 @@ pub(crate) const QUICK_WORK: usize = 16_000;
 const BYTES_PER_WORK: usize = 256;
 const GLOB_STEPS_PER_WORK: usize = 32;
 
-/// The work of matching the events of a quick call, and of a slow one, with the subscribers' patterns.
+/// The work that a call may spend on matching keyspace events against subscribed patterns: on a shared thread
+/// (quick), and on a thread of its own (slow).
 const QUICK_EVENT_WORK: usize = 64 * QUICK_WORK;
 const SLOW_EVENT_WORK: usize = 64 * QUICK_EVENT_WORK;
 
@@ -43,20 +44,22 @@ const MAX_LOOKUP_BYTES: usize = 1 << 30;
 /// A reply may always have this size, however small the cache is.
 const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
-/// The hidden hash with the state of the last import, and its field that says whether that is unfinished.
+/// The key of the hash in the hidden database that describes the last import, and the field of that hash
+/// which says whether the import is unfinished.
 pub(crate) const IMPORT: &[u8] = b"import";
 pub(crate) const IS_OPEN: &[u8] = b"open";
 
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// A key has changed, through a client's command or else by itself.
+    /// A key has changed. The id is that of the client that changed it: `None` if no client did, or if a
+    /// whole database was replaced.
     Changed(DbKey, Option<ClientId>),
     /// A client may cache this key.
     Read(Bytes, ClientId),
     /// All clients must forget all that they cache.
     Flushed,
     Notified(Event),
-    /// There was no room for an event, so those who may have wanted it must be closed.
+    /// There was no room for an event, so the subscribers that may have missed it must be closed.
     EventLost,
     Published(Message, Vec<ClientId>),
 }
@@ -89,12 +92,12 @@ pub(crate) struct Database {
     pub table: Table,
     pub selected: Db,
     pub conditions: Conditions,
-    /// The policy makes room by evicting keys.
+    /// True if the `maxmemory-policy` makes room by evicting keys.
     pub evicts: bool,
     pub is_importing: bool,
     /// The command may fail with [`Error::Block`]. This is false within a transaction or a script.
     pub can_block: bool,
-    /// The table is a follower's. A read leaves out what it would tidy up, so expired keys only look absent.
+    /// The table is a follower's, so reads skip their cleanup: expired keys look absent, but are not deleted.
     pub is_read_only: bool,
     pub watches: Watches,
     pub waits: Waits,
@@ -185,7 +188,7 @@ impl Database {
         self.spend(bytes / BYTES_PER_WORK)
     }
 
-    /// Announces this many edits of one key, each of which looks the key up.
+    /// Charges the call for looking `key` up `edits` times. This is free unless the key is long.
     pub fn spend_lookups(&self, key: &[u8], edits: usize) -> Result {
         match key.len().saturating_mul(edits) {
             _ if key.len() <= LONG_KEY_BYTES => Ok(()),
@@ -199,7 +202,7 @@ impl Database {
         self.matches_counting(pattern, text, &mut 0)
     }
 
-    /// The same, and adds the work to a total.
+    /// Like `matches`, but also adds the work to `work`.
     pub fn matches_counting(&self, pattern: &[u8], text: &[u8], work: &mut usize) -> Result<bool> {
         let mut steps = 0;
         self.spend(text.len() / GLOB_STEPS_PER_WORK)?;
@@ -210,7 +213,7 @@ impl Database {
     }
 
     /// Checks that there is room for bytes that the request does not contain, such as padding or a copy.
-    /// Eviction makes room only after the command, so until then they may come on top of a full cache.
+    /// Eviction makes room only after the command, so until then these bytes may exceed the memory limit.
     pub fn reserve(&self, bytes: usize) -> Result {
         let limit = self.conditions.memory_limit;
         let evictable = if self.evicts { limit } else { 0 };
@@ -265,7 +268,7 @@ impl Database {
         self.notify_in(db, class, event, key);
     }
 
-    /// Deletes a key that exists, and reports that.
+    /// Deletes a key that exists, and raises the keyspace event `del`.
     pub fn delete(&mut self, key: &[u8]) {
         self.write(key, Edit::Delete);
         self.notify(Class::Generic, "del", key);

@@ -35,16 +35,16 @@ pub(crate) use commits::Fate;
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
 
-/// A write that leaves a longer log waits for its commit under any durability, because a leader that steps
-/// down hands over only a few megabytes.
+/// A write that leaves the table's log longer than this waits for its commit under any durability, because a
+/// leader that steps down hands over only a few megabytes.
 const MAX_UNAWAITED_BYTES: usize = 2 << 20;
 
-/// A new leader that reports expiry begins it this late, so that its subscribers can attach first.
+/// If `expired` events are enabled, a new leader delays expiry this long, so subscribers can attach first.
 const REATTACH_MS: u64 = 1_000;
 
 pub struct Engine {
     pub(crate) db: Database,
-    /// The client whose call is being executed is taken out of its place meanwhile.
+    /// A client's entry is `None` while its call is being executed.
     pub(crate) clients: BTreeMap<ClientId, Option<Box<Client>>>,
     pub(crate) settings: Settings,
     pub(crate) slow_log: SlowLog,
@@ -52,7 +52,7 @@ pub struct Engine {
     pub(crate) scripting: Scripting,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) leading_since_ms: u64,
-    /// The responses that the current call has caused so far. They share the fate of its answer.
+    /// The responses that the current call has caused so far. They wait for the same commit as its answer.
     pub(crate) pending: Vec<(ClientId, Response)>,
     /// The memory that the clients keep in use, except for the one whose call is being executed.
     pub(crate) pinned_bytes: usize,
@@ -178,8 +178,8 @@ impl Engine {
     }
 
     /// Adds a client with the session that its connection presents. A subscriber that may have missed a
-    /// message gets no further one, and is closed by its first answer. So is a client whose user or channel
-    /// has been taken away.
+    /// message gets no more messages, and its first answer closes the connection. The same happens to a
+    /// client whose user is gone or has lost the right to one of the client's channels.
     ///
     /// # Errors
     /// Fails if the session cannot be decoded.
@@ -260,7 +260,7 @@ impl Engine {
         Reply::with_limit(client.profile.is_resp3, self.db.reply_limit())
     }
 
-    /// Returns `None` if the client is blocked.
+    /// Executes requests of `client`, and returns the answer, or `None` if the client is now blocked.
     fn answer(
         &mut self,
         client: &mut Client,
@@ -292,7 +292,7 @@ impl Engine {
             match dispatched {
                 Ok(None) => self.serve_ready_keys(),
                 _ if rest.len() < requests.len() => break,
-                // The connection must have the bookmark before the wait begins. It then repeats the call.
+                // Save the rewritten request in the session before blocking. The connection repeats the call.
                 Ok(Some(block)) if block.rewritten.is_some() => {
                     client.bookmark.request = block.rewritten.map(Bytes::from);
                     break;
@@ -334,7 +334,7 @@ impl Engine {
 
     /// Releases the pending responses of a call that began at this position of the table.
     ///
-    /// A response that waits must be void exactly if the call's own mutations are lost. So a call that has
+    /// A held response must be discarded if and only if the call's own mutations are lost. So a call that has
     /// written waits either for nothing or for all its mutations.
     fn end_call(&mut self, began_at: u64) {
         let position = self.db.table.position();
@@ -342,7 +342,7 @@ impl Engine {
         let needs = match self.settings.durability {
             _ if self.db.system_changed_at > began_at => position,
             _ if has_written && self.db.table.log_len() > MAX_UNAWAITED_BYTES => position,
-            // The leader's lease may have ended while a slow call ran.
+            // Wait for the commit, since the leader's lease may have ended while a slow call ran.
             Durability::Async if has_written && self.db.conditions.may_take_long => position,
             Durability::Sync if has_written => position,
             Durability::Sync => self.db.needs.max(self.db.system_changed_at),

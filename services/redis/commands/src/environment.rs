@@ -31,7 +31,7 @@ pub trait Environment: Send {
         false
     }
 
-    /// Takes a message of `redis.log`.
+    /// Logs a message that a script has passed to `redis.log`.
     fn log_for_script(&self, _message: &[u8]) {}
 }
 

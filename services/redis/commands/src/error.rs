@@ -18,7 +18,7 @@ pub(crate) enum Error {
     Block(Box<Block>),
 }
 
-/// What a command waits for. One without keys waits for a commit.
+/// What a blocked command waits for: one of `keys` to become ready or, if `keys` is empty, a commit.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     /// A key is ready when it has changed and has this type.
@@ -55,12 +55,12 @@ impl Error {
         Error::Reply(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// Joins the parts of a text that quotes a client's bytes.
+    /// Builds an error reply by concatenating `parts`, which may contain a client's raw bytes.
     pub fn joined(parts: &[&[u8]]) -> Self {
         Error::Reply(parts.concat().into())
     }
 
-    /// Puts the beginning of a client's word between two texts.
+    /// Builds an error reply from `before`, the client's `word` cut to `MAX_WORD_BYTES`, and `after`.
     pub fn quoting(before: &str, word: &[u8], after: &str) -> Self {
         Error::joined(&[before.as_bytes(), quoted(word, MAX_WORD_BYTES), after.as_bytes()])
     }

@@ -33,14 +33,16 @@ pub trait Interpreter: Send {
         reply: &mut Reply,
     ) -> Box<Caller>;
 
-    /// A library stays loaded at least until the next call or load, and never after an abort.
+    /// Returns true if library `id` is loaded. It stays so at least until the next `call` or `load`, except
+    /// that an abort always unloads it.
     fn is_loaded(&self, id: &ScriptId) -> bool;
 
     fn load(&mut self, id: &ScriptId, source: &[u8], caller: Box<Caller>, out: &mut Loaded) -> Box<Caller>;
 
     fn unload(&mut self, id: &ScriptId);
 
-    /// Runs a function of a loaded library like a script. The words are its keys and its other arguments.
+    /// Runs the function `name` of the loaded library `id`, like a script. `words` is
+    /// `[keys, other arguments]`.
     fn call(
         &mut self,
         id: &ScriptId,
@@ -65,7 +67,7 @@ pub struct Function {
     pub description: Option<Vec<u8>>,
 }
 
-/// The names of libraries follow the same rule.
+/// Returns true if a name is valid for a function or a library.
 pub fn is_function_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
@@ -73,7 +75,7 @@ pub fn is_function_name(name: &[u8]) -> bool {
 /// Why a script is ended and rolled back. It cannot catch this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Abort {
-    /// On a shared thread, the script is then repeated on the cache's own.
+    /// The script ran out of time. If it was on a shared thread, it is run again on the cache's own thread.
     Time,
     Memory,
     Writes,
@@ -94,7 +96,8 @@ pub struct Caller {
     pub(crate) engine: Box<Engine>,
     pub(crate) client: Client,
     pub(crate) flags: Flags,
-    /// The error for commands that add data. The first write lifts it, so that no script stops halfway.
+    /// If the cache has no room, the error for commands that add data. The script's first write clears it, so
+    /// that no script stops halfway.
     pub(crate) lack_of_room: Option<Cow<'static, [u8]>>,
     pub(crate) max_footprint: usize,
     pub(crate) deadline_us: u64,

@@ -19,7 +19,7 @@ const MAX_QUOTED_BYTES: usize = 128;
 /// A command with the category of its group.
 type Slot = Option<(&'static Command, &'static str)>;
 
-/// A hash table with linear probing, which the compiler fills.
+/// All commands by name: a hash table with linear probing, built at compile time.
 static BY_NAME: [Slot; SLOTS] = {
     let mut slots = [None; SLOTS];
     insert(&mut slots, crate::data::GROUPS);

@@ -18,7 +18,7 @@ use crate::interpreter::{Flags, Interpreter, ScriptId};
 use crate::registry::help;
 use crate::session::Client;
 
-/// Compiling a byte takes about as long as this much other work.
+/// Compiling one byte of source counts as this many units of work.
 const WORK_PER_COMPILED_BYTE: usize = 4;
 const MAX_SLOW_SCRIPTS: usize = 1_000;
 
@@ -31,7 +31,8 @@ const fn evaluation(name: &'static str, flags: u32) -> Command {
     Command { keys, ..server(name, -3, flags | STORES | NO_TOUCH, eval) }
 }
 
-/// No rollback restores the variables of a library, so a transaction with such a call is never repeated.
+/// A rollback does not restore a library's variables, so a transaction that calls a function is never
+/// repeated.
 const fn function_call(name: &'static str, flags: u32) -> Command {
     let Command { keys, flags, .. } = evaluation(name, flags);
     Command { keys, ..server(name, -3, flags & !REVERSIBLE, functions::call) }
@@ -119,7 +120,7 @@ fn note_speed(engine: &mut Engine, id: ScriptId) {
     }
 }
 
-/// A cache executes nothing else while a script runs.
+/// There is never a script to kill, because a cache executes nothing else while a script runs.
 fn kill(_: &mut Database, _: Args, _: &mut Reply) -> Result {
     Err("NOTBUSY No scripts in execution right now.".into())
 }

@@ -19,7 +19,7 @@ use crate::tracking::Tracking;
 use crate::waits::Wait;
 use crate::watches::DbKey;
 
-/// The list of changes may always grow by this much before it is replaced.
+/// A session is encoded as a list of changes. That list may always grow by this much before it is compacted.
 const SLACK_BYTES: usize = 1024;
 
 /// Returns the memory for a subscription, which both the client and the database keep in a map.
@@ -44,7 +44,7 @@ pub(crate) struct Login {
     pub id: u64,
 }
 
-/// The small parts of a session.
+/// The small fields of a session, which are encoded together whenever one of them changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
     pub origin: Origin,
@@ -67,23 +67,23 @@ pub(crate) struct Profile {
     pub is_read_only: bool,
 }
 
-/// What a leader needs in order to continue without a gap where an earlier one has stopped.
+/// The part of a session that lets a new leader continue exactly where the previous one stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bookmark {
     /// The last epoch in which the client is known to have been subscribed.
     pub epoch: u64,
-    /// This replaces the first unanswered request. It is an `XREAD` with ids in place of `$`.
+    /// A request to execute instead of the first unanswered one: the same `XREAD`, with `$` resolved to ids.
     pub request: Option<Bytes>,
     /// The epoch of the oldest write that was answered before its commit, and that no `WAIT` has confirmed.
     pub unconfirmed_epoch: Option<u64>,
-    /// The client has been told that this write may be lost.
+    /// The client has been told that its write in `unconfirmed_epoch` may be lost.
     pub is_doubt_reported: bool,
 }
 
 #[derive(Debug)]
 enum Change {
     Profile(Profile),
-    /// The queued requests are cut to this length, and these are appended.
+    /// Truncates the queued requests to the given length, and then appends the given bytes.
     Queued(u64, Bytes),
     /// A subscription begins or ends.
     Subscribed(Topic, Bytes, bool),
@@ -110,17 +110,17 @@ pub fn new_session(origin: Origin) -> Bytes {
     Writer::whole(&Change::Profile(Profile { origin, ..Profile::default() }))
 }
 
-/// What the connection has of a session.
+/// The state of the connection's copy of a session.
 #[derive(Debug, Default)]
 struct Saved {
     profile: Profile,
     bookmark: Bookmark,
     tracking: Option<Tracking>,
     queued: usize,
-    /// The number of queued bytes that are still valid.
+    /// How many bytes of the copy's `MULTI` queue, whose length is `queued`, are still valid.
     kept: usize,
     bytes: usize,
-    /// The size of the list when it was last replaced.
+    /// The size of the encoded session when it was last replaced as a whole.
     replaced_bytes: usize,
 }
 
@@ -182,7 +182,7 @@ impl Client {
         self.queued.len() + self.watched_bytes + self.subscribed_bytes + waiting_bytes
     }
 
-    /// `CLIENT CACHING` holds for one command, or for one transaction.
+    /// Ends the effect of `CLIENT CACHING`, which lasts for one command, or for one whole transaction.
     pub fn end_caching_choice(&mut self) {
         if let Some(tracking) = &mut self.tracking {
             tracking.has_opted &= self.profile.is_in_transaction;

@@ -31,7 +31,7 @@ pub enum Durability {
 pub enum Reads {
     #[default]
     Linearizable,
-    /// It has all that was committed this many milliseconds ago.
+    /// The read sees at least everything that had been committed this many milliseconds ago.
     Bounded(u64),
     Any,
 }
@@ -61,7 +61,7 @@ pub struct Settings {
     pub(crate) events: Events,
 }
 
-/// The slow log does not count towards the cache's memory, so it stays within a few megabytes.
+/// Keeps the slow log within a few megabytes, because it does not count towards the cache's memory.
 const MAX_SLOW_LOG_ENTRIES: i64 = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +128,8 @@ const fn stored(name: &'static str, default: &'static str, set: Setter) -> Param
     Parameter { name, default, kind: Kind::Stored(set) }
 }
 
-/// A threshold between two of Redis's encodings. It is remembered, but the table has its own.
+/// Defines a parameter at which Redis switches encodings. Its value is stored, but the table uses its own
+/// thresholds.
 const fn threshold(name: &'static str, default: &'static str) -> Parameter {
     stored(name, default, |_, word| {
         Ok(parse_integer(word).ok_or("argument couldn't be parsed into an integer")?.to_string())
@@ -163,7 +164,7 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
         Ok(settings.slow_log.max_entries.to_string())
     }),
     Parameter { name: "requirepass", default: "", kind: Kind::Password },
-    // Only a cache without users takes this one, so only one of several concurrent creations succeeds.
+    // This can be set only while a cache has no users, so only one of several concurrent creations succeeds.
     Parameter { name: "first-requirepass", default: "", kind: Kind::Password },
     threshold("hash-max-listpack-entries", "512"),
     threshold("hash-max-listpack-value", "64"),

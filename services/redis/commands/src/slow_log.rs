@@ -26,7 +26,8 @@ pub(crate) struct SlowLog {
     pub next_id: i64,
 }
 
-/// Returns the number of a request's first words that cannot contain a password, even if it is malformed.
+/// Returns how many leading words of a request are safe to log: they cannot contain a password, even if the
+/// request is malformed.
 fn public_words(args: &[&[u8]]) -> usize {
     let has_subcommand = |name| args.get(1).is_some_and(|word| is(word, name));
     match &*keyword(args[0]) {

@@ -15,7 +15,8 @@ const ENTRY_BYTES: usize = 80;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tracking {
     pub redirect: Option<ClientId>,
-    /// There are prefixes exactly in broadcast mode.
+    /// The key prefixes that the client tracks in broadcast mode (`BCAST`). Non-empty in that mode, and only
+    /// then.
     pub prefixes: BTreeSet<Bytes>,
     pub is_opt_in: bool,
     pub is_opt_out: bool,
@@ -45,10 +46,11 @@ fn entries_of(name: &Bytes) -> core::ops::RangeInclusive<Entry> {
 #[derive(Debug, Default)]
 pub(crate) struct Trackers {
     clients: BTreeMap<ClientId, Tracking>,
-    /// Each target with a client that redirects to it.
+    /// Pairs of a target and a client that redirects its invalidations to that target.
     redirects: BTreeSet<(ClientId, ClientId)>,
     prefixes: BTreeSet<Entry>,
-    /// The reads of a client that has left stay until their keys change, or until they are evicted.
+    /// Which clients have read which keys. A departed client's entries stay until the key changes, or until
+    /// they are evicted.
     reads: BTreeSet<Entry>,
     read_bytes: usize,
     last_evicted: Entry,
@@ -96,7 +98,7 @@ impl Trackers {
         readers
     }
 
-    /// Chooses a key to forget if the reads take too much memory. The keys take turns.
+    /// Chooses a key to stop tracking, in round-robin order, if `reads` takes more than `max_bytes`.
     pub fn victim(&mut self, max_bytes: usize) -> Option<Bytes> {
         let first = self.reads.first().filter(|_| self.read_bytes > max_bytes)?;
         let (key, _) = self.reads.range(&self.last_evicted..).next().unwrap_or(first);

@@ -29,11 +29,13 @@ const KEY: &[u8] = b"users";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct User {
-    /// This tells the user from deleted ones of the same name, whose sessions may still be presented.
+    /// Distinguishes this user from deleted users of the same name, to which clients' sessions may still
+    /// refer.
     id: u64,
     is_enabled: bool,
     needs_no_password: bool,
-    /// The flag is only shown. Payloads are always validated.
+    /// The ACL flag `skip-sanitize-payload`. It is reported, but has no effect: payloads are always
+    /// validated.
     skips_sanitizing: bool,
     pub password_hashes: Vec<String>,
     pub root: Selector,
@@ -45,7 +47,8 @@ impl User {
         User { id: db.random() ^ db.conditions.time.now_us, ..User::default() }
     }
 
-    /// Returns `None` for any rule that cannot be enforced. An unknown command's name is harmless.
+    /// Parses a stored user. Returns `None` if any rule cannot be enforced, but accepts unknown command
+    /// names.
     fn decode(text: &[u8]) -> Option<User> {
         let any_name: NameCheck = |_, _| Ok(());
         let mut lines = text.split(|byte| *byte == b'\n');
@@ -55,7 +58,8 @@ impl User {
         Some(user)
     }
 
-    /// Parentheses would be ambiguous here, because a pattern may end with one.
+    /// Encodes the user for storage, with one selector per line. Parentheses would be ambiguous, since a
+    /// pattern may end with one.
     fn encode(&self) -> Vec<u8> {
         [format!("{}\n", self.id).into_bytes(), self.rules_with(b"\n", b"")].concat()
     }
@@ -150,7 +154,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    /// A user whose text cannot be decoded is disabled and has no rights.
+    /// Loads the users from the hidden database. One that cannot be decoded is disabled and has no rights.
     pub fn read(table: &Table) -> Self {
         let stored = system_hash(table, KEY).into_iter().flat_map(Hash::iter);
         let users = stored.map(|(name, text)| (name.into(), User::decode(text).unwrap_or_default()));

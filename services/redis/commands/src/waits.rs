@@ -27,7 +27,7 @@ pub(crate) enum Rivals {
     Alone(ClientId),
 }
 
-/// A lane, and a ticket that gives the order of arrival.
+/// A client's place in a key's queue: its `Lane`, and a ticket number that gives the order of arrival.
 type Place = (Lane, u64);
 
 /// The request of a blocked client.
@@ -39,7 +39,8 @@ pub(crate) struct Wait {
     pub keys: Vec<DbKey>,
     pub place: Place,
     pub deadline_ms: Option<u64>,
-    /// The connection has been asked to submit the request again. Its lanes wait for it until this time.
+    /// Set if the connection was asked to resubmit the request. The clients queued behind it in its `Lane`
+    /// wait for it until this time.
     pub recalled_until_ms: Option<u64>,
 }
 
@@ -131,7 +132,8 @@ impl Waits {
         !self.ready.is_empty()
     }
 
-    /// Returns the next client of a ready key. A key that changes during its turn gets another turn.
+    /// Returns the next client that is blocked on a ready key. If the key changes while its queue is being
+    /// visited, the queue is visited again.
     pub fn visit_next(&mut self) -> Option<(&DbKey, &Lane, ClientId)> {
         loop {
             let (db, key) = self.ready.front()?;
@@ -147,7 +149,7 @@ impl Waits {
         }
     }
 
-    /// Passes over the rivals of the client that was visited last.
+    /// Makes `visit_next` skip the remaining clients in the `Lane` of the client that it returned last.
     pub fn skip_lane(&mut self) {
         if let Some((_, ticket)) = &mut self.visited {
             *ticket = u64::MAX;

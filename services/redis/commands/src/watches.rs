@@ -21,7 +21,7 @@ impl Watches {
         self.0.is_empty()
     }
 
-    /// Adds a client to a key, and returns the key's version.
+    /// Counts one more client that watches `key`, and returns the key's current version.
     pub fn add(&mut self, key: DbKey) -> u64 {
         let watched = self.0.entry(key).or_default();
         watched.clients += 1;

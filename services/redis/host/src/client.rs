@@ -89,7 +89,7 @@ impl Served {
         }
         let read = pin!(self.socket.read_buf(&mut input.limit(ROUND_BYTES))).poll(context);
         self.session.has_input_ended = match std::task::ready!(read) {
-            // Many clients end TLS without saying so.
+            // Many clients close the socket without sending TLS's `close_notify`.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => true,
             read => read? == 0,
         };

@@ -52,7 +52,8 @@ pub struct ExportCalls;
 impl Interface for ExportCalls {
     const PREFIX: &'static [u8] = b"\0cache-export";
     type Request = Request;
-    /// A part, and the encoded cursor of the next, which is empty after the last.
+    /// One part of the exported journal, and the encoded cursor of the next part, which is empty after the
+    /// last.
     type Response = (Bytes, Bytes);
     type Error = String;
 
@@ -131,7 +132,7 @@ async fn begin(exports: &Arc<Exports>, group: GroupId) -> Result<Cursor, String>
     Ok(cursor)
 }
 
-/// Answers the demands for parts until the journal ends or the caller has gone.
+/// Sends the journal in parts, one for each request in `demands`, until it ends or the caller has gone.
 fn send(
     journal: Arc<JournalHost>,
     mut cursor: Cursor,

@@ -3,7 +3,7 @@
 use quorate_cache::Cache;
 use quorate_commands::Counters;
 
-/// How busy a cache is, is judged by the commands of the current period and the one before.
+/// A cache's load is measured by its number of commands in the current and the previous period.
 const PERIOD_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Default)]
@@ -42,7 +42,8 @@ impl Figures {
         self.counters.commands.saturating_sub(self.earlier_commands[0])
     }
 
-    /// The margin keeps the answer steady while clients delete a little and fill it again.
+    /// Returns true if a leader that cannot evict uses over 95 % of its memory. The margin keeps the result
+    /// steady while clients delete a little and fill the cache again.
     pub fn is_full(&self) -> bool {
         self.is_serving && !self.can_evict && self.used_bytes > self.limit_bytes / 100 * 95
     }

@@ -41,7 +41,8 @@ impl Frontend for CacheFrontend {
         &self.connections
     }
 
-    /// The returned task waits for the rare events, so that the task of the requests need not poll them.
+    /// The returned task waits for the rare events (eviction, draining, the login deadline), so that the task
+    /// that serves requests need not poll them.
     fn serve(self: Arc<Self>, Accepted { socket, mut open, .. }: Accepted) -> Task<'static, ()> {
         Box::pin(async move {
             socket.limit_unsent(MAX_UNSENT_BYTES);

@@ -9,7 +9,7 @@ pub struct Health {
     pub is_disk_full: bool,
     /// The caches for which the member listens, each with the port in its settings.
     pub listening: Vec<(GroupId, u32)>,
-    /// The caches that the member could lead without loading.
+    /// The caches whose tables the member has in memory, so that it could lead them without loading.
     pub tables: Vec<GroupId>,
 }
 

@@ -4,12 +4,13 @@
 use quorate_kv::{Directory, DirectoryEntry};
 use quorate_protocol::Random;
 
-/// The holders of one cache, or none if it has no witnesses.
+/// The members that keep a cache's table in memory. Its other replicas, the witnesses, only vote and keep the
+/// journal. Empty if there are no witnesses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holders(Vec<u64>);
 
 impl Holders {
-    /// Chooses by rendezvous hashing. So all members agree, and a move changes one holder at most.
+    /// Chooses the holders by rendezvous hashing, so that all members agree and a move changes at most one.
     pub fn of(directory: &Directory, cache: &DirectoryEntry) -> Holders {
         let copies = directory.cache_settings(cache.id).copies as usize;
         if !(1..cache.replicas.len()).contains(&copies) {

@@ -13,7 +13,7 @@ pub const LONG_BYTES: usize = 512 << 10;
 #[derive(Default)]
 pub struct Inbox {
     queue: Mutex<Queue>,
-    /// Signals that the cache needs a turn.
+    /// Wakes the cache's task when it has work to do.
     pub due: Notify,
 }
 
@@ -40,7 +40,8 @@ impl Queue {
         self.inputs.push(input);
     }
 
-    /// Makes room for an entry. Returns true if the entries now take long to replay.
+    /// Accounts for a new journal entry, after dropping the queued ones if they exceed `MAX_ENTRY_BYTES`.
+    /// Returns true if the queued entries now take long to replay.
     fn count(&mut self, bytes: usize, entry: &Entry) -> bool {
         if self.entry_bytes > MAX_ENTRY_BYTES {
             self.inputs.retain(|input| !matches!(input, Input::Journal(Event::Appended { .. })));
@@ -66,7 +67,7 @@ impl Inbox {
         self.queue.lock().inputs.is_empty()
     }
 
-    /// Removes all inputs. Returns `None` if they would take long and must not.
+    /// Removes all inputs. Returns `None` instead if they would take long and `may_take_long` is false.
     pub fn take(&self, may_take_long: bool) -> Option<Vec<Input>> {
         let mut queue = self.queue.lock();
         let empty = Queue { batch_bytes: queue.batch_bytes, ..Queue::default() };

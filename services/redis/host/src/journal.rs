@@ -17,7 +17,7 @@ pub struct JournalHost {
     replica: Arc<Replica>,
     state: RwLock<JournalState<Store>>,
     machine: SharedMachine<Self>,
-    /// Nobody waits here: a cache recognizes its entries by their epochs and numbers.
+    /// Has no waiters: a cache recognizes its own committed entries by their epochs and numbers.
     proposer: Proposer<()>,
     pub inbox: Arc<Inbox>,
 }

@@ -1,8 +1,8 @@
 //! The links between members, which all caches share.
 //!
 //! A member opens one link to each other member. It sends its clients' requests on that link, and gets the
-//! responses and the other member's [claims](crate::route). Nothing is repeated when a link breaks: the one
-//! end tells its sessions, and the other its caches.
+//! responses and the other member's [claims](crate::route). Nothing is resent when a link breaks: the calling
+//! end notifies its sessions, and the serving end notifies its caches.
 
 mod message;
 mod multiplex;
@@ -27,7 +27,7 @@ pub use message::Message;
 use multiplex::Outbox;
 pub use transport::is_alive;
 
-/// The number that stands for the link of this member's own clients.
+/// The value of `Address::link` for clients that are connected to this member itself.
 pub const LOCAL_LINK: u64 = 0;
 
 const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,7 +89,7 @@ async fn keep(shared: Arc<Shared>, member: u64) {
     }
 }
 
-/// Runs the end of a link that has the sessions.
+/// Runs the calling end of a link, over which this member's sessions reach the replicas on `member`.
 async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
     let link = Arc::new(Link::default());
     let target = || Target::Remote(Arc::clone(&link));
@@ -115,11 +115,11 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
         route.set_claim(member, None, target());
         route.broadcast(&Mail::Lost(member));
     }
-    // Idle sessions still refer to the link.
+    // Free the queued messages now, because idle sessions keep the link alive.
     *link.outbox.lock() = Outbox::default();
 }
 
-/// Runs the end of a link that has the replicas.
+/// Runs the serving end of a link, which passes another member's requests to the replicas here.
 pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     let link = register(&shared, number);
     let mut receive = |message| {
@@ -140,7 +140,8 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     }
 }
 
-/// Adds a link, and sends it this member's health and claims. The lock keeps later ones from overtaking.
+/// Adds a link, and sends this member's health and claims on it. The lock on `links` keeps later updates from
+/// overtaking these messages.
 fn register(shared: &Shared, number: u64) -> Arc<Link> {
     let mut links = shared.links.write();
     let link = links.entry(number).or_default();

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 
 use crate::transit::{Charge, Transit};
 
-/// A smaller message is cheaper to copy than to keep track of.
+/// Pushed messages from this size on are shared among their receivers. A smaller one is cheaper to copy than
+/// to track.
 pub const MIN_SHARED_BYTES: usize = 4 << 10;
 
 /// The address and length of a buffer. They identify it for as long as it is held.

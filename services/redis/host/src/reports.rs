@@ -15,7 +15,7 @@ impl Shared {
         self.health.lock().get(&self.cluster.member()).cloned().unwrap_or_default()
     }
 
-    /// Changes this member's report, and sends it to the others if it differs.
+    /// Applies `change` to this member's `Health`, and sends that to the other members if it has changed.
     pub fn report(&self, change: impl FnOnce(&mut Health)) {
         let links = self.links.read();
         let mut all = self.health.lock();

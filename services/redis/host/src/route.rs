@@ -25,7 +25,7 @@ const MIN_BUFFER_BYTES: u64 = 128 << 20;
 /// A smaller answer is not counted in its mailbox, since a client has only one at a time.
 const SMALL_ANSWER_BYTES: usize = 4 << 10;
 
-/// The way to a replica.
+/// How to reach a replica: directly if it is on this member, or else over a link.
 #[derive(Clone)]
 pub enum Target {
     Local(Arc<Runner>),
@@ -49,9 +49,9 @@ pub enum Mail {
         _charge: Option<Arc<Charge>>,
     },
     Leader(Option<Claim>),
-    /// The link to this member is broken.
+    /// The link to the member with the given id is broken.
     Lost(u64),
-    /// The replica on this member has forgotten its clients, and their calls must not be repeated.
+    /// The replica on the given member has forgotten its clients, and their calls must not be repeated.
     Reset(u64),
     /// Answer the requests that have been read, and then close.
     Drain,
@@ -132,7 +132,7 @@ impl Route {
         self.holders.lock().is_witness(member)
     }
 
-    /// Returns the last other member that has claimed the cache.
+    /// Returns the member, other than this one, that most recently claimed to lead the cache.
     pub fn predecessor(&self) -> Option<u64> {
         self.state.lock().predecessor
     }
@@ -207,7 +207,8 @@ impl Route {
         self.state.lock().claims.iter().find(|claim| claim.member == member).map(|claim| claim.round)
     }
 
-    /// Records the size of a session's buffers. While all together are too large, the largest is aborted.
+    /// Records the size of a session's buffers. While the total of all sessions exceeds the limit, the
+    /// session with the largest buffers is aborted.
     pub fn charge(&self, client: ClientId, bytes: u64) {
         let limit = self.buffer_limit() + self.pushes.duplicate_bytes() as u64;
         let mut state = self.state.lock();

@@ -47,7 +47,7 @@ pub struct Runner {
     /// `None` once the replica has stopped.
     driver: Mutex<Option<Driver>>,
     figures: Mutex<Figures>,
-    /// The replica to which the next turn transfers the leadership.
+    /// The replica to which the cache's task will transfer the leadership when it next runs.
     successor: Mutex<Option<NodeId>>,
     is_stopping: AtomicBool,
 }
@@ -79,7 +79,8 @@ impl Runner {
         self.inbox.push([Input::Request(address, request)]);
     }
 
-    /// Offers a call to this replica as a follower. It is pending if another thread has the cache.
+    /// Tries to answer a call from this follower's table. Returns `Pending` if another thread has locked the
+    /// cache.
     pub fn read_locally(&self, call: LocalCall) -> Poll<Option<Answer>> {
         if call.requests.len() + call.session.len() > inbox::LONG_BYTES {
             return Poll::Ready(None);

@@ -102,7 +102,7 @@ impl RedisService {
         from: Bytes,
     ) -> Result<(Bytes, Bytes), Unavailable> {
         let exports = Arc::clone(&self.exports);
-        // A call between members must not be dropped early.
+        // The fetch gets its own task, because a call between members must not be dropped early.
         let fetch = async move { export::fetch(&exports, group, &replicas, from).await };
         let fetched = self.shared.cluster.node.runtime.spawn(fetch).await;
         fetched.unwrap_or_else(|_| Err("the member stops".into())).map_err(Unavailable)
@@ -218,7 +218,7 @@ impl Service for RedisService {
         let before = self.shared.own_health();
         let mut listening = Vec::new();
         for (name, entry) in directory.of_kind(GroupKind::Cache) {
-            // A member without a replica needs its links, too.
+            // Start the threads and the links to other members, which even a member without a replica needs.
             self.shared.threads();
             let route = self.shared.route(entry.id);
             route.is_leaving.store(entry.leaving.contains(&self.shared.cluster.member()), Ordering::Relaxed);
@@ -229,7 +229,8 @@ impl Service for RedisService {
                 route.runner().inspect(|runner| runner.inbox.due.notify_one());
             }
             if let Some(ports) = self.ports.lock().as_mut() {
-                // A frontend is wanted only for a port that has just been bound.
+                // `update` asks for a frontend only when it has just bound the port, so the member then
+                // listens.
                 let listens = Cell::new(before.listens_for(entry));
                 ports.update(name, entry, &|| {
                     listens.set(true);

@@ -23,7 +23,7 @@ pub enum Progress {
     Sent,
     /// Nothing is to be done until there is input or mail, or until this time.
     Waiting(Option<u64>),
-    /// The remaining output is the last.
+    /// Write the remaining output, and then close the connection.
     Closed,
     /// The remaining output must be dropped.
     Aborted,
@@ -108,12 +108,13 @@ impl Session {
         Poll::Ready(false)
     }
 
-    /// Decides whether a session outlives its input. A client may close its own direction, and then read.
+    /// Returns true if the session must go on after its input has ended. A client may half-close its socket,
+    /// and then read the answers.
     fn is_owed_answers(&self) -> bool {
         !self.connection.is_idle()
     }
 
-    /// Has the task woken by mail, or at the given time. Returns false if either has come already.
+    /// Arranges for the task to be woken by mail, or at `until_ms`. Returns false if either has come already.
     pub fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
         !self.alarm.poll(until_ms, context) && self.mailbox.park(context)
     }
@@ -139,7 +140,7 @@ impl Session {
                 Mail::Reset(member) if connection.member() == Some(member) => connection.close(),
                 Mail::Lost(_) | Mail::Reset(_) => {}
                 Mail::Drain => self.has_input_ended = true,
-                // A client that has sent nothing may be in a pool, and may need no password.
+                // Spare a client that has sent nothing: it may be idle in a pool, and may need no password.
                 Mail::LoginDue => {
                     self.is_aborted |=
                         self.has_called && connection.is_idle() && !connection.is_authenticated();

@@ -30,9 +30,10 @@ pub struct Shared {
     pub links: RwLock<BTreeMap<u64, Arc<Link>>>,
     /// The bytes that all leaders on this member have proposed, and that are not committed.
     pub proposed_bytes: AtomicUsize,
-    /// The reports of this member and of those to which it has a link. `links` is locked first.
+    /// The `Health` of this member and of those to which it has a link. Lock order: `links` before `health`.
     pub health: Mutex<BTreeMap<u64, Health>>,
-    /// Created with the first port, since it takes file descriptors from the other services.
+    /// The connection budget of all caches. It is created only with the first port, since it takes file
+    /// descriptors from the other services.
     pub connections: OnceLock<Arc<Connections>>,
     next_id: AtomicU64,
     threads: OnceLock<Threads>,

@@ -20,8 +20,9 @@ const MAX_BLOCKING_THREADS: usize = 32;
 /// A cache executes one call at a time, so more threads for its connections would only contend for it.
 const MAX_THREADS_PER_CACHE: usize = 8;
 
-/// These threads get half the share of others. The priority of background work would be too low: they also
-/// run their groups' orderers, and a leader that steps down has only a moment to hand its last writes over.
+/// These threads get half the processor share of normal ones. Background priority would be too low: the
+/// threads also run their groups' orderers, and a leader that steps down has only a moment to hand over its
+/// last writes.
 const NICENESS: i32 = 3;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,7 +52,8 @@ impl Threads {
         &self.runtimes[number % self.runtimes.len()]
     }
 
-    /// Spreads keys over the threads from `home` on. Half of the threads are left to other caches.
+    /// Picks a thread for `key` from a range that starts at thread `home`. The range leaves at least half of
+    /// the threads to other caches.
     pub fn near(&self, home: usize, key: u64) -> &Handle {
         self.get(home + key as usize % (self.runtimes.len() / 2).clamp(1, MAX_THREADS_PER_CACHE))
     }

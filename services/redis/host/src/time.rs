@@ -16,10 +16,11 @@ use tokio::time::{Sleep, sleep};
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The error of a measurement. Smaller changes are ignored, or the time would keep stepping back and forth.
+/// The error in measuring the cluster's time. Smaller changes are ignored, or the time would keep stepping
+/// back and forth.
 const PRECISION_US: u64 = 500;
 
-/// An alarm goes off after this time at the latest, which keeps clients' timeouts out of time arithmetic.
+/// An alarm goes off after this time at the latest, so a client's huge timeout cannot overflow a deadline.
 const MAX_ALARM_MS: u64 = 3_600_000;
 
 pub fn monotonic_us() -> u64 {
@@ -30,7 +31,7 @@ pub fn monotonic_ms() -> u64 {
     ticks::now().as_millis() as u64
 }
 
-/// The cluster's times at which the monotonic clock was zero; 0 while they are unknown.
+/// The cluster's time, stored as offsets from this member's monotonic clock. They are 0 while it is unknown.
 #[derive(Default)]
 pub struct Time {
     stamp_us: AtomicU64,
@@ -56,7 +57,8 @@ impl Time {
         }
     }
 
-    /// Returns false if the time is unknown, or if the thread was interrupted between the two clocks.
+    /// Updates the offsets from the monotonic clock. Returns false if the cluster's time is unknown, or if
+    /// the thread was interrupted between reading the two clocks.
     fn measure(&self, volumes: &Volumes) -> bool {
         let now_us = monotonic_us();
         let Some(time) = volumes.time().filter(|_| monotonic_us() - now_us <= PRECISION_US) else {

@@ -1,7 +1,8 @@
 //! Counts a cache's responses *in transit* on this member: those in the lanes of links and in mailboxes.
 //!
-//! They move on whether or not their clients read. At half of the limit, the leader lets calls wait. Only a
-//! call with many or huge responses, such as a publication, can exceed it. Recipients are then closed.
+//! These responses move on whether or not their clients read. At half of the limit, the leader makes calls
+//! wait. Only a call with many or huge responses, such as `PUBLISH`, can exceed the limit. Recipients are
+//! then closed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,7 +32,7 @@ impl Transit<'_> {
     }
 }
 
-/// Counts some bytes until it is dropped.
+/// A guard that keeps `bytes` counted in `total` until it is dropped.
 pub struct Charge {
     total: Arc<AtomicUsize>,
     bytes: usize,

@@ -17,7 +17,7 @@ const EDIT_BYTES: usize = 8;
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
-/// A valid value.
+/// A validated value from a `DUMP` payload, as the edits that build it.
 #[derive(Debug)]
 pub struct Decoded {
     batch: Vec<u8>,

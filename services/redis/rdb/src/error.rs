@@ -9,7 +9,7 @@ pub enum Error {
     Version(u16),
     /// The value expands beyond the limit.
     TooLarge,
-    /// This part is invalid.
+    /// The input is invalid. The text names the part that is wrong.
     Malformed(&'static str),
     /// The input may be valid, but cannot be used for this reason.
     Unsupported(&'static str),

@@ -4,10 +4,11 @@ use alloc::vec::Vec;
 
 use crate::error::{Error, Result};
 
-/// The version of Redis 7.2, which all later servers load.
+/// The RDB version that Redis 7.2 writes, which all later servers can load.
 pub const VERSION: u16 = 11;
 const NEWEST_REDIS_VERSION: u16 = 15;
-/// Valkey 9 continues from version 11 with this one, and has its own meanings for later tags.
+/// The RDB version of Valkey 9, its successor to version 11. Tags added after 11 do not mean the same as in
+/// Redis.
 pub const VALKEY_VERSION: u16 = 80;
 pub const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
 
@@ -64,7 +65,7 @@ pub const ABSENT: u64 = u64::MAX;
 pub const NACKED_ENTRIES: &str = "a cache has no stream entries that XNACK has released";
 pub const IDEMPOTENT_PRODUCERS: &str = "a cache has no streams with idempotent producers";
 
-/// Returns the reason why a cache holds no value with this tag, if it holds none.
+/// Returns why a cache cannot hold values with this type tag, or `None` if it can.
 pub fn refusal(tag: u8, version: u16) -> Option<&'static str> {
     match (tag, version == VALKEY_VERSION) {
         (STRING..=SORTED_SET | HASH_ZIPMAP..=STREAM_3, _) | (STREAM_4 | STREAM_5, false) => None,
@@ -83,7 +84,7 @@ pub fn known_version(version: u16) -> Result<u16> {
     }
 }
 
-/// Completes a payload that has its tag and value.
+/// Appends the RDB version and the checksum to a type tag and a value, which makes them a `DUMP` payload.
 pub fn seal(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload.extend(version.to_le_bytes());
     payload.extend(crc64(0, &payload).to_le_bytes());

@@ -7,7 +7,7 @@ use quorate_table::MAX_STRING;
 
 use crate::error::{Error, Result, check};
 
-/// The bytes that may still be produced.
+/// The number of bytes that decoding may still produce.
 pub struct Budget(pub usize);
 
 impl Budget {
@@ -75,7 +75,7 @@ pub trait Input {
         }
     }
 
-    /// Reads a string. The budget pays for decompression.
+    /// Reads a string. If it is compressed, its expanded size is charged to `budget`.
     fn string(&mut self, budget: &mut Budget) -> Result<Vec<u8>> {
         match self.stored()? {
             Stored::Plain(bytes) => Ok(bytes.into()),

@@ -14,7 +14,7 @@ pub fn dump_libraries(sources: &mut dyn Iterator<Item = &[u8]>) -> Vec<u8> {
     seal(payload, VERSION)
 }
 
-/// Returns the sources, which may take `limit` bytes more than the payload.
+/// Returns the libraries' sources from a `FUNCTION DUMP` payload. They may exceed its size by `limit` bytes.
 pub fn decode_libraries(payload: &[u8], limit: usize) -> Result<Vec<Vec<u8>>> {
     let (covered, crc) = payload.split_last_chunk().ok_or(Error::Checksum)?;
     let (mut input, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;

@@ -139,7 +139,7 @@ enum Part<'a> {
     Repeated(&'a [Part<'a>]),
 }
 
-/// Keeps the bytes that it reads.
+/// Reads from `source`, and keeps a copy and a running checksum of the bytes.
 struct Recorder<'a> {
     source: &'a mut dyn Source,
     bytes: Vec<u8>,
@@ -184,7 +184,8 @@ impl Recorder<'_> {
         Ok(count)
     }
 
-    /// Returns a reason if the value contains something that a cache cannot hold.
+    /// Reads past a value without decoding it. Returns a reason if it contains something that a cache cannot
+    /// hold.
     fn pass_value(&mut self, tag: u8, version: u16) -> Result<Option<&'static str>> {
         self.pass(match tag {
             EXPIRING_HASH_1 if version == VALKEY_VERSION => &[Repeated(&[Text, Text, Fixed(8)])],
@@ -206,7 +207,7 @@ impl Recorder<'_> {
         Ok(None)
     }
 
-    /// The decoder of streams names these parts.
+    /// Reads past a stream. See `decoder/stream.rs` for what its parts mean.
     fn pass_stream(&mut self, tag: u8) -> Result<Option<&'static str>> {
         let mut reason = None;
         let times = Fixed(if tag >= STREAM_3 { 16 } else { 8 });

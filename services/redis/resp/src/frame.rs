@@ -23,7 +23,7 @@ pub enum Frame {
     /// Three letters for the format, a colon, and the text.
     Verbatim(Vec<u8>),
     Array(Vec<Frame>),
-    /// Keys and values in turn.
+    /// Alternating keys and values.
     Map(Vec<Frame>),
     Set(Vec<Frame>),
     Push(Vec<Frame>),

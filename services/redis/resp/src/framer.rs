@@ -33,7 +33,8 @@ pub enum ProtocolError {
     InlineTooLong,
     UnbalancedQuotes,
     RequestTooLarge,
-    /// A web page can make a browser send a request whose body has commands.
+    /// The input looks like HTTP. It is refused because a web page can make a browser send commands in a
+    /// request's body.
     Http,
     Reply,
 }
@@ -61,7 +62,7 @@ pub struct Framer {
     input: BytesMut,
     /// The offset in `input` up to which the first incomplete request has been read.
     at: usize,
-    /// The number of arguments that this request still lacks.
+    /// The number of arguments that the first incomplete request still lacks.
     missing: usize,
 }
 
@@ -103,19 +104,19 @@ impl Framer {
             }
         }
         if whole == 0 {
-            // An empty part of the buffer would share it, and a shared buffer is copied whenever it grows.
+            // Even an empty `split_to` would share the buffer, which would then be copied whenever it grows.
             return Ok(Bytes::new());
         }
         self.at -= whole;
         let batch = self.input.split_to(whole).freeze();
         if whole > 4 * BATCH_BYTES {
-            // The rest would keep the whole buffer of a large request alive.
+            // Copy the remaining input, which would otherwise keep the large request's whole buffer alive.
             self.input = BytesMut::from(&self.input[..]);
         }
         Ok(batch)
     }
 
-    /// Reads on in the current request, and returns true if it is complete.
+    /// Continues parsing the current request, and returns true if it is complete.
     fn finish_array(&mut self) -> Result<bool, ProtocolError> {
         if self.missing == 0 {
             let Some((count, end)) = self.header(ProtocolError::ArrayLength)? else { return Ok(false) };
@@ -123,7 +124,7 @@ impl Framer {
                 return Err(ProtocolError::ArrayLength);
             }
             if count <= 0 {
-                // An empty request gets no reply. It is dropped once it is the first.
+                // An empty request gets no reply. It is dropped once it is at the front of the input.
                 self.input.advance(if self.at == 0 { end } else { 0 });
                 return Ok(false);
             }

@@ -14,10 +14,10 @@ use rilua::{LuaError, LuaResult, Val};
 
 use crate::{running, values};
 
-/// The most memory that may be reachable. With garbage it may be twice as much.
+/// The limit on a script's reachable Lua memory. Including garbage, it may use twice as much.
 pub(crate) const MAX_BYTES: usize = 64 << 20;
 
-/// A script may allocate this much without a collection, and no more on a shared thread.
+/// A script may allocate this much without a collection. To allocate more, it must leave the shared thread.
 const QUICK_BYTES: usize = 2 << 20;
 
 const STEPS_PER_CHECK: usize = 200;
@@ -43,7 +43,7 @@ pub(crate) fn abort(reason: Abort) -> LuaError {
     LuaError::Memory
 }
 
-/// Fails if the script is aborted or late.
+/// Fails if the script has been aborted, or has passed its deadline.
 pub(crate) fn check() -> LuaResult<()> {
     if running::with(|running| running.caller.abort.is_some() || running.caller.is_late()) {
         return Err(abort(Abort::Time));
@@ -52,12 +52,12 @@ pub(crate) fn check() -> LuaResult<()> {
     Ok(())
 }
 
-/// Announces work that is too long for a shared thread.
+/// Call this before long work. It aborts a script on a shared thread, which is then rerun on the cache's own.
 pub(crate) fn take_long() -> LuaResult<()> {
     if running::with(|running| !running.caller.may_take_long()) { Err(abort(Abort::Time)) } else { Ok(()) }
 }
 
-/// Announces work that takes about as long as this many instructions.
+/// Charges the script for work worth `count` Lua instructions, and checks its deadline when that is due.
 pub(crate) fn step(_: &mut LuaState, count: usize) -> LuaResult<()> {
     let left = STEPS_LEFT.get().saturating_sub(count);
     STEPS_LEFT.set(left);
@@ -126,7 +126,7 @@ pub(crate) fn missing_bytes(state: &LuaState) -> usize {
 
 /// Frees all garbage, and measures the rest. After a failure the state must not run another script.
 pub(crate) fn collect(state: &mut LuaState) -> LuaResult<()> {
-    // An array keeps its capacity when it shrinks. That shows only as memory that was counted and is missing.
+    // An array keeps its capacity when it shrinks. That spare capacity shows only in `missing_bytes`.
     running::with(|running| {
         if let Some(surplus) = running.surplus_bytes {
             running.hidden_bytes += missing_bytes(state).saturating_sub(surplus);

@@ -15,7 +15,8 @@ use rilua::{LuaError, LuaResult, ProtoRef, Val, runtime_error};
 use crate::budget::{BYTES_PER_STEP, charge, step};
 use crate::values::{arguments, as_bytes, bytes, closure_at, field, function, results, string};
 
-/// The compiler cannot be interrupted, and some of its work is quadratic in the number of tokens.
+/// Limits on what is compiled. The compiler cannot be interrupted, and some of its work is quadratic in the
+/// number of tokens.
 const MAX_TOKENS: usize = 100_000;
 const MAX_SOURCE_BYTES: usize = 4 << 20;
 const MAX_WORK: usize = 30_000_000;
@@ -29,10 +30,10 @@ const BASE_STACK_BYTES: usize = 2 << 20;
 
 const MAX_JUMP: u32 = (1 << 17) - 1;
 
-/// Smaller operands name registers.
+/// Operands from this value on name constants. Smaller ones name registers.
 const FIRST_CONSTANT: u32 = 256;
 
-/// Returns the function of a source, which sees the read-only globals.
+/// Compiles `source` into a Lua function that sees the read-only globals.
 pub(crate) fn compile(state: &mut LuaState, source: &[u8], name: &str) -> LuaResult<Val> {
     let mut proto = translate(source, name)?;
     let guards = [function(state, before_concatenation, &[]), function(state, before_comparison, &[])];
@@ -120,7 +121,7 @@ fn add_guards(state: &LuaState, proto: &mut Proto, guards: [Val; 2]) -> LuaResul
         let mut instruction = Instruction::from_raw(*word);
         match (!std::mem::take(&mut is_operand)).then(|| instruction.opcode()) {
             Some(OpCode::Concat) => {
-                // The operands are the topmost registers in use.
+                // The operands are the topmost registers in use, so the next one is free.
                 let free = instruction.c() + 1;
                 proto.max_stack_size =
                     proto.max_stack_size.max(u8::try_from(free + 1).map_err(|_| too_long())?);
@@ -166,7 +167,8 @@ fn load(register: u32, operand: u32) -> Instruction {
     }
 }
 
-/// Replaces two strings by numbers in the same order, because `rilua` allocates twice for each zero byte.
+/// Replaces two string operands by numbers that compare the same way, because `rilua`'s own comparison
+/// allocates twice for each zero byte.
 fn before_comparison(state: &mut LuaState) -> LuaResult<u32> {
     let [Val::Str(left), Val::Str(right)] = *arguments(state) else { return Ok(2) };
     step(state, bytes(state, left).len().min(bytes(state, right).len()) / 8)?;

@@ -8,7 +8,7 @@ use crate::running::Registered;
 use crate::values::{self, arguments, as_bytes, as_table, field, get, set, set_field, to_string};
 use crate::{budget, redis, running, sandbox};
 
-/// The fields of `redis` that the body shares with scripts.
+/// The fields of the scripts' `redis` table that a library's top-level code can also use.
 const SHARED: &str = "log LOG_DEBUG LOG_VERBOSE LOG_NOTICE LOG_WARNING REDIS_VERSION REDIS_VERSION_NUM";
 const BYTES_PER_FUNCTION: usize = 256;
 

@@ -33,7 +33,7 @@ pub const COMPILER_THREAD: &str = "lua-compiler";
 /// The memory of all loaded libraries. Beyond it the largest are unloaded.
 const MAX_LOADED_BYTES: usize = 64 << 20;
 
-/// An interpreter. It begins anew after a panic, and when it has grown large.
+/// The Lua interpreter. Its state is recreated after a panic, and when it has grown large.
 #[derive(Default)]
 pub struct Lua {
     machine: Option<Box<Machine>>,
@@ -59,7 +59,7 @@ fn supervise(caller: Box<Caller>, task: &mut dyn FnMut()) -> Running {
     let mut running = running::end();
     match outcome {
         Ok(()) => {}
-        // The table may be half changed, so a rollback cannot be trusted.
+        // A panic in a command may leave the cache's table half changed, so a rollback cannot be trusted.
         Err(panic) if running.is_in_command => resume_unwind(panic),
         Err(_) => running.caller.abort = Some(Abort::Panic),
     }

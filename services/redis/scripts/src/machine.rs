@@ -19,15 +19,16 @@ const MAX_ERROR_BYTES: usize = 4 << 10;
 /// Garbage is collected between two scripts once there is this much.
 const GARBAGE_BYTES: usize = 256 << 10;
 
-/// Arenas and stacks never shrink, and each collection visits all their slots.
+/// A machine with more slots than this is replaced, because arenas and stacks never shrink, and each
+/// collection visits all their slots.
 const MAX_IDLE_SLOTS: usize = 100_000;
 
-/// A library that keeps more between two calls is unloaded.
+/// A library that retains more memory than this between two calls is unloaded.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 const CODE_BYTES_PER_BYTE: usize = 8;
 const BYTES_PER_SLOT: usize = 64;
 
-/// What outlives a call of a function. [`Running`] explains the counts.
+/// The state of a loaded library that persists between calls. [`Running`] explains the two byte counts.
 struct Library {
     functions: Registered,
     hidden_bytes: usize,
@@ -38,7 +39,7 @@ pub(crate) struct Machine {
     library: Option<Library>,
     lua: Lua,
     views: Vec<Val>,
-    /// The registry keeps these functions from being collected.
+    /// The compiled scripts. Lua's registry keeps them from being garbage collected.
     scripts: BTreeMap<ScriptId, Val>,
     source_bytes: usize,
     /// The memory after the last collection between two scripts.
@@ -93,7 +94,7 @@ impl Machine {
         }
     }
 
-    /// Makes a new machine that of a library.
+    /// Loads a library into this machine, which must be new.
     pub fn load(&mut self, source: &[u8]) -> Loaded {
         let state = self.lua.state_mut();
         self.source_bytes = source.len();
@@ -126,7 +127,7 @@ impl Machine {
         }
     }
 
-    /// Carries a library's counts of memory over to its next call. Returns false if there must be none.
+    /// Carries a library's memory counts over to its next call. Returns false if it must not be called again.
     pub fn carry_over(&mut self, running: &Running) -> bool {
         let Some(library) = &mut self.library else { return false };
         library.hidden_bytes = running.hidden_bytes;

@@ -18,7 +18,7 @@ pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
     set_functions(state, library, &[("resume", resume), ("wrap", wrap)])
 }
 
-/// As in Redis, the error of a command is caught as its text.
+/// Lua's `pcall`. As in Redis, it returns a command's error as a string, not as the table `{err = ...}`.
 fn pcall(state: &mut LuaState) -> LuaResult<u32> {
     let results = base::lua_pcall(state)?;
     if !state.stack_get(state.base).is_truthy() {
@@ -31,7 +31,7 @@ fn pcall(state: &mut LuaState) -> LuaResult<u32> {
 }
 
 fn xpcall(state: &mut LuaState) -> LuaResult<u32> {
-    // Handlers run even after an abort, and must not start further ones.
+    // Error handlers run even after an abort, and must not start further handlers with `xpcall`.
     check()?;
     let results = base::lua_xpcall(state)?;
     // A handler that has failed leaves its error and its upvalues behind.
@@ -40,7 +40,7 @@ fn xpcall(state: &mut LuaState) -> LuaResult<u32> {
     enforce(state).map(|()| results)
 }
 
-/// A coroutine inherits the hook, and the depth of the native stack.
+/// Lua's `coroutine.resume`. The coroutine inherits the caller's instruction hook and native stack depth.
 fn resume(state: &mut LuaState) -> LuaResult<u32> {
     let Val::Thread(id) = arg(state, 1) else { return Err(state.arg_error(1, "coroutine expected")) };
     if state.call_depth >= MAXCCALLS {
@@ -63,8 +63,8 @@ fn resume(state: &mut LuaState) -> LuaResult<u32> {
     Ok(results)
 }
 
-/// When a call that was suspended returns, `rilua` leaves the top of the stack after its results, where the
-/// hook would overwrite registers. So such calls get as many results as fill their caller's frame.
+/// When a suspended call returns, `rilua` leaves the top of the stack just after the results, where the hook
+/// would overwrite registers. So the results of such calls are padded to fill the caller's frame.
 fn pad_results(frames: &mut [CallInfo]) {
     for at in 1..frames.len() {
         if frames[at].num_results != LUA_MULTRET {

@@ -74,7 +74,7 @@ fn words(state: &LuaState) -> Option<Vec<Cow<'_, [u8]>>> {
 fn execute(state: &mut LuaState) -> LuaResult<Frame> {
     let Some(words) = words(state) else { return Ok(Frame::Error(BAD_WORD.into())) };
     let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
-    // One string can be many of the words.
+    // A script can pass one string many times, so the request can exceed the script's memory.
     if words.iter().map(|word| word.len()).fold(0, usize::saturating_add) > budget::MAX_BYTES {
         return Err(budget::abort(Abort::Memory));
     }

@@ -86,7 +86,8 @@ fn write_table(state: &mut LuaState, table: Val, depth: usize, reply: &mut Reply
     (1..=len).try_for_each(|index| write(state, element(state, index), depth, reply))
 }
 
-/// Returns `None` unless the table stands for a single value.
+/// Writes a Lua table that stands for a single reply, such as `{ok = ...}` or `{err = ...}`. Returns `None`
+/// for any other table.
 fn write_scalar(state: &mut LuaState, table: Val, reply: &mut Reply) -> Option<()> {
     if let Some(text) = string_field(state, table, "err") {
         reply.error(until_nul(&text));

@@ -13,14 +13,15 @@ pub(crate) struct Running {
     pub caller: Box<Caller>,
     /// The protocol in which the script gets the replies to its commands.
     pub is_resp3: bool,
-    /// A panic now would be the engine's, and not the interpreter's.
+    /// True while the engine executes a command for the script, so a panic comes from the engine, not from
+    /// Lua.
     pub is_in_command: bool,
     /// Memory that the collector cannot measure: what `loadstring` has compiled, and what tables keep when
     /// they shrink. It counts until the script ends, or its library is unloaded.
     pub hidden_bytes: usize,
     /// The part of the counted memory that belongs to no object. It is known from the first collection on.
     pub surplus_bytes: Option<usize>,
-    /// This is present while the body of a library runs.
+    /// The functions registered so far. `Some` only while a library's top-level code runs.
     pub registered: Option<Registered>,
 }
 
@@ -43,7 +44,8 @@ pub(crate) fn end() -> Running {
     RUNNING.take().expect("a script has begun")
 }
 
-/// Visits the running script. Without one, as while the libraries are installed, it returns the default.
+/// Calls `visit` with the running script's state. Returns `T::default()` if no script runs, as while the
+/// libraries are being installed.
 pub(crate) fn with<T: Default>(visit: impl FnOnce(&mut Running) -> T) -> T {
     RUNNING.with_borrow_mut(|running| running.as_mut().map(visit).unwrap_or_default())
 }

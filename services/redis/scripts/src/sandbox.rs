@@ -11,7 +11,7 @@ use rilua::{LuaResult, RustFn, Val, runtime_error};
 use crate::values::{self, arg, as_table, field, get, give, set, set_field, set_functions};
 use crate::{budget, compiler, running};
 
-/// All other globals are removed.
+/// The globals that scripts may use. All others are removed.
 const GLOBALS: &str = "_VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable \
     ipairs loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string struct \
     table tonumber tostring type unpack xpcall";
@@ -28,7 +28,8 @@ const FUNCTIONS: &[(&str, RustFn)] = &[
 const MAX_NAME_BYTES: usize = 256;
 const COMPILED_BYTES_PER_BYTE: usize = 32;
 
-/// Removes what scripts must not reach, and makes the rest read-only. Returns the views.
+/// Removes what scripts must not reach, and puts the rest behind read-only proxy tables (views). Returns
+/// those.
 pub(crate) fn seal(state: &mut LuaState) -> LuaResult<Vec<Val>> {
     let original = Val::Table(state.global);
     set_functions(state, original, FUNCTIONS)?;
@@ -58,7 +59,8 @@ pub(crate) fn seal(state: &mut LuaState) -> LuaResult<Vec<Val>> {
     Ok(views)
 }
 
-/// Returns false if a function that ignores metatables has written to a view.
+/// Returns false if a function that ignores metatables has written to one of the read-only proxies in
+/// `views`.
 pub(crate) fn is_intact(state: &LuaState, views: &[Val]) -> bool {
     views.iter().all(|view| as_table(state, *view).is_some_and(|view| view.estimated_memory() == 0))
 }
@@ -73,7 +75,8 @@ fn add_metatable(state: &mut LuaState, table: Val, index: Val) -> LuaResult<Val>
     Ok(metatable)
 }
 
-/// `getmetatable` shows the first view in place of each view's metatable.
+/// Creates a read-only proxy (a view) for `table`, and adds it to `views`. Its metatable is hidden:
+/// `getmetatable` returns `views[0]` instead.
 fn add_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult<Val> {
     let view = values::table(state, 0);
     views.push(view);
@@ -83,7 +86,7 @@ fn add_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult
     set(state, Val::Table(state.registry), view, table).map(|()| view)
 }
 
-/// Adds a view in which reading an absent field is an error.
+/// Like `add_view`, but reading an absent field is an error.
 pub(crate) fn add_strict_view(state: &mut LuaState, table: Val, views: &mut Vec<Val>) -> LuaResult<Val> {
     let undefined = values::function(state, undefined_global, &[]);
     add_metatable(state, table, undefined)?;
@@ -97,7 +100,7 @@ pub(crate) fn show_globals(state: &mut LuaState, table: Val) -> LuaResult<()> {
     set_field(state, metatable.map_or(Val::Nil, Val::Table), "__index", table)
 }
 
-/// Returns the table behind the first argument, if that is a view.
+/// If the first Lua argument is a read-only proxy (a view), returns the table behind it.
 fn viewed(state: &LuaState) -> Option<Val> {
     let view = arg(state, 1);
     as_table(state, view)?.metatable()?;
@@ -113,7 +116,8 @@ fn look_through_view(state: &mut LuaState) -> &mut LuaState {
 
 const READ_ONLY: &str = "Attempt to modify a readonly table";
 
-/// Runs a function that writes to its first argument and ignores metatables.
+/// Runs `write`, which modifies its first argument regardless of metatables. Throws instead if that argument
+/// is read-only.
 pub(crate) fn unless_view(state: &mut LuaState, write: RustFn) -> LuaResult<u32> {
     if viewed(state).is_none() {
         return write(state);

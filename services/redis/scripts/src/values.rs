@@ -15,7 +15,7 @@ use crate::budget::{charge, step};
 pub(crate) type StringRef = GcRef<LuaString>;
 pub(crate) type TableRef = GcRef<Table>;
 
-/// The arguments and results that a native function may have together, as in Lua 5.1.
+/// The maximum number of arguments plus results of a native function, as in Lua 5.1.
 const MAX_VALUES: usize = 8000;
 
 /// Integers are clamped to this magnitude, so that sums of a few cannot overflow.
@@ -119,7 +119,7 @@ pub(crate) fn arg(state: &LuaState, n: usize) -> Val {
     if n <= arg_count(state) { state.stack_get(state.base + n - 1) } else { Val::Nil }
 }
 
-/// Accounts for one pass over the value if it is a string.
+/// If `value` is a string, charges the script for reading it once.
 pub(crate) fn step_over(state: &mut LuaState, value: Val) -> LuaResult<()> {
     let Val::Str(text) = value else { return Ok(()) };
     step(state, bytes(state, text).len() / 8)
@@ -138,13 +138,15 @@ pub(crate) fn integer_or(state: &mut LuaState, n: usize, default: i64) -> LuaRes
     if arg(state, n).is_nil() { Ok(default) } else { integer_arg(state, n) }
 }
 
-/// Converts a position, which counts from the end if it is negative, to one that counts from 1.
+/// Reads argument `n`, or `default`, as a 1-based position in a string of `len` bytes. A negative one counts
+/// from the end.
 pub(crate) fn position_or(state: &mut LuaState, n: usize, default: i64, len: usize) -> LuaResult<usize> {
     let position = integer_or(state, n, default)?;
     Ok(if position < 0 { (position + len as i64 + 1).max(0) } else { position } as usize)
 }
 
-/// A number is converted in its place on the stack, which protects the string from the collector.
+/// Returns argument `n` as a string. A number is replaced by its string on the stack, which protects that
+/// string from the garbage collector.
 pub(crate) fn string_arg(state: &mut LuaState, n: usize) -> LuaResult<StringRef> {
     let text = to_string(state, arg(state, n)).ok_or_else(|| state.type_error(n, "string"))?;
     state.stack_set(state.base + n - 1, Val::Str(text));
@@ -179,7 +181,7 @@ pub(crate) fn bytes(state: &LuaState, text: StringRef) -> &[u8] {
     state.gc.string_arena.get(text).map_or(&[], LuaString::data)
 }
 
-/// Lua 5.1 treats patterns and some other arguments as C strings.
+/// Returns `text` up to its first zero byte. Lua 5.1 treats patterns and some other arguments as C strings.
 pub(crate) fn until_nul(text: &[u8]) -> &[u8] {
     &text[..text.iter().position(|&byte| byte == 0).unwrap_or(text.len())]
 }
@@ -271,7 +273,7 @@ impl Buffer {
         self.bytes.len()
     }
 
-    /// Returns the bytes, to which the caller may append this many.
+    /// Charges the script for `count` more bytes, and returns the buffer so that the caller can append them.
     pub(crate) fn grow(&mut self, state: &mut LuaState, count: usize) -> LuaResult<&mut Vec<u8>> {
         if self.len() + count > self.charged {
             let target = self.len() + count + 128;
@@ -300,7 +302,7 @@ impl Buffer {
         self.push_part(state, text, 0..bytes(state, text).len())
     }
 
-    /// Appends a string in double quotes, with `escape` writing each byte as at most six.
+    /// Appends `text` in double quotes. `escape` encodes each byte, and may write at most six bytes for it.
     pub(crate) fn push_quoted(
         &mut self,
         state: &mut LuaState,

@@ -7,7 +7,8 @@ use crate::record::Record;
 use crate::slots::Slots;
 use crate::table::rewrite::Progress;
 
-/// What a slot and a deadline take at the usual load. Averages make every deletion lower the total.
+/// The average memory of a slot and of a deadline at the usual load factor. Counting averages ensures that
+/// every deletion lowers the total.
 const SLOT_BYTES: usize = 32;
 const DEADLINE_BYTES: usize = 32;
 
@@ -21,11 +22,12 @@ pub(crate) struct Database {
     pub len: usize,
     pub memory: usize,
     pub data_bytes: usize,
-    /// Kept here so that it follows the keys through swaps, flushes and their rollback.
+    /// How far the rewrite has copied this database. Kept here so that it follows the keys through swaps,
+    /// flushes and their rollback.
     pub rewrite: Progress,
 }
 
-/// What one record adds to a database. The default stands for an absent one.
+/// What one record contributes to a database's totals. `Share::default()` stands for no record.
 #[derive(Default)]
 struct Share {
     len: usize,
@@ -54,7 +56,7 @@ impl Database {
         }
     }
 
-    /// Returns the record that this one replaces.
+    /// Inserts `record`, and returns the previous record with the same key, if any.
     pub fn insert(&mut self, hash: u64, mut record: Record) -> Option<Record> {
         let new = Share::of(&record);
         let old = if let Some(slot) = self.slots.get_mut(hash, record.key()) {

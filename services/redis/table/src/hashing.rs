@@ -2,7 +2,7 @@
 
 use siphasher::sip::SipHasher13;
 
-/// Cursors are exact as doubles, in which JavaScript and Lua keep them.
+/// The width of a scan cursor. JavaScript and Lua keep cursors in doubles, which hold 53 bits exactly.
 pub(crate) const CURSOR_BITS: u32 = 53;
 pub(crate) const CURSOR_END: u64 = 1 << CURSOR_BITS;
 

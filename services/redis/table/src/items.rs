@@ -12,7 +12,7 @@ use crate::wire::{Wire, stored};
 const HAS_ORDER: usize = 1;
 const HAS_DATA: usize = 2;
 
-/// Sorted sequences are sorted by `order`, and then by `name`.
+/// One element of a collection. Where items are sorted, they are sorted by `order`, and then by `name`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Item<'a> {
     pub order: u64,
@@ -68,7 +68,7 @@ impl Run<'_> {
         self
     }
 
-    /// Returns where these items are in `bytes`.
+    /// Converts a range of item indexes into the range of `bytes` that those items occupy.
     pub fn offsets(self, range: Range<usize>) -> Range<usize> {
         let from = self.after(range.start);
         self.bytes.len() - from.bytes.len()..self.bytes.len() - from.after(range.len()).bytes.len()
@@ -149,7 +149,7 @@ impl<'a> Items<'a> {
     }
 }
 
-/// Returns the part of `count` indexes from `start` that is below `len`.
+/// Returns `start..start + count`, clamped to `0..len`.
 pub(crate) fn clamp(start: usize, count: usize, len: usize) -> Range<usize> {
     start.min(len)..start.saturating_add(count).min(len)
 }
@@ -163,7 +163,7 @@ pub(crate) struct Iter<'a> {
     items: Items<'a>,
     range: Range<usize>,
     front: Run<'a>,
-    /// A run can only be read forwards, so the one at the back is unpacked.
+    /// Decoded items for iterating from the back, since a packed `Run` can only be read forwards.
     back: Vec<Item<'a>>,
 }
 

@@ -47,12 +47,13 @@ pub enum Edit<'a> {
     Expire(Option<u64>),
     /// Replaces the key by an empty value without expiry.
     Create(Type),
-    /// Replaces the named key by this one, with its expiry. Keys neither enter nor leave [`SYSTEM`].
+    /// Moves the edited key, with its expiry, to `key` in `db`, replacing what is there. Keys neither enter
+    /// nor leave [`SYSTEM`].
     Rename {
         db: Db,
         key: &'a [u8],
     },
-    /// Like `Rename`, but this key stays.
+    /// Like `Rename`, but keeps the original key.
     Duplicate {
         db: Db,
         key: &'a [u8],
@@ -104,7 +105,7 @@ pub enum Edit<'a> {
     },
     /// Removes an entry if it exists, and then raises `max_deleted_id` to its id.
     DeleteEntry(StreamId),
-    /// Removes this many of the first entries.
+    /// Removes this many entries from the start of a stream.
     TrimEntries(usize),
     SetStreamIds {
         last_id: StreamId,
@@ -131,7 +132,8 @@ pub enum Edit<'a> {
         group: &'a [u8],
         consumer: &'a [u8],
     },
-    /// Creates or changes a pending entry. The consumer must exist, and takes it from its previous owner.
+    /// Creates or changes a pending entry, and assigns it to `consumer`, which must exist, instead of its
+    /// previous owner.
     SetPending {
         group: &'a [u8],
         id: StreamId,

@@ -32,7 +32,7 @@ const _: () = assert!(size_of::<Record>() <= 16);
 
 #[derive(Clone)]
 pub(crate) struct Large {
-    /// The same as a packed record without a value.
+    /// The flags, key and expiry, laid out like a packed record with an empty value.
     head: Box<[u8]>,
     body: Body,
     /// The interval between savepoints in which the last before-image was taken.

@@ -14,7 +14,8 @@ use crate::record::Record;
 /// A segment that runs out of room splits if it has this many records. That keeps it at 512 buckets.
 const SPLIT_AT: usize = 384;
 const MERGE_AT: usize = 96;
-/// Bounds the directory even against keys that were chosen with knowledge of the seed.
+/// The longest hash prefix of a segment. It bounds the size of `directory`, even if keys were chosen with
+/// knowledge of the seed.
 const MAX_DEPTH: u32 = 24;
 
 /// The most keys that are prefetched at once.
@@ -23,13 +24,14 @@ pub const PREFETCHED_KEYS: usize = 16;
 #[derive(Default)]
 pub(crate) struct Segment {
     pub records: HashTable<Record>,
-    /// The lowest cursor.
+    /// The lowest scan cursor that belongs to this segment.
     start: u64,
-    /// The length of the prefix.
+    /// The number of leading bits that the cursors of all keys in this segment share.
     depth: u32,
 }
 
-/// `HashTable` tells records apart by the top bits of the hash, which are equal within a segment.
+/// Remixes a hash for `HashTable`, which tells records apart by the top bits. In the original hashes, those
+/// are equal within a segment.
 fn spread(hash: u64) -> u64 {
     hash.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -181,7 +183,8 @@ impl Slots {
         Some(record)
     }
 
-    /// Merges a segment with the other half of its prefix, if both are sparse.
+    /// Merges the segment at `cursor` with its sibling, whose prefix differs in the last bit, if both are
+    /// sparse.
     fn merge(&mut self, cursor: u64) -> Option<()> {
         let index = self.index(cursor)?;
         let room = MERGE_AT.checked_sub(self.segments[index].records.len())?;

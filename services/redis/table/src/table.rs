@@ -31,7 +31,8 @@ pub struct Table {
     snapshot: Option<rewrite::Snapshot>,
     loading: bool,
     has_system_changed: bool,
-    /// While a value is half loaded: the mutations that have followed its first piece.
+    /// While a large value is half loaded: the mutations since its first piece, held back until it is
+    /// complete.
     held: Option<BatchWriter>,
     planted_uncopied_renames: bool,
 }

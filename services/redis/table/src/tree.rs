@@ -14,7 +14,7 @@ use crate::items::{Item, Items, Run};
 
 const LEAF_BYTES: usize = 1024;
 const LEAF_ITEMS: usize = 48;
-/// Small, because each command that edits a value copies a path for its before-image.
+/// The fan-out is small, because each command that edits a value copies a path for its before-image.
 const CHILDREN: usize = 16;
 const ARC_HEADER: usize = 16;
 
@@ -24,7 +24,7 @@ pub(crate) struct Tree {
     len: usize,
     bytes: usize,
     memory: usize,
-    /// The order of the first item, which decides most comparisons without a visit to the node.
+    /// The `order` field of the first item, which decides most comparisons without reading the node.
     first_order: u64,
 }
 
@@ -62,7 +62,7 @@ impl Tree {
         self.leaf_at(0).0.next()
     }
 
-    /// Returns the leaf that has an index, and the index within that leaf.
+    /// Returns the leaf that contains item `index`, and the item's index within that leaf.
     pub fn leaf_at(&self, index: usize) -> (Run<'_>, usize) {
         match &self.node {
             Node::Leaf(bytes) => (Run { bytes, len: self.len }, index),
@@ -73,7 +73,8 @@ impl Tree {
         }
     }
 
-    /// Finds the last leaf that begins before some point, or else the first. Also returns its first index.
+    /// Returns the last leaf for which `begins_before` holds, or else the first leaf, together with the index
+    /// of that leaf's first item.
     pub fn descend<'a>(&'a self, mut begins_before: impl FnMut(&'a Tree) -> bool) -> (usize, Run<'a>) {
         let mut tree = self;
         let mut skipped = 0;
@@ -91,7 +92,8 @@ impl Tree {
         }
     }
 
-    /// In a sorted tree, returns the number of items below a key, and the item that has the key.
+    /// In a sorted tree, returns the number of items before `(order, name)`, and the item with that key, if
+    /// any.
     pub fn search(&self, order: u64, name: &[u8]) -> (usize, Option<Item<'_>>) {
         let (skipped, run) = self.descend(|child| {
             child.first_order < order
@@ -103,7 +105,7 @@ impl Tree {
         }
     }
 
-    /// In a sorted tree, returns the indexes of the items that have an order.
+    /// In a sorted tree, returns the indexes of the items whose order equals `order`.
     pub fn span(&self, order: u64) -> Range<usize> {
         self.search(order, &[]).0..self.search(order + 1, &[]).0
     }
@@ -121,7 +123,7 @@ impl Tree {
         true
     }
 
-    /// Appends an item several times. If it fills a leaf, all share one allocation.
+    /// Appends `times` copies of `item`. If the item fills a leaf, the copies share one allocation.
     pub fn push(&mut self, item: Item<'_>, times: usize) {
         let leaf = Tree::leaf(&item.pack(), 1);
         for _ in 0..times {
@@ -149,7 +151,8 @@ impl Tree {
         }
     }
 
-    /// `new` is a leaf of one item. Returns the nodes that were split off, which follow this one.
+    /// Replaces the items in `range` by `new`, which is a leaf of one item, if given. Returns the nodes that
+    /// were split off, which follow this one.
     fn splice_node(&mut self, range: Range<usize>, mut new: Option<Tree>) -> Vec<Tree> {
         if range.len() == self.len && new.is_none() {
             *self = Tree::default();
@@ -275,7 +278,8 @@ fn split(run: Run<'_>, leaves: &mut Vec<Tree>) {
     split(right, leaves);
 }
 
-/// Returns the child that has an index, or else the last, and the number of items before it.
+/// Returns which child contains item `index` (the last, if none does), and the number of items before that
+/// child.
 fn child_at(children: &[Tree], index: usize) -> (usize, usize) {
     let mut at = 0;
     let mut skipped = 0;

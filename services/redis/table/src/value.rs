@@ -79,7 +79,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Returns whether the value is in the key's allocation. One that has outgrown it does not move back.
+    /// Returns whether the value shares one allocation with its key. A value that has outgrown this form
+    /// never returns to it.
     pub fn is_packed(self) -> bool {
         match self {
             Value::String(text) => text.as_slice().is_some(),
@@ -101,7 +102,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Visits edits that replace a key by this value, without expiry. The first is `Create`.
+    /// Calls `visit` with each edit needed to rebuild this value, without expiry. The first is `Create`.
     pub fn edits(self, visit: &mut dyn FnMut(Edit<'a>)) {
         visit(Edit::Create(self.kind()));
         self.fill(0, &mut |edit| {

@@ -6,7 +6,8 @@ use quorate_protocol::codec::Malformed;
 
 const TRUNCATED: Malformed = Malformed("mutation: it is truncated");
 
-/// Unlike the types of `quorate_protocol::codec`, these borrow from their input and use varints.
+/// A type that the table can encode and decode. Unlike `quorate_protocol::codec`, it borrows from the input
+/// and uses varints.
 pub(crate) trait Wire<'a>: Sized {
     fn put(self, out: &mut Vec<u8>);
     fn take(input: &mut &'a [u8]) -> Result<Self, Malformed>;

@@ -35,7 +35,7 @@ impl Mode {
 #[derive(Clone)]
 pub struct Cipher {
     mode: Mode,
-    /// The mode and the id, as in the attribute.
+    /// The mode's name and the id of `key`, as stored at the start of the object's `ENCRYPTION` attribute.
     label: String,
     pub(crate) key: Key,
 }
@@ -77,7 +77,8 @@ impl Cipher {
         stream::encrypt(&self.key, &self.associated_data(0), data).map(Bytes::from)
     }
 
-    /// `part` is 0 for an object that was not uploaded in parts.
+    /// Returns the associated data for encrypting the part with the number `part`, which is 0 for an object
+    /// that was not uploaded in parts.
     pub(crate) fn associated_data(&self, part: u32) -> String {
         format!("{} {part}", self.label)
     }

@@ -54,7 +54,7 @@ impl Writer {
     }
 }
 
-/// The share of one stream in a download.
+/// The portion of a download that comes from one encrypted stream.
 struct Section {
     part: u32,
     /// The stream's position in the object's stored bytes.
@@ -81,7 +81,8 @@ struct Input {
 }
 
 impl Input {
-    /// Fills `segment` up to `size` bytes. Returns false if that needs another piece.
+    /// Moves bytes from `piece` to `segment` until that has `size` bytes. Returns false if more input is
+    /// needed.
     fn fill(&mut self, size: usize) -> bool {
         let missing = size.saturating_sub(self.segment.len());
         self.segment.reserve_exact(missing);
@@ -91,7 +92,8 @@ impl Input {
 }
 
 impl Decryption {
-    /// `streams` has the number and the stored size of each part. Only the last one may be empty.
+    /// Prepares to decrypt `range` of an object's plaintext. `streams` has the part number and the stored
+    /// size of each of the object's parts, of which only the last may be empty.
     pub fn new(cipher: Cipher, streams: &[(u32, u64)], mut range: Range<u64>) -> Decryption {
         let mut sections = VecDeque::new();
         let mut start = 0;
@@ -183,7 +185,7 @@ impl Download {
     /// are read whole, and one segment is being decrypted.
     pub const MARGIN_BYTES: usize = 3 * SEGMENT as usize;
 
-    /// The range is clamped to the object. `cipher` must be the object's.
+    /// Prepares to download `range` of `object`, clamped to its size. `cipher` must be that object's cipher.
     pub fn new(bucket: &Bucket, object: &Object, cipher: Option<Cipher>, range: Range<u64>) -> Download {
         let Some(cipher) = cipher else {
             return Download { stored: bucket.download(&object.content, range), encrypted: None };

@@ -12,10 +12,10 @@ use quorate_files::{self as files, Bucket, Command, ObjectStore, Saved};
 
 use crate::{Error, Key, MasterKeys};
 
-/// The document of each bucket that has its [`Envelope`].
+/// The name of the document in which each bucket stores its [`Envelope`].
 const ENVELOPE: &str = "encryption";
 
-/// The document of an internal bucket that has the id of the current master key.
+/// The name of the document, in an internal bucket, that stores the id of the current master key.
 const CURRENT: &str = files::MASTER_KEY_DOCUMENT;
 
 pub const PURPOSE: &str = "bucket key";
@@ -31,7 +31,8 @@ pub enum BucketDefault {
     OnWithBucketKey,
 }
 
-/// A bucket's wrapped key and its default. They share a document, so that an upload reads both at once.
+/// A bucket's wrapped key, and whether the bucket encrypts by default. Both are stored in one document, so
+/// that an upload reads them at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     pub default: BucketDefault,
@@ -75,7 +76,7 @@ impl Envelope {
     }
 }
 
-/// Replaces a document. Returns false if it is not `expected`.
+/// Sets the bucket's document `name` to `text` if its current content is `expected`. Returns false otherwise.
 async fn replace(
     bucket: &mut Bucket,
     name: &str,
@@ -115,12 +116,12 @@ impl Keyring {
         }
         let envelope = self.seal(&Key::random()?, self.ensure_current().await?, BucketDefault::Off)?;
         replace(bucket, ENVELOPE, None, envelope.encode()).await?;
-        // A rotation may have passed this bucket while it had no key yet.
+        // A concurrent rotation may have skipped this bucket, because it had no key yet.
         self.rewrap_bucket(bucket).await?;
         self.open(&Envelope::read(bucket).await?.ok_or(Error::Damaged)?)
     }
 
-    /// Sets a bucket's default. Turning it off needs no master key.
+    /// Sets whether a bucket encrypts new objects by default. Turning that off needs no master key.
     pub async fn set_default(&self, bucket: &mut Bucket, default: BucketDefault) -> Result<(), Error> {
         if default != BucketDefault::Off {
             self.ensure_key(bucket).await?;

@@ -15,7 +15,8 @@ pub struct MasterKeys {
     keys: Arc<RwLock<Vec<(String, Key)>>>,
 }
 
-/// An error never quotes a line, which might be a key with a typo.
+/// Parses a file of master keys, one per line, and returns each key with its id. An error never quotes a
+/// line, which might be a key with a typo.
 pub fn parse(text: &str) -> io::Result<Vec<(String, Key)>> {
     let invalid = |why: &str| {
         let advice = "a master key is 32 bytes in base64, as `openssl rand -base64 32` prints them";

@@ -67,7 +67,7 @@ pub struct Encryptor {
 }
 
 impl Encryptor {
-    /// `expected` is only used to preallocate the buffer.
+    /// Begins a stream with a random header. `expected`, the plaintext's size, only preallocates the buffer.
     pub fn new(key: &Key, associated: &str, expected: u64) -> Result<Encryptor, Error> {
         let mut buffer = Vec::with_capacity(stored_size(expected).min(SEGMENT) as usize);
         buffer.resize(HEADER as usize, HEADER as u8);
@@ -75,7 +75,7 @@ impl Encryptor {
         Encryptor::with_header(key, associated, buffer)
     }
 
-    /// `buffer` has the header, which must never be used for a second stream.
+    /// Begins a stream with the header in `buffer`. A header must never be used for a second stream.
     pub fn with_header(key: &Key, associated: &str, buffer: Vec<u8>) -> Result<Encryptor, Error> {
         Ok(Encryptor { key: SegmentKey::new(key, associated, &buffer)?, segment: 0, buffer })
     }

@@ -43,8 +43,9 @@ pub use read::query;
 /// revision of its first page.
 const KEPT_SWEEPS: usize = 2;
 
-/// The number of ranges for the ids of versions and uploads. Each spans 2^32 revisions, and a bucket may run
-/// on into the next. Together they take less than half of all sequence numbers.
+/// The number of ranges for the ids of versions and uploads. A bucket's group id selects its range. Each
+/// range spans 2^32 revisions, and a bucket that uses up its range continues into the next. All ranges
+/// together cover less than half of the sequence numbers.
 const ID_RANGES: u32 = 1 << 21;
 
 /// The group kind of buckets. It has no volatile state.
@@ -168,7 +169,8 @@ impl Change<'_> {
     fn open_as(&mut self, group: u32) -> Result<(), Error> {
         self.open();
         let base = u64::from(group % ID_RANGES) << 32;
-        // Sequence numbers must never fall.
+        // Only ever raise the base revision: versions' sequence numbers derive from it, and must not
+        // decrease.
         if base > self.before.base_revision()? {
             self.put(keys::BASE_REVISION.into(), &base);
         }

@@ -45,7 +45,7 @@ pub struct Delete {
     /// The version to delete. `None` deletes the object itself; a bucket with versioning
     /// then adds a delete marker.
     pub version: Option<VersionId>,
-    /// The condition. It applies to `version` if one is named.
+    /// The precondition of the delete. If `version` is set, it is checked against that version.
     pub condition: Condition,
 }
 
@@ -249,7 +249,8 @@ pub enum Command {
     },
     /// Enables object lock for good, and sets or removes the default retention.
     SetLock(Lock),
-    /// Limits the bucket's [bytes](crate::Query::Bytes). A command that does not add to them always passes.
+    /// Sets or removes the limit on the bucket's total [bytes](crate::Query::Bytes). The quota never refuses
+    /// a command that adds no bytes.
     SetQuota(Option<u64>),
     /// Like `Change`, but if a change with this token has succeeded, only returns its results. Without
     /// operations, the token is looked up and not recorded.

@@ -23,7 +23,7 @@ pub enum Error {
     /// A part of a multipart upload was not uploaded, or has another ETag.
     InvalidPart,
     PreconditionFailed,
-    /// Source and destination are the same, or one folder contains the other.
+    /// A rename's source and destination are the same, or one folder contains the other.
     Overlap,
     /// A key would be empty, or longer than 1,024 bytes.
     InvalidKey,
@@ -59,7 +59,7 @@ pub enum Error {
     NoLock,
     LockNeedsVersioning,
     QuotaExceeded,
-    /// The [token](crate::Token) has been used for another request.
+    /// The idempotency [token](crate::Token) has already been used for a request with other parameters.
     TokenReused,
     /// The command may not change the document or attribute of this name.
     ReservedName,

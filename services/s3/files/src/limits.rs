@@ -10,7 +10,7 @@ pub const MAX_OPERATIONS: usize = 1000;
 /// The maximum number of objects that one command renames.
 pub const MAX_RENAMED: usize = 10_000;
 
-/// The number of [tokens](crate::Token) that a bucket remembers.
+/// The number of idempotency [tokens](crate::Token) that a bucket remembers to recognize repeated requests.
 pub const MAX_RECEIPTS: u32 = 10_000;
 
 /// The maximum size of an encoded command.

@@ -46,8 +46,8 @@ pub struct Retention {
     pub until_ms: u64,
 }
 
-/// Says which retentions do not bind an operation. With the default value, all of them do. The time of a
-/// proposal never ends a retention, because that time errs on the late side.
+/// Says which retentions an operation may disregard; by default, none. The time of a proposal is never used
+/// to end a retention, because that time errs on the late side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clearance {
     /// A Unix time that the clocks of a majority of the members have reached.
@@ -79,7 +79,7 @@ impl DefaultRetention {
     }
 }
 
-/// Returns the number of days from a day of the Unix epoch to the same date `years` later.
+/// Returns the number of days from `unix_day` (days since 1970) to the same date `years` years later.
 fn days_in_years(unix_day: u64, years: u64) -> u64 {
     // Days are counted from 1 March of the year 0, so that a leap day is the last day of its year.
     const UNIX_EPOCH: u64 = 719_468;
@@ -96,7 +96,8 @@ impl Retention {
         clearance.reached_ms < self.until_ms && !is_bypassed
     }
 
-    /// A retention that binds can only be extended, in the same mode.
+    /// Returns true if this retention may be replaced by `new`. Unless `clearance` lifts it, it can only be
+    /// extended, in the same mode.
     pub(crate) fn may_become(self, new: Option<Retention>, clearance: Clearance) -> bool {
         !self.binds(clearance)
             || new.is_some_and(|new| new.mode == self.mode && new.until_ms >= self.until_ms)

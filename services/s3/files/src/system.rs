@@ -10,17 +10,17 @@ use alloc::vec::Vec;
 
 use crate::object::{Attributes, Content, Object, Part};
 
-/// See [`Attributes::retention`].
+/// The system attribute that holds a version's retention mode and end. See [`Attributes::retention`].
 pub const RETENTION: &str = ":retention";
-/// See [`Attributes::legal_hold`].
+/// The system attribute that says whether a version's legal hold is on. See [`Attributes::legal_hold`].
 pub const LEGAL_HOLD: &str = ":legal-hold";
 pub const ACL: &str = ":acl";
-/// A storage class other than the default. All classes are stored alike.
+/// The system attribute that names a storage class other than the default. All classes are stored alike.
 pub const STORAGE_CLASS: &str = ":storage-class";
-/// Present if the content is encrypted. The value is opaque to this crate.
+/// The system attribute that marks an object as encrypted. Its value is opaque to this crate.
 pub const ENCRYPTION: &str = ":encryption";
-/// The numbers and checksums of an object's [parts](Object::parts). They are recorded only if the multipart
-/// upload began with this attribute or `ENCRYPTION`, because a replica of release 0.3 would not do so.
+/// The numbers and checksums of an object's [parts](Object::parts). A replica of release 0.3 would not record
+/// them, so they are recorded only if the multipart upload began with this attribute or with `ENCRYPTION`.
 pub const PARTS: &str = ":parts";
 
 /// An encrypted blob consists of segments, each of which ends with a tag. The first begins with a header.
@@ -68,7 +68,7 @@ impl Attributes {
         self.headers.iter().any(|(name, _)| is_system(name))
     }
 
-    /// Returns the size that clients see of an object with these attributes.
+    /// Returns the size of `content` as clients see it: that of the plaintext, if the object is encrypted.
     pub fn size_of(&self, content: &Content) -> u64 {
         let size = self.visible_size();
         match content {
@@ -81,8 +81,8 @@ impl Attributes {
         if self.system(ENCRYPTION).is_some() { plaintext_size } else { core::convert::identity }
     }
 
-    /// Fills in [`PARTS`], if it is wanted. Parts that are numbered from 1 without gaps, and have no
-    /// checksums, need no record.
+    /// Fills in [`PARTS`], if the upload began with that attribute or is encrypted. Parts that are numbered
+    /// from 1 without gaps, and have no checksums, need no record.
     pub(crate) fn record_parts(&mut self, parts: &[&Part]) {
         if self.system(PARTS).is_none() && self.system(ENCRYPTION).is_none() {
             return;

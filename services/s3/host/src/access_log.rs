@@ -84,7 +84,8 @@ impl AccessLog {
     }
 }
 
-/// Shortens a name that is too long to be valid, so that the queue's size in bytes has a bound, too.
+/// Truncates a bucket name or key to `MAX_KEY_BYTES`, which only an invalid one exceeds. This bounds the size
+/// of each queued log line.
 pub fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_KEY_BYTES)]
 }
@@ -128,7 +129,7 @@ fn append_to(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).mode(0o640).open(path)
 }
 
-/// A file that is opened again when its path no longer leads to it.
+/// A log file that is reopened when its path no longer refers to it, as after log rotation.
 struct Reopening {
     path: PathBuf,
     file: File,

@@ -54,7 +54,7 @@ impl BucketReplica {
 
     pub fn accept(&self, verdict: Verdict) {
         let mut known = self.verdict.lock();
-        // Only a majority can overturn what a majority has found.
+        // `Disputed` means that no majority agrees, so it cannot overturn a majority's verdict `Diverged`.
         if *known == verdict || (*known, verdict) == (Verdict::Diverged, Verdict::Disputed) {
             return;
         }

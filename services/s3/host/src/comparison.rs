@@ -19,11 +19,11 @@ use quorate_node::replica::Replica;
 use crate::bucket::{Verdict, buckets_with};
 use crate::reports::{LEVEL, Reports, Request, is_reachable};
 
-/// The number of comparisons that this member has made as a leader.
+/// Counts how often this member, as a bucket's leader, has compared that bucket's replicas.
 #[derive(Default)]
 pub struct Comparisons {
     complete: AtomicU64,
-    /// A replica was down or behind, or has compacted its history meanwhile.
+    /// The comparisons that missed a replica, because it was down, behind, or had compacted its history.
     incomplete: AtomicU64,
 }
 
@@ -51,6 +51,7 @@ impl Comparisons {
         }
     }
 
+    /// Compares a bucket's replicas, and tells each member whether its replica agrees with the majority.
     /// Returns true if all replicas could be compared.
     async fn compare(reports: &Reports, replica: &Arc<Replica>) -> bool {
         let census = replica.take_census(|node| is_reachable(&reports.cluster, node)).await;

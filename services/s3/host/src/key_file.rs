@@ -11,8 +11,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct KeyFile {
     pub keys: MasterKeys,
-    /// Why the last read has failed. It is locked during a read, so that a hung file system blocks only one
-    /// thread.
+    /// Why the last read of the file has failed. The mutex is held during a read, so that a hung file system
+    /// blocks only one thread.
     failure: Mutex<Option<String>>,
 }
 

@@ -12,13 +12,14 @@ use quorate_s3::Served;
 
 use crate::access_log::{AccessLog, shortened};
 
-/// During an outage all requests fail, so the member's log gets only this many in each `WINDOW`.
+/// During an outage all requests fail, so at most this many failures are logged in each `WINDOW`.
 const MAX_LOGGED: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(10);
 
 pub struct Observer {
     pub access_log: Option<AccessLog>,
-    /// The labels are bounded, because the member chooses both the names of operations and the statuses.
+    /// The totals by operation. The metrics have a bounded number of labels, because the names of operations
+    /// and the statuses come from the member, not from clients.
     operations: Mutex<BTreeMap<&'static str, Totals>>,
     /// When the current window began, and the failures in it.
     failures: Mutex<(Instant, u32)>,
@@ -64,7 +65,7 @@ impl Observer {
         if let Some(log) = &self.access_log {
             log.record(served);
         }
-        // 501 refuses a feature, and is not a failure.
+        // 501 only says that a feature is not implemented, so it is not logged as a failure.
         if served.status >= 500 && served.status != 501 {
             self.log_failure(served);
         }

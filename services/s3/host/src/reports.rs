@@ -105,7 +105,7 @@ impl Reports {
             self.cluster.host::<BucketReplica>(bucket)?.accept(verdict);
             return None;
         }
-        // An operator who has just changed the file must see its new keys.
+        // Reload the master key file, so that an operator who has just changed it sees the new keys.
         self.key_file.reload().await;
         let names = |verdict| buckets_with(&self.cluster, verdict).into_iter().map(|it| it.0).collect();
         let settings = &self.cluster.node.config.files;

@@ -27,7 +27,7 @@ use crate::key_file::KeyFile;
 use crate::observer::Observer;
 use crate::reports::Reports;
 
-/// How long the probe on the S3 port waits for a majority.
+/// How long a readiness probe on the S3 port waits for a majority of the first group to confirm a read.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct S3Builder {

@@ -25,7 +25,7 @@ macro_rules! actions {
                 }
             }
 
-            /// Returns the cluster level at which requests began to need the action.
+            /// Returns the first cluster level at which some request requires permission for this action.
             pub(crate) fn level(self) -> u8 {
                 match self {
                     $($(Action::$action => $level,)*)*
@@ -79,7 +79,8 @@ impl Action {
             )
     }
 
-    /// Returns true if the action reads or writes the policy, which therefore has no say in it.
+    /// Returns true if the action reads or writes the policy itself. A policy can neither allow nor deny such
+    /// an action.
     pub fn is_on_policy(self) -> bool {
         use Action::*;
         matches!(self, GetBucketPolicy | GetBucketPolicyStatus | PutBucketPolicy | DeleteBucketPolicy)
@@ -96,7 +97,8 @@ impl Action {
         )
     }
 
-    /// Returns true if policies could name the action before any request needed it.
+    /// Returns true if, at cluster level 5, policies could already name the action but no request required
+    /// it.
     pub(crate) fn was_inert_at_level_5(self) -> bool {
         use Action::*;
         matches!(

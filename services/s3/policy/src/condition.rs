@@ -18,7 +18,8 @@ pub struct Condition {
     /// The key as the policy spells it.
     pub name: String,
     pub key: Key,
-    /// Whether all of the request's values must pass, which they do if there are none. Otherwise one must.
+    /// If true, all of the request's values must pass, and a request without values passes. If false, at
+    /// least one value must pass.
     is_for_all: bool,
     is_optional: bool,
     /// Whether a value passes by matching none of the tests, instead of any.
@@ -82,7 +83,7 @@ fn relation(name: &str) -> Option<Relation> {
     })
 }
 
-/// Returns a value of the policy in the spelling that the key's facts have.
+/// Converts a value in the policy to the form that a request's values for this condition key have.
 fn normalize(key: &Key, value: &Value) -> Result<String, String> {
     let text = match value {
         Value::String(text) => text.clone(),
@@ -112,7 +113,8 @@ impl Test {
         match operator {
             "StringEquals" => Pattern::parse(text, false).map(Test::Text),
             "StringEqualsIgnoreCase" => Pattern::parse(text, false).map(Test::TextIgnoringCase),
-            // With all six parts written out, no wildcard can reach across a colon of a principal's ARN.
+            // Require all six parts of an ARN, so that no wildcard can match across a colon of a principal's
+            // ARN.
             "ArnEquals" | "ArnLike" if text != "*" && text.split(':').count() < 6 => Err(not("an ARN")),
             "StringLike" | "ArnEquals" | "ArnLike" => Pattern::parse(text, true).map(Test::Text),
             "Bool" => truth(text).map(Test::Bool).ok_or_else(|| not("true or false")),
@@ -199,7 +201,7 @@ impl Condition {
         }
     }
 
-    /// Returns true if only certain keys or networks can meet the condition.
+    /// Returns true if only specific access keys or networks can meet the condition.
     pub fn excludes_the_public(&self) -> bool {
         let is_fixed = |test: &Test| match test {
             Test::Address(network) => self.key == Key::SourceIp && !network.is_wide(),

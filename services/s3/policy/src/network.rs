@@ -8,7 +8,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
-    /// The number of final bits in which the addresses of the range differ.
+    /// The number of address bits after the network prefix: 8 for an IPv4 `/24`.
     host_bits: u32,
 }
 

@@ -13,7 +13,7 @@ enum Token {
     One,
     /// `*`
     Any,
-    /// A key and its default. Until it is resolved, it matches what `*` does.
+    /// A condition key and its default value. Until the variable is resolved, it matches any text, like `*`.
     Variable(Box<(Key, Option<String>)>),
 }
 
@@ -67,8 +67,9 @@ impl Pattern {
         Ok(Pattern(tokens))
     }
 
-    /// Puts in the values of the variables, or returns `None` if one has none. A request without a signature
-    /// has only the defaults, so that a folder for each key gives no folder to the public.
+    /// Substitutes the values of the variables, or returns `None` if a variable has no value. An unsigned
+    /// request gets only the defaults, so that a policy that gives each access key its own folder gives none
+    /// to the public.
     pub fn resolve(&self, question: &Question) -> Option<Cow<'_, Pattern>> {
         if !self.0.iter().any(|token| matches!(token, Token::Variable(_))) {
             return Some(Cow::Borrowed(self));
@@ -97,7 +98,8 @@ impl Pattern {
     pub fn matches(&self, text: &str) -> bool {
         let mut tokens = self.0.iter();
         let mut text = text.chars();
-        // Where to go on after a mismatch: the tokens after the last `*`, and the text that it has left over.
+        // Where to backtrack after a mismatch: the tokens after the last `*`, and the text that this `*` has
+        // not consumed.
         let mut retry = None;
         loop {
             let wanted = tokens.next();
@@ -138,7 +140,8 @@ impl Pattern {
         true
     }
 
-    /// Returns true if some text matches that begins with the prefix, and is longer.
+    /// Returns true if the pattern matches some text that consists of `prefix` and at least one more
+    /// character.
     pub fn matches_beyond(&self, prefix: &str) -> bool {
         self.matches_some_under(prefix)
             && (self.0.iter().any(Token::is_run) || self.0.len() > prefix.chars().count())

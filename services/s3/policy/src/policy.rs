@@ -52,7 +52,7 @@ impl Policy {
         let mut policy = Policy { bucket: bucket.into(), statements: Vec::new(), needs_level_6: false };
         for written in one_or_more(json, "Statement")? {
             let statement = Statement::parse(bucket, written)?;
-            // IAM would take the variable literally, which no author means.
+            // Without this `Version`, IAM treats `${...}` as literal text, which no author intends.
             if statement.has_variables && version.is_none_or(|version| version != VERSION) {
                 return Err(format!("a policy with variables needs the Version {VERSION:?}"));
             }
@@ -72,8 +72,8 @@ impl Policy {
         self.statements.iter().any(|statement| !statement.conditions.is_empty())
     }
 
-    /// Returns the ids of the access keys that must exist: those that are named as principals by their ARNs,
-    /// and those that IAM would take for a whole account.
+    /// Returns the ids of the access keys that must exist: principals that are named by an ARN, and
+    /// principals whose id looks like an account number, which IAM would read as a whole account.
     pub fn users(&self) -> std::collections::BTreeSet<&str> {
         let principals = self.statements.iter().flat_map(|statement| &statement.principals.entries);
         principals
@@ -107,7 +107,7 @@ impl Policy {
     }
 
     /// Returns true if the policy is public in S3's sense: it allows something to `*`, without a condition
-    /// that names certain keys or networks.
+    /// that names specific access keys or networks.
     pub fn is_public(&self) -> bool {
         self.with_effect(Effect::Allow)
             .any(|it| it.has_principal(None) && !it.conditions.iter().any(Condition::excludes_the_public))

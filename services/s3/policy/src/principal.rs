@@ -1,5 +1,5 @@
-//! Whom a statement is about. An access key is a user, and its id is the user's name. The label that a key
-//! has for people plays no part, since several keys may have the same.
+//! The principals of a statement. An access key acts as an IAM user, and the key's id is the user's name. The
+//! key's human-readable name is not used, since it need not be unique.
 
 use serde_json::{Map, Value};
 
@@ -21,10 +21,10 @@ pub fn is_account_number(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Returns what follows the account in one of IAM's ARNs. Whichever account it names stands for ours.
+/// Returns the `REST` of `arn:aws:iam::ID:REST`. The account `ID` is ignored: any is taken to mean `ACCOUNT`.
 pub fn after_account(arn: &str) -> Option<&str> {
     let rest = arn.strip_prefix("arn:aws:iam::")?;
-    // The name of a variable has a colon of its own.
+    // The account may be a variable such as `${aws:PrincipalAccount}`, which itself contains a colon.
     let end = if rest.starts_with("${") { "}:" } else { ":" };
     Some(rest.split_once(end)?.1)
 }
@@ -32,8 +32,8 @@ pub fn after_account(arn: &str) -> Option<&str> {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Principal {
     Everybody,
-    /// The account's root. As in IAM, a denial holds for all its keys, and an allowance leaves it to the
-    /// keys' own grants.
+    /// The account's root. As in IAM, a `Deny` applies to all of the account's access keys, while an `Allow`
+    /// leaves the decision to each key's own grants.
     Account,
     Key {
         id: String,

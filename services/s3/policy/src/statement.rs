@@ -149,7 +149,7 @@ impl Statement {
         let has_bucket = self.resources.covers(|pattern| pattern.matches(bucket));
         let has_objects = self.resources.covers(|pattern| pattern.matches_beyond(&format!("{bucket}/")));
         let applies = |action: &Action| if action.is_on_object() { has_objects } else { has_bucket };
-        // An allowance of these actions has always been accepted on any resource.
+        // Earlier releases accepted an `Allow` of these actions on any resource, so it stays valid.
         let is_excused = |action: &Action| self.effect == Effect::Allow && action.was_inert_at_level_5();
         let is_idle = |named: &[Action]| !named.iter().all(is_excused) && !named.iter().any(applies);
         match self.actions.entries.iter().find(|(_, named)| is_idle(named)) {

@@ -6,7 +6,7 @@ use crate::action::Resource::{Bucket, Folder, Object};
 use crate::action::{Action, Resource};
 use crate::{Effect, Fact, Policy, Question};
 
-/// Returns a policy that allows everything to everybody, but for these fields.
+/// Returns a policy whose one statement allows everything to everybody, with `changes` overriding its fields.
 fn text(changes: &Value) -> String {
     let mut statement = changes.clone();
     for (name, value) in [("Effect", "Allow"), ("Principal", "*"), ("Action", "s3:*"), ("Resource", "*")] {

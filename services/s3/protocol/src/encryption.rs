@@ -21,9 +21,9 @@ pub enum Wanted {
 /// A member's access to the keys of buckets and objects.
 pub struct Encryption {
     pub keyring: Keyring,
-    /// Whether a bucket encrypts by default, by its id. This spares unencrypted uploads a query.
+    /// Caches, by bucket id, whether a bucket encrypts by default. This saves unencrypted uploads a query.
     has_default: Cache<bool>,
-    /// The buckets' keys by their ids, for objects and uploads that exist.
+    /// The buckets' keys, by bucket id. This cache is used only for objects and uploads that already exist.
     keys: Cache<Key>,
 }
 
@@ -37,7 +37,8 @@ impl Encryption {
         Encryption { keyring, has_default: Cache::default(), keys: Cache::default() }
     }
 
-    /// Applies a bucket's default to a new object, which must then be written through the same handle.
+    /// Creates the cipher for a new object if the bucket encrypts by default. The object must then be written
+    /// through the same `bucket` handle.
     pub async fn by_default(
         &self,
         bucket: &mut Bucket,
@@ -86,17 +87,18 @@ impl Encryption {
         }
     }
 
-    /// Sets a bucket's default, and returns once it holds on every member.
+    /// Sets a bucket's default encryption, and returns once every member applies it.
     pub(crate) async fn set_default(&self, bucket: &mut Bucket, default: BucketDefault) -> Result<(), Error> {
         self.keyring.set_default(bucket, default).await?;
         self.await_default(default).await;
         Ok(())
     }
 
-    /// Waits until a default that has just been stored holds on every member.
+    /// Waits until every member applies the default encryption that has just been stored for a bucket.
     pub async fn await_default(&self, default: BucketDefault) {
         if default != BucketDefault::Off {
-            // Outwait the members' caches, as with a lease. The margin is for clocks that differ in speed.
+            // Wait until the members' cached defaults have expired, as with a lease. The margin is for clocks
+            // that differ in speed.
             tokio::time::sleep(LIFETIME + LIFETIME / 10).await;
         }
     }

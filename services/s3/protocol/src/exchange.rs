@@ -17,7 +17,7 @@ use crate::request::{Source, Target};
 use crate::settings::{Connection, Observer, Served, Settings};
 use crate::text::{DECLARATION, header, percent_decode, percent_encode, set_header};
 
-/// The status that is reported for a request without an answer. nginx logs the same.
+/// The status that is logged if the client leaves before it gets an answer, as in nginx.
 const CLIENT_LEFT: u16 = 499;
 
 /// A request as it has arrived, and what is known about its outcome. Operations find it in the extensions.
@@ -25,7 +25,7 @@ pub struct Exchange {
     pub method: Method,
     pub uri: Uri,
     pub headers: HeaderMap,
-    /// It is empty if the address is not valid.
+    /// The bucket, key and query that the request names. All are empty if its URL is not valid.
     pub target: Target,
     pub source: Source,
     host_id: String,
@@ -74,7 +74,7 @@ impl Exchange {
     /// Returns the URL of an object of the request's bucket, with the scheme, host and style of the request.
     pub fn object_url(&self, bucket: &str, key: &str) -> String {
         let mut key = percent_encode(key.into());
-        // A client would resolve such segments, and so ask for another object.
+        // Escape the slashes, or a client would resolve the segments `.` and `..` and ask for another object.
         if key.split('/').any(|segment| matches!(segment, "." | "..")) {
             key = key.replace('/', "%2F");
         }
@@ -84,7 +84,8 @@ impl Exchange {
         }
     }
 
-    /// Keeps an operation's error, of which `s3s` would drop the details. Returns a placeholder for `s3s`.
+    /// Saves an operation's error, because `s3s` would drop its details. Returns a placeholder to give to
+    /// `s3s`.
     pub fn keep_failure(&self, error: S3Error) -> S3Error {
         *self.failure.lock() = Some(error);
         S3Error::new(S3ErrorCode::InternalError)
@@ -120,7 +121,7 @@ impl Exchange {
     }
 }
 
-/// Calls the observer when it is dropped, so that no way in which a request can end escapes it.
+/// Calls the observer when it is dropped, so that a request is reported however it ends.
 pub struct Report {
     exchange: Arc<Exchange>,
     observer: Option<Observer>,
@@ -132,7 +133,7 @@ impl Report {
         Report { exchange, observer, began: Instant::now() }
     }
 
-    /// Gives the answer its ids, and defers the report until the answer's body is dropped.
+    /// Sets the response's request id and host id, and defers the report until its body is dropped.
     pub fn attach(self, mut response: Response<Body>) -> Response<Body> {
         let mut served = self.exchange.served();
         set_header(response.headers_mut(), "x-amz-request-id", &served.id);

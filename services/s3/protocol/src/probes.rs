@@ -11,8 +11,8 @@ use crate::request::Domains;
 use crate::settings::Readiness;
 use crate::text::set_header;
 
-/// A bucket that this member knows is found at once. Confirming that there is none takes a majority, and a
-/// probe must not wait for that.
+/// How long a probe waits to learn whether its path names a bucket. A bucket that this member knows is found
+/// at once. Confirming that there is none takes a majority, and a probe must not wait for that.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ impl Probe {
             }
             _ => return None,
         };
-        // A signature or one of S3's parameters shows that an object of the bucket `minio` is meant.
+        // A signed request, or one with S3's parameters, is for an object in a bucket named `minio`.
         let is_plain = request.target.query.is_empty() && !request.headers.contains_key("authorization");
         let is_probe = matches!(request.method, Method::GET | Method::HEAD)
             && domains.bucket(request.host()).is_none()
@@ -38,7 +38,7 @@ impl Probe {
         is_probe.then_some(probe)
     }
 
-    /// Returns true if the probe's address lies in a bucket that exists.
+    /// Returns true if a health probe's path could also name an object, because its bucket (`minio`) exists.
     pub async fn may_be_object(request: &Exchange, gate: &Gate) -> bool {
         let bucket = &request.target.bucket;
         !bucket.is_empty()

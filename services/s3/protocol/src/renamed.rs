@@ -29,7 +29,8 @@ pub fn document_for(name: &str, text: Bytes, old: &str, new: &str) -> Result<Byt
     Ok(text.into())
 }
 
-/// Renames the bucket in the conditions on the source of a copy. Returns true if there was any.
+/// Replaces the bucket name `old` with `new` in a policy's conditions on `s3:x-amz-copy-source`. Returns true
+/// if it has replaced any.
 fn rename_sources(value: &mut Value, is_source: bool, old: &str, new: &str) -> bool {
     match value {
         Value::Object(fields) => fields.iter_mut().fold(false, |is_changed, (name, value)| {

@@ -20,7 +20,7 @@ pub struct Settings {
     /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count for a caller's rights.
     pub trusted_proxies: Vec<Network>,
     pub observer: Option<Observer>,
-    /// Without it, the member is always ready.
+    /// The check behind readiness probes. If it is `None`, the member always reports that it is ready.
     pub readiness: Option<Readiness>,
     /// The member's name, for `x-amz-id-2` and the `HostId` of errors.
     pub host_id: String,

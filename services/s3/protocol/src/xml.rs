@@ -41,7 +41,7 @@ const MAX_REWRITTEN_BYTES: usize = 6 << 20;
 
 const MAX_ATTRIBUTES: usize = 8;
 
-/// Begins the message for an element that is [unsupported](Content::Unsupported), and no other message.
+/// The prefix that identifies the error message for an [unsupported](Content::Unsupported) element.
 const UNSUPPORTED: &str = "this server does not support the element ";
 
 const WHITE_SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
@@ -233,7 +233,7 @@ fn attributes(element: &Element, start: &BytesStart) -> Result<String, String> {
     Ok(kept)
 }
 
-/// Resolves a reference. `name` is the text between `&` and `;`.
+/// Resolves an XML entity or character reference, such as `&amp;`. `name` is the text between `&` and `;`.
 fn resolve(name: &str) -> Result<Cow<'static, str>, String> {
     let character = || {
         let number = name.strip_prefix('#')?;
@@ -251,7 +251,7 @@ fn ill_formed(error: impl std::fmt::Display) -> String {
     format!("the XML is not well-formed: {:.200}", error.to_string())
 }
 
-/// Quotes the beginning of text that a client has sent.
+/// Quotes the first 64 bytes of a client's text, for an error message.
 fn quoted(text: &[u8]) -> String {
     format!("{:?}", String::from_utf8_lossy(&text[..text.len().min(64)]))
 }

@@ -1,4 +1,4 @@
-//! The requests of kube-apiserver, and what it makes of the answers. There is no I/O here.
+//! Builds the requests of kube-apiserver, and interprets their answers. There is no I/O here.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -23,7 +23,7 @@ enum Call {
     Get {
         pod: usize,
     },
-    /// `rest` has the pods still to come. `revision` is 0 for the first page.
+    /// Reads a page of a list. `rest` has the pods not listed yet. `revision` is 0 for the first page.
     Page {
         rest: Range<usize>,
         revision: i64,
@@ -53,10 +53,11 @@ pub(super) struct ApiServer {
     pub(super) revisions: Vec<i64>,
     /// Pods to write before any other operation.
     pub(super) missing: Vec<usize>,
-    /// The revisions of the successful updates, while there are watchers to check.
+    /// The revisions of the successful updates, which every watcher must receive; `None` without watchers.
     pub(super) written: Option<Vec<i64>>,
     pub(super) listed: Listed,
-    /// Each value begins with the microseconds from this time to when its put was due.
+    /// The zero point of time stamps. Each value that is put begins with the put's scheduled time, in
+    /// microseconds since this instant.
     pub(super) epoch: Instant,
     clients: Vec<(Call, Scanner)>,
     random: Random,
@@ -240,7 +241,8 @@ impl Workload for ApiServer {
     }
 }
 
-/// Returns how a page differs from what is expected.
+/// Checks one page of a list of pods against the expected `keys` and `more`, and the list's `revision`.
+/// Describes the first mismatch, if any.
 fn flaw(page: &Answer, keys: &[u8], more: bool, revision: i64) -> Option<&'static str> {
     if page.text != keys {
         Some("lacks pods, or has other keys")

@@ -74,7 +74,8 @@ pub(crate) struct Watched {
 
 fn prefix(text: &str) -> Result<String, &'static str> {
     match text.trim_end_matches('/') {
-        // Even if such a folder is empty, Kubernetes lists it, and fails on values that it cannot decode.
+        // A folder inside `/registry` is unsafe even if it is empty now: Kubernetes lists it, and would fail
+        // on this tool's values, which it cannot decode.
         prefix if prefix.starts_with("/registry/") => Err("must not be inside Kubernetes' /registry"),
         prefix if prefix.starts_with('/') && prefix.len() <= 256 => Ok(prefix.into()),
         _ => Err("must be a path such as /test, of at most 256 bytes"),

@@ -6,9 +6,9 @@
 
 #[derive(Default)]
 pub(super) struct Audit {
-    /// The revisions that the foremost watcher has got, in ascending order.
+    /// The revisions received by the watcher that is furthest ahead, in ascending order.
     history: Vec<i64>,
-    /// How many of them each watcher has got.
+    /// How many revisions of `history` each watcher has received.
     positions: Vec<usize>,
 }
 

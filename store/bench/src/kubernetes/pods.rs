@@ -23,16 +23,16 @@ const DEPLOYMENTS: [&str; 10] = [
 ];
 const REPLICAS: usize = 10;
 const PER_NAMESPACE: usize = DEPLOYMENTS.len() * REPLICAS;
-/// Namespaces are numbered with five digits.
+/// The maximum number of pods. It is limited by the five-digit number in the name of each namespace.
 pub(super) const MAX_PODS: u64 = 100_000 * PER_NAMESPACE as u64;
 /// The characters of Kubernetes' generated names, in ascending order.
 const ALPHABET: &[u8] = b"2456789bcdfghjklmnpqrstvwxz";
 
 pub(super) struct Pods {
     pub(super) prefix: String,
-    /// All keys, one after the other.
+    /// The keys of all pods, concatenated.
     keys: Bytes,
-    /// Where each key begins, and where the last one ends.
+    /// Offsets into `keys`: the key of pod i is at `bounds[i]..bounds[i + 1]`.
     bounds: Vec<usize>,
 }
 
@@ -71,12 +71,13 @@ impl Pods {
         format!("{}/events/{}.{lease:016x}", self.prefix, name(pod)).into()
     }
 
-    /// Returns the half-open range of the keys in `folder`, which is empty or begins with a slash.
+    /// Returns the half-open range of the keys under `{prefix}{folder}/`. `folder` is empty, or a path such
+    /// as `/pods`.
     pub(super) fn interval(&self, folder: &str) -> (Bytes, Bytes) {
         (format!("{}{folder}/", self.prefix).into(), format!("{}{folder}0", self.prefix).into())
     }
 
-    /// Returns the number of the pod with this key. It may be a pod of a larger run.
+    /// Returns the number of the pod with this key. The pod may be from an earlier run that had more pods.
     pub(super) fn number(&self, key: &[u8]) -> Option<usize> {
         number(self.inside("/pods/", key)?)
     }
@@ -108,7 +109,7 @@ fn name(pod: usize) -> String {
     name
 }
 
-/// The inverse of [`name`].
+/// Returns the number of the pod that is named `text`. This is the inverse of [`name`].
 fn number(text: &str) -> Option<usize> {
     let (namespace, rest) = text.strip_prefix("tenant-")?.split_at_checked(5)?;
     let deployment = DEPLOYMENTS.iter().position(|deployment| rest.contains(deployment))?;

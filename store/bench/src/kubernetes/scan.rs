@@ -3,7 +3,7 @@
 //! Messages are never assembled, and values are stepped over, so that a record costs the same whatever its
 //! size. Field numbers are those of etcd's `rpc.proto` and `kv.proto`.
 
-/// The kinds of message that are looked into.
+/// The types of etcd's protobuf messages whose fields the scanner reads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Shape {
     #[default]
@@ -26,7 +26,8 @@ const PREFIX_BYTES: u32 = 5;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) mod_revision: i64,
-    /// The start of the value, as a big-endian number. It is read for events only.
+    /// The time stamp at the start of the key's value, decoded as big-endian. It is read for watch events
+    /// only.
     pub(super) stamp: u64,
 }
 
@@ -35,17 +36,18 @@ pub(super) struct Answer {
     pub(super) revision: i64,
     /// The ID of the lease or the watch.
     pub(super) id: i64,
-    /// The comparison held, the lease is alive, or the watch was created.
+    /// Depending on the type of response: the transaction's comparison held, the lease is alive, or the watch
+    /// was created.
     pub(super) succeeded: bool,
     pub(super) more: bool,
     pub(super) canceled: bool,
     pub(super) records: Vec<Record>,
-    /// The keys of a range, one after the other, or the reason why a watch was canceled.
+    /// For a range response, its keys concatenated. For a canceled watch, the reason.
     pub(super) text: Vec<u8>,
 }
 
-/// What the next byte belongs to. `Number` and `Length` have the field's number, and the states after them
-/// have the position at which the field ends.
+/// What the next byte belongs to. `Number` and `Length` hold the field's number. `Skip`, `Text` and `Stamp`
+/// hold the position at which the field ends.
 #[derive(Clone, Copy, Default)]
 enum State {
     #[default]
@@ -65,16 +67,16 @@ pub(super) struct Scanner {
     state: State,
     /// The number of bytes consumed.
     position: u64,
-    /// The nested messages around `position`, and where each ends.
+    /// The stack of nested protobuf messages that are being read, each with the `position` at which it ends.
     open: Vec<(Shape, u64)>,
-    /// The number that is being read, and how many of its bytes have arrived.
+    /// The varint or length prefix read so far. `digits` counts its bytes.
     number: u64,
     digits: u32,
     answer: Answer,
 }
 
 impl Scanner {
-    /// Prepares for a new stream, and keeps the buffers.
+    /// Resets the scanner for a new stream of responses of type `shape`. Its buffers are reused.
     pub(super) fn expect(&mut self, shape: Shape) {
         self.shape = shape;
         self.position = 0;
@@ -117,7 +119,8 @@ impl Scanner {
         self.digits = 0;
     }
 
-    /// Consumes one byte of a number, or as much of a string as there is. Returns `None` if it is malformed.
+    /// Consumes one byte of a number, or as much of a string as has arrived. Returns `None` if the input is
+    /// malformed.
     fn step(&mut self, bytes: &mut &[u8]) -> Option<()> {
         if let State::Skip(end) | State::Text(end) | State::Stamp(end) = self.state {
             let piece = bytes.split_off(..bytes.len().min((end - self.position) as usize))?;
@@ -140,7 +143,7 @@ impl Scanner {
         if byte < 0x80 {
             let number = self.number;
             let state = match self.state {
-                // These messages have no fields of fixed width.
+                // Only wire types 0 (varint) and 2 (length-delimited) occur in these messages.
                 State::Tag if number & 7 == 0 => State::Number(number >> 3),
                 State::Tag if number & 7 == 2 => State::Length(number >> 3),
                 State::Number(field) => self.integer(shape, field, number as i64)?,
@@ -158,7 +161,7 @@ impl Scanner {
         self.number = self.number << 8 | u64::from(byte);
         self.digits += 1;
         if self.digits == PREFIX_BYTES {
-            // The number is too large if the message is compressed.
+            // The top byte of `number` is the compression flag, so this rejects a compressed message.
             let length = u32::try_from(self.number).ok()?;
             self.open.push((self.shape, self.position + u64::from(length)));
             let Answer { mut records, mut text, .. } = std::mem::take(&mut self.answer);
@@ -199,7 +202,8 @@ impl Scanner {
         Some(State::Tag)
     }
 
-    /// Decides what to do with a string or a nested message.
+    /// Returns the scanner's next state for a length-delimited `field` (a string or a nested message) of a
+    /// message of type `shape`. The field ends at position `end`.
     fn delimited(&mut self, shape: Shape, field: u64, end: u64) -> State {
         let inner = match (shape, field) {
             _ if end == self.position => return State::Tag,

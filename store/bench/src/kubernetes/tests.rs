@@ -25,7 +25,8 @@ fn server(line: &str) -> ApiServer {
     server
 }
 
-/// Answers the next call. Returns its request, and what follows from the answer.
+/// Lets `server` make its next call, and replies with `answer`. Returns the request, and how `server` judged
+/// the reply.
 fn call<Q: quorate_api::rpc::Rpc>(server: &mut ApiServer, answer: Q::Response) -> (Q, Step) {
     let (path, request) = server.request(0, Instant::now());
     assert_eq!(path, Q::PATH);

@@ -21,12 +21,13 @@ use crate::run::{Connection, RunError, histogram};
 use crate::target::Targets;
 use crate::{load, share};
 
-/// How often to look whether the watchers have caught up. It affects no result.
+/// How often to check whether the watchers have caught up. The interval affects no result.
 const POLL: Duration = Duration::from_millis(5);
 
 pub(crate) struct Delivered {
     pub(crate) watchers: usize,
-    /// For each event at each watcher, the microseconds since its put was due.
+    /// The delay of each event at each watcher: microseconds from the put's scheduled time to the event's
+    /// arrival.
     pub(crate) delay: Histogram<u64>,
     /// The time from the start of the load to the last event.
     pub(crate) elapsed: Duration,
@@ -35,7 +36,7 @@ pub(crate) struct Delivered {
 struct Received {
     audit: Audit,
     delay: Histogram<u64>,
-    /// The time from which the stamps in values count.
+    /// The zero point of the time stamps that the benchmark writes at the start of each value.
     epoch: Instant,
     /// When a watcher was last created, or last got an event.
     latest: Instant,
@@ -45,7 +46,7 @@ struct Received {
 #[derive(Default)]
 struct Stream {
     scanner: Scanner,
-    /// The audit's number for each watch ID.
+    /// Maps each watch ID on this stream to the number that `Audit` uses for that watcher.
     watchers: BTreeMap<i64, usize>,
 }
 
@@ -107,7 +108,8 @@ impl Watchers {
         Delivered { watchers: audit.watchers(), delay: delay.clone(), elapsed: latest.duration_since(begun) }
     }
 
-    /// Waits until no watcher lacks `what`, for as long as anything arrives.
+    /// Waits until `lacking`, which counts the watchers that still wait, returns 0. Fails if they receive
+    /// nothing for longer than `stall`; `what` names the awaited thing in that error.
     async fn wait(&self, what: &str, lacking: &dyn Fn(&Audit) -> usize) -> Result<(), RunError> {
         let begun = Instant::now();
         loop {
@@ -129,7 +131,7 @@ impl Watchers {
     }
 }
 
-/// Receives on one connection until something goes wrong, and returns what.
+/// Receives on one connection until something fails, and returns a description of the failure.
 async fn listen(mut link: Link, received: &RefCell<Received>) -> String {
     let mut streams: Vec<Stream> = (0..link.http2.in_flight()).map(|_| Stream::default()).collect();
     streams.iter_mut().for_each(|stream| stream.scanner.expect(Shape::Watch));

@@ -10,7 +10,7 @@ use crate::schedule::Length;
 
 const STALL: Duration = Duration::from_millis(200);
 
-/// Stalls once, and then answers each request with success.
+/// Acts as a fake server that sleeps for `STALL` at first, and then answers each request with success.
 async fn serve(mut socket: DuplexStream) -> io::Result<()> {
     socket.read_exact(&mut [0; 24]).await?;
     tokio::time::sleep(STALL).await;
@@ -34,7 +34,8 @@ async fn a_stall_shows_in_the_latency_of_all_that_was_due() {
     let schedule = Schedule::new(Instant::now(), Length::Time(STALL / 2), Some(1000));
     let phase = Phase::new(Rc::new(RefCell::new(load)), schedule, Duration::ZERO);
     phase.exchange(&mut link, 0..1).await.expect("all answers");
-    // Only one call was in flight during the stall, but all were due in its first half.
+    // Only one call was in flight during the stall. But all calls were due in the first half of the stall, so
+    // every latency must include the second half.
     let latency = &phase.tally.borrow().latency;
     assert_eq!((latency.len(), latency.count_between(0, 99_000)), (100, 0));
 }

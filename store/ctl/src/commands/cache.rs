@@ -29,7 +29,7 @@ const EVICTIONS: [&str; 8] = [
     "volatile-ttl",
 ];
 
-/// The parameter that sets a password only if the cache has never had one.
+/// The `CONFIG SET` parameter that sets a password only if the cache has never had one.
 const FIRST_PASSWORD: &str = "first-requirepass";
 
 /// Create, list and delete caches: independent Redis servers within one cluster
@@ -90,8 +90,8 @@ struct Settings {
     /// (none). Only `create` can choose none
     #[arg(long, value_parser = ["sync", "async", "none"])]
     durability: Option<String>,
-    /// How current reads are: linearizable (the default), bounded=MS (at most so many milliseconds old), or
-    /// any (also answered without a majority). With the last two, every replica answers reads
+    /// How fresh a read must be: linearizable (the default), bounded=MS (at most MS milliseconds old), or any
+    /// (works even without a majority). With bounded or any, every replica answers reads
     #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
     reads: Option<String>,
     /// Which keys a full cache removes. By default it removes none, and refuses writes
@@ -170,7 +170,7 @@ impl Settings {
             .then(|| Password { text: format!("{:032x}", u128::from_le_bytes(random)), is_random: true }))
     }
 
-    /// Sets what the cache itself stores, all at once.
+    /// Sets the password and the other settings that the cache itself stores, in one `CONFIG SET`.
     async fn configure(
         &self,
         client: &Client,
@@ -186,13 +186,13 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns the `CONFIG SET` for all but the password.
+    /// Returns the `CONFIG SET` command for these settings, without the password.
     fn command(&self) -> Vec<&str> {
         let values = [
             ("durability", self.durability.as_deref()),
             ("reads", self.reads.as_deref()),
             ("maxmemory-policy", self.eviction.as_deref()),
-            // A lower limit that a client has set would hide the new memory.
+            // Reset `maxmemory`: a lower limit that a client has set would override the new `--memory`.
             ("maxmemory", self.memory.map(|_| "0")),
         ];
         let given = values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten();
@@ -229,7 +229,7 @@ async fn create(
 ) -> Result<(), ClientError> {
     let client = &context.client;
     let password = settings.password(true)?;
-    // An interrupted creation may have set other values, so the defaults are set, too.
+    // Set the defaults explicitly, because an earlier, interrupted creation may have set other values.
     settings.durability.get_or_insert_with(|| "sync".into());
     settings.reads.get_or_insert_with(|| "linearizable".into());
     settings.eviction.get_or_insert_with(|| EVICTIONS[0].into());
@@ -270,7 +270,8 @@ async fn create(
     Ok(())
 }
 
-/// Takes the last step of another creation, which has set its password and may have been interrupted then.
+/// Marks the cache as complete on behalf of another `quorate cache create`. That command has set the
+/// password, and may have been interrupted before this last step.
 async fn complete_for_other(context: &Context, name: &str) -> Result<(), ClientError> {
     let id = find(context, name).await?.id;
     let info = list::Info::ask(&context.client, id).await?;
@@ -316,7 +317,7 @@ async fn set(
         ));
     }
     settings.check_reads(wanted)?;
-    // The password comes last, so that no later failure keeps a new one from being printed.
+    // The password is set last, so that no later failure can keep a new password from being printed.
     let cache = match wanted == before {
         true => Some(cache),
         false => {

@@ -71,7 +71,8 @@ pub(super) async fn lasting_status(
     Ok(Some(latest))
 }
 
-/// Prints the findings to standard error, and fails if a member is down or something is not served.
+/// Prints the problems that `status` shows to standard error. Fails if a member is down or a part of the
+/// cluster is unavailable.
 pub(super) fn conclude(status: &pb::ClusterStatusResponse) -> Result<(), ClientError> {
     let findings = Findings::new(status);
     findings.sentences().iter().for_each(|sentence| eprintln!("{sentence}"));

@@ -155,7 +155,7 @@ pub(super) fn hash(endpoint: &str, answer: &pb::HashKvResponse) -> String {
 pub(super) fn permissions(permissions: &[Permission]) -> String {
     let mut out = String::new();
     for permission in permissions {
-        // etcdctl writes two spaces here.
+        // The extra space is deliberate: etcdctl prints two spaces before the value of `PermType`.
         lines!(out,
             "PermType" => format_args!(" {}", permission.perm_type().as_str_name()),
             "Key" => quoted(&permission.key),

@@ -113,7 +113,7 @@ fn endpoints(client: &Client) -> String {
     client.endpoints().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The progress of the clients' move from the source to the target.
+/// How far `--switch` has got in handing the clients over from the source cluster to the target cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,

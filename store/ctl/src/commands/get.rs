@@ -135,7 +135,7 @@ impl Get {
     }
 }
 
-/// Appends a key or a value.
+/// Appends `bytes` (a key or a value) to `out` as one line. If `hex` is true, each byte is written as `\xNN`.
 fn line(out: &mut Vec<u8>, bytes: &[u8], hex: bool) {
     if hex {
         out.extend(bytes.iter().flat_map(|byte| format!("\\x{byte:02x}").into_bytes()));

@@ -11,7 +11,7 @@ use quorate_api::proto::etcdserverpb::response_op::Response as Op;
 use quorate_api::proto::mvccpb::{Event, KeyValue};
 use serde_json::{Map, Value, json};
 
-/// Makes an object without the fields that are zero, empty or false.
+/// Builds a JSON object from `fields`, and leaves out those that are zero, empty or false.
 fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
     let is_empty = |value: &Value| match value {
         Value::Null => true,
@@ -48,7 +48,7 @@ fn header(header: Option<&pb::ResponseHeader>) -> Value {
     })
 }
 
-/// Builds an answer from its header and some fields.
+/// Builds the JSON form of a response: the header `at`, if any, and those of `fields` that are not empty.
 pub(super) fn with<const N: usize>(at: Option<&pb::ResponseHeader>, fields: [(&str, Value); N]) -> Value {
     let mut answer = Map::new();
     if at.is_some() {

@@ -27,7 +27,7 @@ pub(super) struct Load {
     is_refused: bool,
 }
 
-/// A file that is to be loaded.
+/// An open snapshot file that is to be loaded into a keyspace.
 pub(super) struct Snapshot {
     file: File,
     path: PathBuf,

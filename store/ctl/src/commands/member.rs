@@ -171,7 +171,7 @@ fn how_to_start(name: &str, new: &pb::Member, all: &[pb::Member], cluster: u64) 
 }
 
 impl MoveLeader {
-    /// Sends the request to the leader, because only the leader accepts it.
+    /// Finds the current leader and asks it to transfer the leadership. No other member accepts that request.
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let client = targets(context, !context.has_endpoints).await?;
         let nobody = "none of the endpoints leads; name that of the leader (see `quorate status`)";

@@ -80,7 +80,8 @@ impl Names {
         }
     }
 
-    /// Returns the heading of a column that is filled by [`of`](Self::of).
+    /// Returns the heading for a table column of members as [`of`](Self::of) formats them: `ID` if no names
+    /// are known, and `MEMBER` otherwise.
     pub(super) fn heading(&self) -> &'static str {
         if self.0.is_empty() { "ID" } else { "MEMBER" }
     }

@@ -30,7 +30,7 @@ impl Progress {
         }
     }
 
-    /// Clears the line for other output.
+    /// Erases the progress line from the terminal, so that something else can be printed.
     pub(super) fn clear(&self) {
         if self.shown.is_some() && std::io::stderr().is_terminal() {
             eprint!("\r\x1b[K");

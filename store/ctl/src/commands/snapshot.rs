@@ -49,7 +49,8 @@ enum Action {
 /// The longest wait for the next chunk of the snapshot. The whole transfer may take any time, unless
 /// `--command-timeout` is given.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for the lists of buckets and keyspaces, which are needed only for a warning.
+/// The timeout for listing keyspaces, buckets and access keys. The lists serve only to warn about what a
+/// snapshot leaves out.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The length of the checksum at the end of the file.
 const SUM_BYTES: usize = 32;

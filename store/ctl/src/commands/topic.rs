@@ -96,7 +96,7 @@ fn settings(config: Vec<(String, String)>, reset: Vec<String>) -> Vec<pb::TopicS
     reset.chain(set).collect()
 }
 
-/// Returns a topic's partitions and settings, without asking its shards.
+/// Returns a topic's partitions and settings. It leaves out the offsets, so that no shard needs to answer.
 async fn outline(context: &Context, name: &str) -> Result<pb::TopicGetResponse, ClientError> {
     context.client.read(&pb::TopicGetRequest { name: name.into(), without_offsets: true }).await
 }

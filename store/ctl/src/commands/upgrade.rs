@@ -89,7 +89,7 @@ fn release(status: &pb::StatusResponse) -> String {
     if status.release.is_empty() { "before 0.2".to_owned() } else { status.release.clone() }
 }
 
-/// Explains to the operator what the members' levels mean.
+/// Returns text that tells the operator the cluster's current level, and whether and when it will rise.
 fn meaning(members: &[&pb::StatusResponse], held: bool) -> String {
     let level = members.iter().map(|status| status.level).max().unwrap_or(0).max(FIRST);
     let highest = members.iter().map(|status| status.max_level).max().unwrap_or(0).max(FIRST);

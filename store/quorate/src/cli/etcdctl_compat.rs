@@ -92,7 +92,8 @@ impl Flags {
     }
 }
 
-/// Splits `--name=value` and `--name`.
+/// Splits a flag written as `--name=value` or `--name` into its name and optional value. Returns `None` for
+/// any other word.
 fn split(word: &OsStr) -> Option<(&str, Option<&str>)> {
     let flag = word.to_str()?.strip_prefix("--")?;
     Some(flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value))))

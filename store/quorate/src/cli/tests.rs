@@ -187,7 +187,7 @@ fn with_each_etcdctl(test: impl Fn(&dyn Fn(&[&str]) -> String)) {
     }
 }
 
-/// Returns the lines of a part of etcdctl's help.
+/// Returns the lines of the section under `heading` in etcdctl's `help` text.
 fn section<'a>(help: &'a str, heading: &str) -> impl Iterator<Item = &'a str> {
     let lines = help.lines().skip_while(move |line| *line != heading).skip(1);
     lines.take_while(|line| !line.ends_with(':') || line.starts_with([' ', '\t']))
@@ -198,7 +198,7 @@ fn commands(help: &str) -> Vec<&str> {
     names.map(str::trim).filter(|name| !name.is_empty() && *name != "help").collect()
 }
 
-/// Returns the name of a flag, and its one-letter short form if it has one.
+/// Parses one line of etcdctl's help into a flag's name and its one-letter short form, if it has one.
 fn flag(line: &str) -> Option<(&str, Option<char>)> {
     let (before, flag) = line.split_once("--")?;
     let end = flag.find(|c: char| c != '-' && !c.is_ascii_alphanumeric())?;

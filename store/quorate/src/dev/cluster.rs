@@ -65,7 +65,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Waits for a reason to exit.
+    /// Blocks until the process should exit, for example because of a signal, and returns the reason.
     pub(super) fn wait(&mut self) -> End {
         loop {
             let end = self.endings.wait();

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::cluster::Cluster;
 use crate::ending::End;
 
-/// How often to check whether the command has ended.
+/// How often `quorate dev` checks whether the child command that it runs has ended.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a command may take to end after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub(super) fn run(words: &[OsString], variables: Variables, cluster: &mut Cluste
     }
     let failed = |error| {
         eprintln!("quorate dev: cannot run {}: {error}", program.display());
-        // The exit code that a shell would use.
+        // Shells use exit code 127 for a command that is not found.
         Ok(127)
     };
     let mut child = match command.spawn() {

@@ -10,7 +10,7 @@ use super::{DEFAULT_PORT, Dev, HOST};
 /// The port that Kafka's clients use by default.
 const USUAL_PORT: u16 = 9092;
 
-/// The distance from the client port to the Kafka port. It applies if `--client-port` is not the default.
+/// The Kafka port is the client port plus this offset, if `--client-port` is not the default.
 const PORT_DISTANCE: u16 = 8;
 
 impl Dev {

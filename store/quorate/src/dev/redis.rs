@@ -10,7 +10,7 @@ use super::{Dev, HOST};
 
 const MEMORY_BYTES: u64 = 256 << 20;
 
-/// The distance from a client port to the cache's port, which leads from etcd's 2379 to Redis's 6379.
+/// The cache's port is the client port plus this offset, which maps etcd's 2379 to Redis's 6379.
 const PORT_DISTANCE: u16 = 4_000;
 
 /// How many free ports are tried if the usual one cannot be used.
@@ -20,7 +20,8 @@ const ATTEMPTS: usize = 100;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Dev {
-    /// Returns a port for the cache at which every member can listen. The members must not run yet.
+    /// Picks the first member's port for the cache, such that every member's corresponding port is free. The
+    /// members must not be running yet.
     pub(super) fn cache_port(&self, configs: &[Config]) -> Result<u16, String> {
         let is_planned = |port: u16| {
             let listeners = configs.iter().flat_map(Config::client_listeners);

@@ -56,7 +56,7 @@ pub(super) fn variables(endpoint: &Url, authority: Option<&Path>) -> Variables {
     let endpoint = endpoint.to_string();
     let values = [
         ("AWS_ENDPOINT_URL_S3", endpoint.as_str()),
-        // Some clients know only this variable.
+        // Some clients ignore `AWS_ENDPOINT_URL_S3`, and read only this general variable.
         ("AWS_ENDPOINT_URL", &endpoint),
         ("AWS_ACCESS_KEY_ID", KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET),

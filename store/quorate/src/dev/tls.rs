@@ -74,7 +74,7 @@ impl Certificates {
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));
     }
 
-    /// Returns the file of the authority's certificate.
+    /// Returns the path of the CA certificate.
     pub(super) fn authority(&self) -> &Path {
         &self.authority
     }

@@ -13,7 +13,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::table::Kind;
 use super::{FlagError, Values, canonical};
 
-/// The sections of the file. Each lists its keys, paired with the equivalent flags.
+/// The nested sections of the YAML configuration file. Each lists its keys, paired with the equivalent flags.
 const SECTIONS: [(&str, &[(&str, &str)]); 3] = [
     (
         "client-transport-security",

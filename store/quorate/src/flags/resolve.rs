@@ -155,7 +155,7 @@ impl Values {
         }
     }
 
-    /// Returns a configuration with only the settings of HTTP and metrics.
+    /// Reads the flags for HTTP and metrics into a `Config` whose other fields have their defaults.
     fn http(&self) -> Result<Config, FlagError> {
         Ok(Config {
             listen_client_http_urls: self.optional_urls("listen-client-http-urls")?,

@@ -5,7 +5,7 @@ use quorate_server::config::Url;
 
 use super::number::whole;
 
-/// The syntax of a value.
+/// The type of a flag's value, which determines the syntax that it accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,

@@ -134,7 +134,7 @@ fn a_member_that_listens_everywhere_advertises_the_machine() {
         }
         None => assert_eq!(peers(open), "http://localhost:2380"),
     }
-    // An explicit setting takes precedence.
+    // An explicitly given peer URL takes precedence over the machine's default address.
     for said in
         ["--initial-advertise-peer-urls http://localhost:2380", "--initial-cluster a=http://localhost:2380"]
     {
@@ -334,7 +334,7 @@ fn settings_of_topics() {
     let listen =
         "--advertise-client-urls http://n1:9 --listen-kafka-urls http://127.0.0.1:2,http://0.0.0.0:1";
     assert_eq!(advertised(listen), words("127.0.0.1:2 n1:1"));
-    // The two lists are matched by position, so neither may be sorted.
+    // Listen URLs and advertised URLs are matched by position, so neither list may be sorted.
     assert_eq!(
         advertised(&format!("{listen} --advertise-kafka-urls http://b:4,http://a:3")),
         words("b:4 a:3")

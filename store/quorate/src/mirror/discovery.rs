@@ -1,7 +1,8 @@
 //! How `quorate mirror status` finds the mirror of this machine.
 //!
-//! A mirror writes the address of its first port into its data directory, and locks that file while it runs.
-//! So a file that is left behind never leads to another program that has the port now.
+//! A mirror writes the address of its first port to a file in its data directory, and locks that file while
+//! it runs. An unlocked file is ignored, so a stale address never leads to another program that now has the
+//! port.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write};
@@ -24,14 +25,15 @@ pub(super) fn usual_data_dirs() -> Vec<PathBuf> {
     user_data_dir().into_iter().chain([SERVICE_DATA_DIR.into()]).collect()
 }
 
-/// Lets [`find`] return this address until the returned file is dropped.
+/// Writes the mirror's `address` to a locked file in `data_dir`. [`find`] returns that address until the
+/// returned file is dropped.
 pub(super) fn publish(data_dir: &Path, mut address: SocketAddr) -> io::Result<File> {
     match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
         _ => {}
     }
-    // The file is a new one, because a reader may have locked the old one.
+    // Replace the file instead of reusing it, because a reader may hold a lock on the old file.
     let path = data_dir.join(ADDRESS_FILE);
     let _ = fs::remove_file(&path);
     let mut file = File::create_new(&path)?;

@@ -24,7 +24,7 @@ pub const BUCKETS: AdminService = (pb::buckets_server::NAME, |keyspace, call| {
 
 struct BucketsAdmin(Service);
 
-/// Returns `None` if the bucket does not answer in time.
+/// Reads a bucket's quota, object lock and encryption settings. Returns `None` if that fails or times out.
 pub(super) async fn settings(store: &S3Service, name: &str) -> Option<pb::BucketSettings> {
     let read = async {
         let mut bucket = store.files.bucket(name).await.ok()?;
@@ -42,7 +42,8 @@ pub(super) async fn settings(store: &S3Service, name: &str) -> Option<pb::Bucket
     tokio::time::timeout(INFO_TIMEOUT, read).await.ok()?
 }
 
-/// All calls of this service need the default keyspace, and level 6.
+/// Checks that the call is addressed to the default keyspace, and that the cluster is at level 6. All calls
+/// of this service require both.
 async fn check_level(caller: &Caller<'_>) -> Result<(), Status> {
     caller.check_cluster()?;
     let needed = Command::Keyspace(DirectoryChange::SetReplicas { id: 0, replicas: 0 });

@@ -1,5 +1,5 @@
-//! The service Caches. It only changes the directory and passes requests on: `quorate cache` puts these steps
-//! together.
+//! The gRPC service `Caches`. Its calls only change the directory or forward requests to a cache; the command
+//! `quorate cache` combines these steps.
 
 use std::sync::Arc;
 use std::time::Duration;

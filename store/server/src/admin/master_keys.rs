@@ -1,4 +1,5 @@
-//! The steps of a rotation of the master key. Only the ids of keys travel: each member reads its own file.
+//! The steps of a rotation of the master key. Only the ids of keys are sent over the network: each member
+//! reads the keys themselves from its own key file.
 
 use std::sync::Arc;
 
@@ -14,8 +15,8 @@ fn status_of(error: Error) -> Status {
     }
 }
 
-/// Makes the first key of this member's file the current one, and returns its id. The key must be the first
-/// in every file, so that a member with an outdated file cannot undo a rotation.
+/// Makes the first key in this member's key file the current master key, and returns its id. That key must
+/// also be first in the other members' files, so that a member with an outdated file cannot undo a rotation.
 pub(super) async fn rotate(
     store: Arc<S3Service>,
     members: Arc<Members>,

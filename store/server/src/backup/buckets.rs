@@ -140,7 +140,8 @@ pub async fn restore(
     };
     let imported = async { store.files.bucket(&name).await?.import(origin, step).await }.await;
     if let Some(envelope) = envelope {
-        // Members may remember that the blank bucket did not encrypt. They must forget it before it opens.
+        // This page restores the bucket's encryption settings. Members may still have cached that the new,
+        // empty bucket does not encrypt. Wait for those caches to expire before the bucket opens to clients.
         store.s3.encryption().await_default(envelope.default).await;
     }
     match imported {

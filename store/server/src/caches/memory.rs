@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use quorate_config::Config;
 
-/// The memory that is assumed on a system that does not tell.
+/// The amount of memory to assume if the operating system does not report it.
 const ASSUMED_BYTES: u64 = 4 << 30;
 
 static SYSTEM_BYTES: LazyLock<u64> = LazyLock::new(|| {

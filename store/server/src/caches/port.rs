@@ -8,11 +8,12 @@ use quorate_node::Cluster;
 use tokio::net::TcpListener;
 use tonic::Status;
 
-/// How long a port may take to become free, since its last owner may have just been deleted.
+/// How long to wait for a port to become free. The group that last used it may have just been deleted.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Checks the new port of a cache. Whether other members can bind it shows only once they try.
+/// Checks that a cache's new port collides with no other group's, and that this member can bind it. Whether
+/// the other members can bind it is not known until they try.
 pub async fn check(cluster: &Cluster, port: u16) -> Result<(), Status> {
     check_owners(cluster, port)?;
     let config = &cluster.node.config;
@@ -30,7 +31,8 @@ pub async fn check(cluster: &Cluster, port: u16) -> Result<(), Status> {
     Ok(())
 }
 
-/// Members that share a host each add an offset to a group's port, so different ports can collide.
+/// Checks that no group uses `port` already. Members that share a host each add an offset to a group's port,
+/// so even groups with different configured ports can collide.
 fn check_owners(cluster: &Cluster, port: u16) -> Result<(), Status> {
     let members = cluster.members();
     let urls =

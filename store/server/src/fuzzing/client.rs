@@ -131,7 +131,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     http1.iter().map(|text| text.as_bytes().to_vec()).chain(http2).collect()
 }
 
-/// Returns the bytes of a connection with one gRPC call.
+/// Returns the bytes that a client sends on a new HTTP/2 connection to make one gRPC call.
 fn call(path: &str, message: &[u8]) -> Vec<u8> {
     let literal = |name: u8, value: &str| [&[name, value.len() as u8], value.as_bytes()].concat();
     let named = |name: &str, value: &str| [literal(0, name), literal(0, value)[1..].to_vec()].concat();

@@ -1,4 +1,5 @@
-//! Fuzzes the commands of a cache, whose follower must stay equal to it. The input is what a client sends.
+//! Fuzzes the commands of a cache, and checks that a follower that replays the mutations gets the same table
+//! as the leader. The input is the bytes that a client sends.
 //!
 //! Requests run as on a shared thread, so those that announce much work or memory are skipped.
 
@@ -18,7 +19,7 @@ pub const HASH_SEED: [u64; 2] = [1, 2];
 const CLIENT: ClientId = 1;
 const START_MS: u64 = 1_800_000_000_000;
 
-/// Each name of a key, and requests that give it a value of one type.
+/// One key for each type of value, with the requests that build its value.
 pub const KEYS: [(&str, &str); 6] = [
     ("k", "SET k 10 PX 50\nAPPEND k 1\n"),
     ("l", "RPUSH l a 1 b\nLINSERT l AFTER a c\nLSET l 0 d\nLPOP l\n"),
@@ -35,7 +36,8 @@ pub const SESSIONS: [&str; 3] = [
     "CLIENT SETINFO LIB-NAME n\nXREAD BLOCK 1 STREAMS x $\n",
 ];
 
-/// Time passes whenever the stopwatch is read, so every script ends.
+/// An environment whose stopwatch advances each time it is read, so that even an endless script runs out of
+/// time.
 struct Host(Cell<u64>);
 
 impl Environment for Host {
@@ -48,7 +50,7 @@ impl Environment for Host {
     }
 }
 
-/// A cache with one client.
+/// The leader of a cache, with one client session, on which the fuzzer executes Redis commands.
 pub struct Leader {
     engine: Engine,
     conditions: Conditions,
@@ -114,7 +116,8 @@ impl Leader {
         Some(replies)
     }
 
-    /// Checks that a follower could take over, and returns the mutations.
+    /// Checks that a follower could take over this leader's table and session. Returns the encoded mutations
+    /// that the leader has logged.
     pub fn finish(self) -> Vec<u8> {
         let mut follower = Table::new(HASH_SEED);
         follower.replay(&self.log).expect("the leader's mutations can be replayed");

@@ -73,7 +73,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Runs a group without faults, in which member `first` campaigns first.
+/// Returns a seed input for the fuzzer: the byte `protocol`, then the events that member 1 receives during a
+/// fault-free run of a group in which member `first` starts the election.
 fn record<C: Consensus>(protocol: u8, first: u64) -> Vec<u8> {
     let mut cores: Vec<C> = (1..=NODES).map(start).collect();
     let mut seen = Writer::new();

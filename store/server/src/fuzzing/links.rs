@@ -7,7 +7,7 @@ use quorate_cache::Entry;
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 use quorate_redis_host::LinkMessage;
 
-/// Each line begins with an encoding in hexadecimal digits.
+/// Files of recorded encodings. Each of their lines begins with an encoding in hexadecimal digits.
 const RECORDED: [&str; 2] = [
     include_str!("../../../../services/redis/cache/tests/encodings/entries-level-6.txt"),
     include_str!("../../../../services/redis/host/tests/encodings/link-level-6.txt"),

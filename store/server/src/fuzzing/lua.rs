@@ -1,10 +1,12 @@
-//! Fuzzes the libraries of a cache's scripts. The input is a byte that selects a script, and its argument.
+//! Fuzzes the Lua libraries that a cache's scripts can call. The input's first byte selects a script, and the
+//! rest is the script's argument.
 
 use quorate_resp::Frame;
 
 use super::commands::Leader;
 
-/// Each script, and a valid argument. `a` and `b` are the parts of `s` around its first line break.
+/// The scripts, each with a valid argument. In a script, `s` is the argument, and `a` and `b` are its parts
+/// before and after the first line break.
 const SCRIPTS: [(&str, &[u8]); 6] = [
     ("cjson.encode(cjson.decode(s))", br#"{"a":[1,-2.5e3,null,true],"b":"\ud83d\ude00\n"}"#),
     (

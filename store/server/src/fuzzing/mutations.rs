@@ -4,7 +4,8 @@ use quorate_table::{BatchReader, Edit, MAX_STRING, Mutation, Table};
 
 use super::commands::{HASH_SEED, KEYS, Leader};
 
-/// Longer strings take no other path, and an instrumented build would spend minutes on one.
+/// An input is skipped if it pads a string to at least this offset. Such long strings reach no new code, and
+/// an instrumented build would spend minutes on one.
 const MAX_OFFSET: usize = 128 << 10;
 
 fn pads_a_huge_string(batch: &[u8]) -> bool {

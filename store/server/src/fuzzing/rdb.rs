@@ -1,4 +1,5 @@
-//! Fuzzes Redis's files and the payloads of `RESTORE`. The input is either, without the checksum at its end.
+//! Fuzzes the decoders of Redis's RDB files and of the payloads of `RESTORE`. The input is a file or a
+//! payload, without its trailing checksum.
 
 use quorate_rdb::{Item, Reader, Writer};
 use quorate_resp::Frame;
@@ -8,7 +9,7 @@ use super::commands::{KEYS, Leader};
 const CHECKSUM_BYTES: usize = 8;
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-/// Payloads in the compact forms: LZF, an intset, a listpack and a ziplist.
+/// Sample `DUMP` payloads in Redis's compact encodings: LZF, an intset, a listpack and a ziplist.
 const COMPACT: [&[u8]; 4] = [
     b"\0\xc3\x04\x04\0a\x20\0\x0b\0",
     b"\x0b\x0c\x02\0\0\0\x02\0\0\0\x01\0\x02\0\x0b\0",
@@ -27,7 +28,7 @@ fn dump(leader: &mut Leader, key: &str) -> Option<Vec<u8>> {
     Some(payload)
 }
 
-/// Returns the payload of the restored value.
+/// Runs `RESTORE` with `payload`, and returns the payload that `DUMP` then gives for the restored value.
 fn restore(payload: &[u8]) -> Option<Vec<u8>> {
     let mut leader = Leader::default();
     leader.call(&[b"RESTORE", b"k", b"0", payload])?;

@@ -2,7 +2,8 @@
 
 use quorate_resp::{Frame, Framer, split_request};
 
-/// Returns the requests before the first malformed one, when the input arrives in pieces of this size.
+/// Feeds `data` to a `Framer` in pieces of `piece_bytes`. Returns the bytes of the requests before the first
+/// malformed one.
 pub fn frame(data: &[u8], piece_bytes: usize) -> Vec<u8> {
     let mut framer = Framer::default();
     let mut requests = Vec::new();

@@ -49,7 +49,7 @@ use quorate_node::workers::Workers;
 use quorate_node::{ManagerInput, NodeContext};
 use quorate_storage::{StorageError, Store};
 
-/// Starts a member whose groups run this protocol.
+/// Starts a member whose groups run the consensus protocol `C`.
 pub fn start<C: Core>(config: Config, table: Table) -> Result<Node, StartError> {
     assemble(config, table, C::NAME, RunningGroup::start::<C>)
 }
@@ -115,8 +115,9 @@ fn assemble(
     })
 }
 
-/// Returns true for the one member that campaigns in the first group as soon as it has restarted. That saves
-/// an election timeout if all members were down. Members that have a leader keep it.
+/// Returns true if this member should campaign in the first group as soon as it has restarted. Only the first
+/// voter does so. That saves an election timeout if all members were down; if the other members still have a
+/// leader, they keep it.
 fn is_early_candidate(own: NodeId, recovered: &Recovered) -> bool {
     recovered.promised.round > 0
         && matches!(recovered.membership.voters().nodes(), [first, _, ..] if *first == own)

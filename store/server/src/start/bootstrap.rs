@@ -40,10 +40,11 @@ use quorate_node::peers::stream::PeerTls;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for a request to replace this member. It is longer, because the change must be committed.
+/// The timeout for a request to replace this member. It is longer than for other requests, because the change
+/// must be committed.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long to search for a member that can answer.
+/// How long a starting member keeps asking the others for a usable list of the cluster's members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The delay before the other members are asked again.

@@ -71,7 +71,8 @@ pub struct Opened {
     pub wal: Wal<RealDisk>,
     /// The groups, ordered by id, so that the first group comes first.
     pub groups: Vec<OpenedGroup>,
-    /// The kinds and logs of further groups, whose states are [read later](super::unread).
+    /// The kind and the recovered log of each group that is not in `groups` because its state is [read
+    /// later](super::unread).
     pub unread: BTreeMap<GroupId, (GroupKind, Recovered)>,
     /// The promises (votes) of replicas that have moved away from this member.
     pub promises: BTreeMap<GroupId, Recovered>,

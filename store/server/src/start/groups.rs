@@ -24,7 +24,8 @@ use quorate_node::replica::{Replica, checkpoint, consensus_handle};
 /// Time without requests after which a leader quiesces its group.
 const IDLE_MS: u64 = 2_000;
 
-/// The memory that a retained entry takes even if it holds next to nothing.
+/// The memory that even a nearly empty log entry takes. Used to convert a limit on the bytes of retained
+/// entries into a limit on their number.
 const SMALL_ENTRY_BYTES: usize = 256;
 
 /// A replica with its tasks.
@@ -43,8 +44,9 @@ pub type StartGroup = fn(&Cluster, Arc<Replica>, Recovered, Hosted, bool) -> Run
 pub type RunningGroups = Arc<Mutex<Vec<RunningGroup>>>;
 
 impl RunningGroup {
-    /// Starts a replica's tasks. `is_first_leader` means that this member should be the group's
-    /// first leader. Only the first group gets ticks before [`start_clock`](Self::start_clock).
+    /// Starts a replica's tasks. `is_first_leader` means that this member should be the group's first leader.
+    /// The first group gets ticks at once; any other group gets none until [`start_clock`](Self::start_clock)
+    /// is called.
     pub fn start<C: Core>(
         cluster: &Cluster,
         replica: Arc<Replica>,
@@ -155,8 +157,9 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     }
 }
 
-/// Lets a cache retain a tenth of its memory for followers, since one that lacks more gets the whole journal.
-/// That must stay well within the segments that a group may pin, or the log would keep rewriting it.
+/// Lets a cache retain log entries for lagging followers, up to a tenth of the cache's memory. A follower
+/// that lags further must be sent the whole journal. The retained entries must also fit well within the log
+/// segments that a group may keep from being reused. Otherwise the log would keep rewriting these entries.
 fn with_cache_retention(cluster: &Cluster, replica: &Replica, limits: Limits) -> Limits {
     let directory = cluster.directory();
     let Some((_, cache)) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == replica.id)

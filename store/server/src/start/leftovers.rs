@@ -81,7 +81,7 @@ pub fn link_log(config: &Config) -> Result<(), StartError> {
     if exists(&link)? {
         return Err(StartError::LogElsewhere { link, directory: target });
     }
-    // A dangling link is left over from a directory that was moved.
+    // Remove any dangling link, which is left over if the log's directory was moved.
     let unlinked = match std::fs::remove_file(&link) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -26,7 +26,7 @@ const LEVEL: u32 = 6;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This member, which was started with `--force-new-cluster`.
+/// What a member that was started with `--force-new-cluster` knows about itself.
 pub struct Own<'a> {
     config: &'a Config,
     identity: Identity,

@@ -1,7 +1,9 @@
-//! Large states, which are read only while the member runs, so that they do not delay its other groups.
+//! Reads large states in the background after the member has started, so that they do not delay its other
+//! groups.
 //!
 //! Opening a state verifies all of it, which takes seconds for each gigabyte. A few states are read at a
-//! time. Until then the replica waits, and its group sees a member that is down.
+//! time. A replica does not start until its state has been read; to its group, it looks like a member that is
+//! down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ pub enum Removal {
 }
 
 struct Reading {
-    /// The removal that is due once the files are closed.
+    /// Set if the replica was removed during the read. Its data is deleted once the state's files are closed.
     removal: Option<Removal>,
     kind: GroupKind,
     outcome: Receiver<Outcome>,
@@ -55,13 +57,15 @@ impl Unread {
         self.logs.len() + self.readings.len()
     }
 
-    /// Returns the number of states that the member's readiness waits for.
+    /// Returns the number of groups, other than caches, whose states are not read yet. The member is not
+    /// ready until they are.
     pub fn count_without_caches(&self) -> usize {
         let begun = self.readings.values().filter(|it| it.removal.is_none()).map(|it| it.kind);
         self.logs.values().map(|(kind, _)| *kind).chain(begun).filter(|it| *it != GroupKind::Cache).count()
     }
 
-    /// Begins to read the next states. The manager is woken whenever one is done.
+    /// Starts threads that read further groups' states, up to `MAX_READINGS` at a time. Each wakes the
+    /// replica manager when it is done.
     pub fn read_next(&mut self, node: &Arc<NodeContext>) -> Result<(), StartError> {
         while self.readings.len() < MAX_READINGS
             && let Some((id, (kind, log))) = self.logs.pop_first()
@@ -86,8 +90,8 @@ impl Unread {
         Some((id, outcome, self.readings.remove(&id)?.removal))
     }
 
-    /// Forgets a group. Returns true if its state is being read, so that its files must stay until
-    /// [`take_finished`](Self::take_finished) hands `removal` back.
+    /// Forgets a group whose replica is being removed. Returns true if its state is being read. The caller
+    /// must then keep the files until [`take_finished`](Self::take_finished) returns `removal`.
     pub fn postpone(&mut self, id: GroupId, removal: Removal) -> bool {
         self.logs.remove(&id);
         self.readings.get_mut(&id).map(|reading| reading.removal = Some(removal)).is_some()

@@ -40,7 +40,7 @@ impl Waiting {
         self.replicas.len()
     }
 
-    /// Returns the replicas that may start, the oldest group first.
+    /// Returns the waiting replicas that are not suspended, the oldest group first.
     pub fn startable(&self) -> Vec<(GroupId, Origin)> {
         let awake = self.replicas.iter().filter(|(_, (_, is_suspended))| !is_suspended);
         awake.map(|(id, (origin, _))| (*id, origin.clone())).collect()

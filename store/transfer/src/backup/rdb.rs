@@ -48,7 +48,8 @@ impl Output<'_> {
         Ok(())
     }
 
-    /// Redis refuses a file that has a key twice. Unlike its own `SCAN`, that of a cache repeats none.
+    /// Dumps all keys of `db`, using `SCAN`. Redis refuses a file with a duplicate key, but a cache's `SCAN`,
+    /// unlike Redis's, never repeats one.
     fn scan(&mut self, execute: Execute, db: Db) -> Result<()> {
         let mut cursor = b"0".to_vec();
         loop {
@@ -79,7 +80,7 @@ impl Output<'_> {
                     format!("the key is \"{}\"", key.escape_ascii()),
                 ));
             }
-            // Together they may be too large for one call.
+            // Retry key by key, since the values together may be too large for one call.
             (Err(_), _) => return keys.chunks(1).try_for_each(|key| self.dump(execute, db, key)),
         };
         for (key, value) in keys.iter().zip(values.chunks(2)) {

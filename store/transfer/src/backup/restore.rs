@@ -7,7 +7,7 @@ use quorate_table::{BatchWriter, DATABASES, Db, Edit, Entry, Mutation, SYSTEM, T
 
 use super::{Execute, Result, call};
 
-/// A batch ends once it has this size. Only a large element makes it longer than a piece.
+/// A batch is sent once it has this size. It exceeds `PIECE_BYTES` only if it contains a large element.
 const BATCH_BYTES: usize = 192 << 10;
 const PIECE_BYTES: usize = 256 << 10;
 

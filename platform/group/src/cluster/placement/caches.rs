@@ -1,7 +1,8 @@
-//! Places caches by their memory, and not by their number.
+//! Places the replicas of caches according to the members' free memory, not their number of replicas.
 //!
 //! A new replica goes to the member with the most free memory, in another zone if that is possible. A replica
-//! moves only if it must: a move copies the whole cache, and can empty one that only its leader holds.
+//! moves only if it must: a move copies the whole cache, and can empty a cache whose data is held only by its
+//! leader.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -31,14 +32,16 @@ impl<'a> Planner<'a> {
         Planner { directory, nodes, free: free.collect() }
     }
 
-    /// Orders the members from the best place for a replica to the worst.
+    /// Returns a sort key that is lower the better `member` is suited for a replica. Members with the fewest
+    /// of `replicas` in their zone come first, and among them the member with the most free memory.
     fn rank(&self, member: u64, replicas: &[u64]) -> (usize, Reverse<Option<u64>>) {
         let zone = |member: &u64| self.nodes.get(member).map(|node| node.zone);
         let neighbours = replicas.iter().filter(|other| zone(other) == zone(&member)).count();
         (neighbours, Reverse(self.free.get(&member).copied()))
     }
 
-    /// Returns where the replicas of a cache ought to be, and books the memory of the new ones.
+    /// Returns the members that should hold the replicas of a cache. Subtracts the memory of each new replica
+    /// from `free`.
     fn place(&mut self, settings: &GroupSettings, current: &[u64]) -> Vec<u64> {
         let directory = self.directory;
         let wanted = directory.replicas_for(settings);
@@ -59,15 +62,15 @@ impl<'a> Planner<'a> {
             self.free.entry(best).and_modify(|free| *free -= settings.quota_bytes);
             replicas.push(best);
         }
-        // A dead member may return, so it keeps a replica that nobody can take over.
+        // If too few live members have room, leave replicas on the dead members, which may return.
         replicas.extend(dead.into_iter().take(wanted - replicas.len()));
         replicas.sort_unstable();
         replicas
     }
 }
 
-/// Returns the members for a cache with these settings, whose replicas are on `current` now. Returns `None`
-/// if the cache would have fewer replicas than it should because members lack the memory.
+/// Returns the members that should hold a cache with these settings. `current` lists the members that hold it
+/// now. Returns `None` if a lack of memory would leave the cache with too few replicas.
 pub fn choose_for_cache(
     members: &Members,
     directory: &Directory,
@@ -95,7 +98,8 @@ pub(super) fn plan(
     planned.collect()
 }
 
-/// Returns the ids of the caches whose replica on `member` fits on none of the members `places`.
+/// Returns the ids of the caches whose replica on `member` cannot be moved, because no member in `places` has
+/// room for it.
 pub(crate) fn stranded_caches(
     members: &Members,
     directory: &Directory,

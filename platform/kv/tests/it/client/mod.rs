@@ -10,7 +10,7 @@ use crate::model::{Model, inside};
 #[derive(Clone, Debug)]
 struct Watched {
     request: WatchCreate,
-    /// Every relevant change up to this revision was received.
+    /// The revision up to which the watcher has received every change that it asked for.
     covered: i64,
     /// True if the watcher was cancelled because of a compaction. Its id is still in use.
     dead: bool,

@@ -18,7 +18,7 @@ const NODE: NodeId = NodeId(1);
 const MEMBER: NodeId = NodeId(2);
 const CLUSTER: u64 = 7;
 
-/// A group that accepts every message. Snapshots are written to its directory.
+/// A stub of a group, which accepts every message and writes snapshots to a temporary directory.
 struct AnyGroup(tempfile::TempDir);
 
 impl GroupHandle for AnyGroup {
@@ -80,7 +80,7 @@ pub fn peers(max_connections: usize) -> Arc<Peers> {
     ))
 }
 
-/// Returns the hello of a member, or of a process that is not a member.
+/// Returns a peer's handshake message: from `MEMBER` if `is_member`, else from a process outside the cluster.
 pub fn hello(is_member: bool) -> Hello {
     let hello = Hello::stranger("raft", 1);
     if is_member { Hello { cluster: CLUSTER, from: MEMBER, to: NODE, ..hello } } else { hello }

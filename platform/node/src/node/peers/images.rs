@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// How long the receiver may take to make the whole snapshot durable.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to sleep between two checks of whether the member is stopping.
+/// How often a thread that waits for the snapshot rate limit checks whether the member is stopping.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Peers {

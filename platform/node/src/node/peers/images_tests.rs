@@ -18,7 +18,7 @@ use crate::node::peers::stream::PeerTls;
 const SENDER: NodeId = NodeId(1);
 const RECEIVER: NodeId = NodeId(2);
 
-/// Bytes of values in the snapshot.
+/// The total size of the values in the snapshot that these tests send.
 const BYTES: usize = 4 << 20;
 
 fn image(directory: &std::path::Path) -> ImageReader {
@@ -36,7 +36,8 @@ fn image(directory: &std::path::Path) -> ImageReader {
     store.image().expect("an image")
 }
 
-/// Sends a snapshot at this rate. Returns the sender's result, how long it took, and what `receive` returned.
+/// Sends a snapshot, limited to `rate` bytes per second, to a thread that runs `receive`. Returns the
+/// sender's result, how long sending took, and what `receive` returned.
 fn send(
     rate: u64,
     receive: impl FnOnce(TcpStream) -> io::Result<u64> + Send + 'static,

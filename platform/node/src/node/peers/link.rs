@@ -27,7 +27,7 @@ use super::socket::{TIMEOUT, Waker, wait_for};
 use super::stream::{Seal, split};
 use super::traffic::Traffic;
 
-/// Size of the backlog above which messages are dropped.
+/// New messages to a peer are dropped while more than this many bytes are waiting to be written to it.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
 /// The maximum number of buffers in one vectored write.
@@ -38,7 +38,7 @@ thread_local! {
     static CORKED: RefCell<Option<Vec<Arc<Link>>>> = const { RefCell::new(None) };
 }
 
-/// The guard that [`cork`] returns.
+/// A guard from [`cork`]. Until it is dropped, this thread's messages to peers are queued instead of written.
 pub struct Cork {
     is_outermost: bool,
     /// Makes the guard `!Send`, because the list of corked links is thread-local.

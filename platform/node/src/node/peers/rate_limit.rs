@@ -26,7 +26,7 @@ impl RateLimit {
         RateLimit { bytes_per_second, reserved_until: Mutex::new(None) }
     }
 
-    /// Reserves time for `bytes`. Returns how long to wait before they may be sent.
+    /// Charges `bytes` against the rate limit. Returns how long the caller must wait before sending them.
     pub fn reserve(&self, bytes: usize, now: Instant) -> Duration {
         let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
         let mut reserved = self.reserved_until.lock();

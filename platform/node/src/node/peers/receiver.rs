@@ -93,7 +93,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     let _tracked = peers.track(from, socket.socket());
     drop(handshake);
     // Check again whether the peer has been removed. A removal closes all sockets tracked under the peer's
-    // id, but would have missed this one if it happened right after the handshake.
+    // id, but a removal between the handshake and the call of `track` would have missed this socket.
     if !peers.accepts(from) {
         return Err(removed(peers, from));
     }
@@ -165,7 +165,8 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
         incarnation: local.incarnation,
         removed: !accepted,
     };
-    // Send the hello in any case, so that the other side can report what is wrong as well.
+    // Send this member's `Hello` even if the peer will be refused, so that the peer can report the reason
+    // too.
     write_all(socket, &hello.to_frame())?;
     let expected = quorate_wire::Local {
         protocol: local.protocol,
@@ -218,7 +219,7 @@ struct InboundConnection<'a> {
     peers: &'a Arc<Peers>,
     from: NodeId,
     incoming: Option<Incoming>,
-    /// A complete snapshot, kept until the message that it belongs to arrives.
+    /// A fully received snapshot, kept until the consensus message that refers to it arrives.
     staged: Option<Image>,
 }
 

@@ -53,7 +53,7 @@ fn packet(random: &mut Random) -> (Kind, Vec<u8>) {
     (kind, token)
 }
 
-/// Returns all bytes that one connection sends.
+/// Generates the input of one connection: a handshake and up to seven random packets, possibly corrupted.
 fn stream(random: &mut Random) -> Vec<u8> {
     let mut sent = Vec::new();
     let mut add = |frame: Vec<Bytes>| frame.iter().for_each(|segment| sent.extend_from_slice(segment));

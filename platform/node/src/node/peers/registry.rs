@@ -411,7 +411,7 @@ pub fn roster_addresses(roster: &Roster) -> PeerAddresses {
     roster.members.iter().map(|member| (NodeId(member.id), member_addresses(member))).collect()
 }
 
-/// A socket that [`Peers::stop`] will shut down.
+/// A guard that keeps a socket registered, so that [`Peers::stop`] can shut it down.
 pub(super) struct Tracked<'a> {
     peers: &'a Peers,
     token: u64,

@@ -35,7 +35,7 @@ pub fn read_hello(socket: &mut Stream) -> io::Result<Hello> {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long"));
         }
         socket.set_read_timeout(Some(left))?;
-        // Read single bytes: the bytes after the handshake belong to the next reader.
+        // Read one byte at a time, so as not to consume any data that follows the handshake.
         match read_some(socket, &mut byte)? {
             0 => {
                 return Err(io::Error::new(

@@ -187,7 +187,8 @@ impl Seal {
     pub fn seal(&mut self, message: Vec<Bytes>) -> io::Result<Vec<Bytes>> {
         let Some(tls) = &mut self.0 else { return Ok(message) };
         let mut sealed = Vec::new();
-        // The segments of one vectored write share TLS records.
+        // Pass many buffers in one vectored write, so that they share TLS records instead of getting one
+        // each.
         for segments in message.chunks(SEALED_AT_ONCE) {
             let mut slices: Vec<IoSlice<'_>> = segments.iter().map(|segment| IoSlice::new(segment)).collect();
             let mut rest = &mut slices[..];

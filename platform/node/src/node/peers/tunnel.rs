@@ -39,11 +39,11 @@ pub enum Purpose {
     Sessions,
 }
 
-/// The plaintext end of a tunnel. The socket is non-blocking.
+/// This member's end of a tunnel to a peer: a non-blocking socket on which plaintext is read and written.
 #[derive(Debug)]
 pub enum Tunnel {
     Tcp(TcpStream),
-    /// A socket to the threads that handle TLS.
+    /// For a tunnel over TLS: a local socket to the threads that encrypt and decrypt its traffic.
     Unix(UnixStream),
 }
 

@@ -15,7 +15,7 @@ pub fn options() -> Options {
     Options { cache_bytes: 1 << 20, ..Options::default() }
 }
 
-/// The state as plain maps.
+/// The reference model of a store: its records and leases in plain maps, and its metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Model {
     pub records: BTreeMap<Revision, Record>,

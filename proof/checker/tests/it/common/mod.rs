@@ -13,7 +13,7 @@ pub fn record(value: &str, create_revision: u64, mod_revision: u64, version: u64
     Record { value: b(value), create_revision, mod_revision, version }
 }
 
-/// Returns an operation of client 1 on key "k" between two times.
+/// Returns an operation of client 1 that lasts from the time `invoked` to the time `answered`.
 pub fn op(invoked: u64, answered: u64, call: Call, outcome: Completion) -> Operation {
     Operation { client: 1, invoked, answered, call, outcome }
 }

@@ -131,7 +131,8 @@ fn damage(directory: &Path, words: &[String]) {
             refusals += 1;
             assert!(std::fs::read(&hit).expect("readable") == broken, "{}: touched", hit.display());
         } else {
-            // The file is one of the log's two redundant superblocks, or a preallocated log segment.
+            // The member started, so the damaged file is one of the log's two redundant superblocks, or a
+            // preallocated log segment.
             println!("{} is not needed to start", hit.display());
         }
     }

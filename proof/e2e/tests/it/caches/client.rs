@@ -19,7 +19,7 @@ impl Redis {
         Ok(Redis { socket, input: Vec::new() })
     }
 
-    /// Connects to a member, once that has opened the cache's port.
+    /// Connects to the cache's port on member `at`, waiting until that port is open.
     pub fn at(cluster: &Cluster, at: usize) -> Redis {
         let connect = || Redis::connect(cluster.cache_port(at));
         wait_until!(connect().is_ok(), TIMEOUT, "m{at} does not open the cache's port");
@@ -33,7 +33,7 @@ impl Redis {
         self.socket.write_all(&request)
     }
 
-    /// Returns the next reply as text. An error of the server begins with a hyphen.
+    /// Returns the next reply as text. An error reply begins with `-`.
     pub fn receive(&mut self) -> io::Result<String> {
         self.receive_frame().map(|frame| text(&frame))
     }

@@ -13,12 +13,12 @@ use crate::common::program_a_year_ahead;
 
 quorate_harness::under_each_protocol!(no_acknowledged_write_is_lost, maintenance_causes_no_error);
 
-/// A client of one member that appends 0, 1, 2 and so on to a key, each number once.
+/// A client that appends 0, 1, 2 and so on to a key, through one member. It sends each number only once.
 struct Writer {
     at: usize,
-    /// Tells of each write whether it was acknowledged. Dropping this ends the writer.
+    /// Reports whether each write was acknowledged. Dropping this receiver stops the writer.
     progress: Receiver<bool>,
-    /// Returns the outcome of each write.
+    /// The writer's thread. Joining it yields the outcome of each write.
     thread: JoinHandle<Vec<Result<(), String>>>,
 }
 
@@ -62,7 +62,8 @@ impl Writer {
         wait_until!(has_written(), TIMEOUT, "m{} takes no writes", self.at);
     }
 
-    /// Checks that all acknowledged numbers are there, and none twice. Returns the errors.
+    /// Stops the writer, and checks that its key holds every acknowledged number, and no number twice.
+    /// Returns the errors of the writes that failed.
     fn finish(self, cluster: &Cluster) -> Vec<String> {
         self.await_progress();
         drop(self.progress);

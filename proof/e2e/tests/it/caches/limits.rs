@@ -99,7 +99,8 @@ fn only_unlock_enables_a_disabled_default_user() {
     assert_eq!(Redis::at(&cluster, 0).call("SET a 1"), "OK");
 }
 
-/// The cache retains more entries than the log is willing to write again.
+/// The cache retains more log entries for followers than the log's rewrite budget allows it to copy to a
+/// newer segment. The old segments must still be freed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_idle_cache_does_not_make_the_log_grow_for_ever() {
     const SEGMENT_MIB: usize = 34;

@@ -1,4 +1,5 @@
-//! Moving in from the servers that `REDIS_SERVER` and `VALKEY_SERVER` name.
+//! Tests moving data into a cache from real Redis and Valkey servers. The environment variables
+//! `REDIS_SERVER` and `VALKEY_SERVER` name their binaries.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -52,7 +53,7 @@ impl Source {
         }
     }
 
-    /// Writes values of each type, which exceed a request.
+    /// Writes a value of each type. Each of these values is too large to be copied in a single request.
     fn fill(&mut self) {
         let large = "x".repeat(1_700_000);
         let pairs = String::from_iter((0..1700).map(|at| format!(" {at}.1 {at:01000}")));
@@ -67,7 +68,8 @@ impl Source {
         format!("cache follow jobs --quiet-seconds 3 --from redis://:p%40ss@127.0.0.1:{}", self.port)
     }
 
-    /// Starts to follow, and writes until `work` has ended. Returns the process.
+    /// Starts `quorate cache follow`, and keeps writing to the source until `work` returns. Returns the
+    /// command's process.
     fn follow(&mut self, endpoints: &str, work: impl FnOnce(&mut Source, &Process) + Send) -> Process {
         let mut writer = Redis::connect(self.port).expect("a connection");
         writer.call("AUTH p@ss");
@@ -246,7 +248,8 @@ fn a_cache_is_complete_only_with_all_of_its_file() {
     assert_refused(&cluster, &format!("{line} --rdb {whole}"), "exists");
 }
 
-/// Relays the two connections of a copy, and runs commands at the source before its `SCAN`.
+/// Relays the two connections that `quorate cache follow` opens to the source. Runs the commands in `lines`
+/// at the source just before forwarding a `SCAN`.
 fn relay(listener: &TcpListener, source: &mut Source, lines: &str) {
     let port = source.port;
     let source = &std::sync::Mutex::new(source);

@@ -54,7 +54,7 @@ fn a_large_state_is_read_in_the_background_and_repaired_if_damaged() {
     cluster.member_mut(1).says("reading the state of a cache");
     cluster.member_mut(1).says("is set aside");
     await_health(&cluster, 1);
-    // This write needs the repaired replica.
+    // Kill member 0, so that the next write needs the repaired replica for its majority.
     cluster.kill(0);
     retry(&cluster, 1, "SET last 1");
 

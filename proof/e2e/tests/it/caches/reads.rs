@@ -13,7 +13,7 @@ fn a_minority_answers_reads_of_old_and_new_connections() {
     assert_eq!(json(&cluster, 0, "cache list")["caches"][0]["reads"], "any");
     assert_refused(&cluster, "cache set jobs --reads bounded", "bounded=MS");
     let first = leader(&cluster);
-    // First a follower is left alone, and then the leader.
+    // Each iteration kills all members except `left`, which is first a follower and then the original leader.
     for (round, left) in [(first + 1) % 3, first].into_iter().enumerate() {
         let mut old = Redis::at(&cluster, left);
         old.call("AUTH secret");
@@ -43,7 +43,7 @@ fn a_follower_answers_bounded_reads_and_sentinel_names_the_leader() {
     let first = leader(&cluster);
     let mut redis = Redis::at(&cluster, (first + 1) % 3);
     assert_eq!([redis.call("SET a 1"), redis.call("WAIT 2 0")], ["OK", "1"]);
-    // `INFO` counts only the leader's hits.
+    // `INFO` counts only the leader's hits, so an unchanged count shows that the follower served the read.
     let hits =
         || retry(&cluster, first, "INFO stats").lines().find(|it| it.contains("hits")).map(String::from);
     let mut is_local = || {

@@ -7,7 +7,7 @@ use super::{assert_refused, json, leader, setup, start};
 use crate::files::outages::await_health;
 use crate::http::get;
 
-/// Returns the running members on which a gauge of the cache is 1.
+/// Returns the running members on which the metric `quorate_cache_{gauge}` is 1 for the cache `jobs`.
 fn members_with(cluster: &Cluster, gauge: &str) -> Vec<usize> {
     let line = format!("quorate_cache_{gauge}{{cache=\"jobs\"}} 1");
     let shows =
@@ -15,7 +15,8 @@ fn members_with(cluster: &Cluster, gauge: &str) -> Vec<usize> {
     (0..cluster.len()).filter(shows).collect()
 }
 
-/// Waits until so many members have a table and none loads, and returns them.
+/// Waits until exactly `count` members have the cache's table in memory, and no member is still loading it.
+/// Returns the members that have the table.
 fn await_tables(cluster: &Cluster, count: usize) -> Vec<usize> {
     let mut loaded = Vec::new();
     let mut is_settled = || {

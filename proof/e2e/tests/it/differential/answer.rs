@@ -46,7 +46,7 @@ impl Observation {
     }
 }
 
-/// Executes a request.
+/// Sends the request `op` to a server, and returns its answer or refusal in a form that can be compared.
 pub async fn carry_out(raw: &Raw, op: Op) -> Observation {
     attempt(raw, op)
         .await

@@ -6,7 +6,7 @@ use quorate_api::proto::etcdserverpb::compare::TargetUnion;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_protocol::Random;
 
-/// A request.
+/// A generated request, which is sent to both etcd and Quorate.
 #[derive(Clone, Debug)]
 pub enum Op {
     Range(pb::RangeRequest),
@@ -169,7 +169,7 @@ impl Generator {
             _ => TargetUnion::Lease(self.lease()),
         };
         let target_union = if self.random.percent(4) { None } else { Some(target_union) };
-        // Occasionally send 9, which is not a value of either enum.
+        // Occasionally send 9, which is not a valid enum value for `result` or for `target`.
         let result = if self.random.percent(3) { 9 } else { self.random.below(4) as i32 };
         let target = if self.random.percent(2) { 9 } else { target };
         let range_end = if self.random.percent(75) { Bytes::new() } else { self.end() };

@@ -1,5 +1,5 @@
-//! Tests that the replicas of buckets are compared: one that differs is found and can be replaced, and no
-//! other is suspected.
+//! Tests the comparison of a bucket's replicas. A replica that differs must be detected and can be replaced,
+//! and no intact replica may be reported.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +13,8 @@ use super::store::{BUCKET, Store, small_blobs};
 
 pub const FLAG: &str = "--corrupt-check-time=200ms";
 
-/// Waits for several rounds of comparisons, and asserts that no running member has logged a difference.
+/// Waits until the members have compared their replicas of buckets several more times, and asserts that no
+/// running member has logged a difference.
 pub fn assert_all_agree(cluster: &Cluster) {
     let total = || (0..3).map(|at| metric(cluster, at, "quorate_files_comparisons_total")).sum::<u64>();
     let before = total();
@@ -24,7 +25,8 @@ pub fn assert_all_agree(cluster: &Cluster) {
     }
 }
 
-/// Changes an object's bytes in the state of a stopped member, with valid checksums. Returns the folder.
+/// Replaces `old` by `new` in an object in a stopped member's state, keeping the checksums valid. Returns the
+/// folder of that state.
 fn falsify(cluster: &Cluster, at: usize, old: &[u8], new: &[u8]) -> PathBuf {
     let folders = fs::read_dir(cluster.data_dir(at)).expect("a directory").flatten();
     for folder in folders.filter(|it| it.file_name().to_string_lossy().starts_with("state-")) {
@@ -42,7 +44,8 @@ fn falsify(cluster: &Cluster, at: usize, old: &[u8], new: &[u8]) -> PathBuf {
             true
         });
         if !records.is_empty() {
-            // Records can only be appended, so all from the changed one on are written again.
+            // Records can only be appended, so remove the changed record and all later ones, and insert them
+            // again.
             state.remove(&Vec::from_iter(records.iter().map(|(revision, _)| *revision)));
             state.checkpoint(true).expect("a disk");
             records.into_iter().for_each(|(revision, record)| state.insert(revision, record));
@@ -56,7 +59,7 @@ fn falsify(cluster: &Cluster, at: usize, old: &[u8], new: &[u8]) -> PathBuf {
 #[test]
 fn only_a_replica_that_differs_is_reported_and_it_does_not_serve_until_it_is_replaced() {
     let mut store = Store::of(Cluster::start(Store::setup(3, "raft").flag(FLAG)));
-    // The third sweep is the first that compacts.
+    // Sweep several times, because only the third sweep begins to compact the bucket's history.
     for _ in 0..4 {
         store.fill(BUCKET, &small_blobs("a", 8));
         store.cluster.retry(&[0], &["files", "sweep"], TIMEOUT);

@@ -60,7 +60,7 @@ fn kills_during_uploads_lose_nothing_acknowledged(protocol: &str) {
     store.verify(2, BUCKET, &objects);
 }
 
-/// An upload in parts.
+/// An S3 multipart upload in progress.
 pub struct Multipart {
     path: String,
     id: String,

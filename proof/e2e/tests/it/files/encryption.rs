@@ -21,7 +21,7 @@ const SERVER_SIDE: &str = "x-amz-server-side-encryption";
 const SOURCE: &str = "x-amz-copy-source";
 const OF_SOURCE: &str = "x-amz-copy-source-server-side-encryption";
 
-/// Customers' keys, with their MD5s.
+/// An encryption key that the client provides (SSE-C), and its MD5 hash.
 type Key = (&'static str, &'static str);
 const KEY: Key = ("the first key of a customer, 256", "iwEuq4I14Cwg9YDBifqTJg==");
 const OTHER_KEY: Key = ("the other key of a customer, 256", "vlumHr/SqiITclcQGw1EeA==");
@@ -52,7 +52,8 @@ fn refused(client: &mut Client, request: Request, status: u16, text: &str) {
     assert!(answer.status == status && answer.text().contains(text), "{answer:?}");
 }
 
-/// Uploads an object as one part, whose number differs from its position.
+/// Makes a multipart upload with a single part. The part's number is 7, so that it differs from the part's
+/// position.
 fn upload<'a>(client: &mut Client, key: &str, begin: Request<'a>, part: Request<'a>) {
     let id = send(client, begin.query("uploads", "")).element("UploadId").expect("an id");
     let part = send(client, part.query("partNumber", "7").query("uploadId", &id));
@@ -62,7 +63,8 @@ fn upload<'a>(client: &mut Client, key: &str, begin: Request<'a>, part: Request<
     send(client, request("POST", key).query("uploadId", &id).body(list.as_bytes()));
 }
 
-/// Lists the files below a folder that contain a text. A search in unoptimized Rust would be too slow.
+/// Lists the files below a folder that contain `text`. It runs `grep`, because a search in unoptimized Rust
+/// would be too slow.
 fn files_with(folder: &Path, text: &str) -> String {
     let output = Command::new("grep").env("LC_ALL", "C").args(["-rlF", "-e", text]).arg(folder).output();
     String::from_utf8_lossy(&output.expect("grep runs").stdout).into()
@@ -74,7 +76,8 @@ fn write_keys(path: &Path, keys: &[u8]) -> String {
     format!("--s3-master-key-file={}", path.display())
 }
 
-/// Writes the objects `customer`, `rekeyed` and `customer-parts`.
+/// Checks encryption with keys that the client provides (SSE-C). Leaves the objects `customer`, `rekeyed` and
+/// `customer-parts` in the bucket.
 fn check_customer_keys(client: &mut Client, data: &[u8]) {
     let keyed = |method, name, key| with_key(request(method, name), SERVER_SIDE, key);
     let copy = |request, key| with_key(request, OF_SOURCE, key).header(SOURCE, "bucket/customer");
@@ -112,7 +115,7 @@ fn check_completion_needs_key(client: &mut Client) {
     let part = send(client, keyed("PUT").query("partNumber", "1").query("uploadId", &id).body(b"data"));
     let list = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", part.etag());
     let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
-    // The second round repeats a completion that has succeeded.
+    // The second iteration repeats the requests after the upload has already been completed.
     for _ in 0..2 {
         refused(client, request("POST", "summed").query("uploadId", &id).body(list.as_bytes()), 400, "SSE-C");
         let done = send(client, keyed("POST").query("uploadId", &id).body(list.as_bytes()));
@@ -159,7 +162,7 @@ fn a_marked_text_is_in_no_file_of_a_member_or_a_backup() {
         cluster.s3(at).with_tls(quorate_tls::Client::new(settings).expect("settings").config())
     });
     first.create_bucket(BUCKET).expect("a bucket");
-    // These uploads also make the second member cache that the bucket has no default.
+    // After these uploads, the second member has cached that the bucket has no default encryption.
     send(second, request("PUT", "control").body(CONTROL.repeat(9_000).as_bytes()));
     send(second, request("PUT", "small-control").body(CONTROL.to_uppercase().as_bytes()));
     send(first, request("PUT", "").query("encryption", "").body(DEFAULT));
@@ -179,7 +182,7 @@ fn a_marked_text_is_in_no_file_of_a_member_or_a_backup() {
     let folder = backup.to_str().expect("a path");
     cluster.retry(&[0], &["backup", folder], TIMEOUT);
     ok(&["backup", "verify", folder]);
-    // This upload makes the member cache that the blank bucket has no default.
+    // After the refused upload, the member has cached that the new bucket has no default encryption.
     third.create_bucket("restored").expect("a bucket");
     refused(third, Request::new("PUT", "/restored/new").header("if-match", "\"a\""), 404, "NoSuchKey");
     cluster.ok(0, &["restore", folder, "--only", BUCKET, "--as=restored"]);
@@ -228,7 +231,7 @@ fn members_without_the_master_key_refuse_and_a_rotation_frees_the_old_one() {
     let folder = backup.to_str().expect("a path");
     store.cluster.retry(&[0], &["backup", folder], TIMEOUT);
 
-    // While a new key has reached only some members, new buckets still get the old one.
+    // While only some members have a new master key, new buckets still use the old master key.
     restart_with(&mut store.cluster, 2, &[2, 1]);
     send(&mut store.cluster.s3(2), put("/second/a"));
     assert_eq!(send(&mut store.cluster.s3(0), Request::new("GET", "/second/a")).text(), SECRET);

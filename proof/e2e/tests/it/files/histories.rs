@@ -121,7 +121,8 @@ impl History {
         Ok(())
     }
 
-    /// Lists a folder in two pages.
+    /// Lists a folder in two pages, and records the listing in the history as one transaction that reads all
+    /// of the folder's keys.
     fn list(&self, roaming: &mut Roaming, folder: Folder) -> Result<(), Failure> {
         let (invoked, prefix) = (self.tick(), format!("{}/", folder.0));
         let list = List { prefix: &prefix, max_keys: Some(CLIENTS as u32 / 2), ..List::default() };

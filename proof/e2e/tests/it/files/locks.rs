@@ -21,7 +21,8 @@ const RULES: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filt
     <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>\
     </Rule></LifecycleConfiguration>";
 
-/// The member with the wrong clock takes every signature for expired, so it is sent unsigned requests.
+/// A bucket policy that allows unsigned requests. The test needs them, because the member with the wrong
+/// clock rejects every signature as expired.
 const POLICY: &str = r#"{"Statement": [
     {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::bucket/*"}]}"#;
 
@@ -36,7 +37,7 @@ fn data() -> Vec<u8> {
     content("k", INLINE_BYTES + 1)
 }
 
-/// Returns the first member's answer, also if it is a refusal.
+/// Sends a request to the first member, and returns the answer even if it is a refusal.
 fn send(store: &Store, request: &Request) -> Response {
     let mut client = store.cluster.s3(0);
     store.roaming(0).retry(|_| match client.send(request) {

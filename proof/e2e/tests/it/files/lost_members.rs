@@ -132,7 +132,7 @@ fn assert_refused(cluster: &mut Cluster, at: usize, why: &str) {
 
 fn three_disks_are_lost(protocol: &str) {
     let (mut store, objects, before) = filled(protocol);
-    // Choose a member that has no replica of the bucket. It will be started with `--force-new-cluster`.
+    // `forced` is a member without a replica of the bucket. It will be started with `--force-new-cluster`.
     let stale = holders_of(&before, BUCKET)[0];
     let forced = (0..5).find(|at| !holders_of(&before, BUCKET).contains(at)).expect("two have none");
     let left = [forced, stale];

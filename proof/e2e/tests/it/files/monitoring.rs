@@ -109,7 +109,7 @@ fn a_rotation_needs_the_new_key_at_every_member_and_a_member_without_it_is_shown
     cluster.start_all();
     let mut store = Store::of(cluster);
     let put = Request::new("PUT", "/bucket/a").header("x-amz-server-side-encryption", "AES256").body(b"text");
-    // Not at m1, which would keep the bucket's key in memory.
+    // Put through m0. Otherwise m1 would cache the bucket's key, and its read below would not fail.
     wait_until!(store.cluster.s3(0).send(&put).is_ok(), TIMEOUT, "nothing is stored");
     let cluster = &mut store.cluster;
     let states = |cluster: &Cluster| {

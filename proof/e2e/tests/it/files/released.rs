@@ -181,7 +181,7 @@ fn await_status_of_mixed_releases(cluster: &Cluster) {
     wait_until!(is_right(), TIMEOUT, "{:?}", cluster.run(&[0], &["status"]));
 }
 
-/// Checks that level 5 refuses object lock, which a replica of release 0.3 would not enforce.
+/// Checks that a cluster at level 5 refuses S3 Object Lock, which a replica of release 0.3 would not enforce.
 fn assert_locks_are_refused(client: &mut Client) {
     let lock = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
         </ObjectLockConfiguration>";

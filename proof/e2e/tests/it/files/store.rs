@@ -28,7 +28,8 @@ pub fn scaled<T>(small: T, full: T) -> T {
     if std::env::var_os("QUORATE_TEST_FULL_SIZE").is_some() { full } else { small }
 }
 
-/// Returns bytes that differ from key to key and from block to block.
+/// Returns `size` bytes of deterministic test data for the object `key`. The data differs between keys, and
+/// between consecutive blocks of one object.
 pub fn content(key: &str, size: usize) -> Vec<u8> {
     // The bytes repeat with this period. It is a prime, so that consecutive blocks begin at different points
     // of the pattern.
@@ -97,7 +98,7 @@ impl Store {
         if protocol == "raft" { setup } else { setup.protocol(protocol) }
     }
 
-    /// Creates the access key and [`BUCKET`].
+    /// Wraps a running cluster, after creating the tests' S3 access key and [`BUCKET`] in it.
     pub fn of(cluster: Cluster) -> Store {
         let store = Store { cluster };
         store.cluster.create_s3_key(0);

@@ -257,7 +257,7 @@ impl Connection {
         }
     }
 
-    /// Makes an ordinary call.
+    /// Makes a well-formed unary gRPC call on a new stream, and returns how the stream ended.
     pub fn call(&mut self, path: &str, request: &impl Message) -> StreamEnd {
         let stream = self.new_stream();
         let call = [headers(stream, path, "h", &[]), frame(DATA, END_STREAM, stream, &message(request))];

@@ -1,4 +1,4 @@
-//! An HTTP client for binary bodies, which tells a complete answer from one that was cut.
+//! An HTTP client for binary bodies, which distinguishes a complete answer from a truncated one.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -30,14 +30,15 @@ impl Head {
 }
 
 pub struct Answer {
-    /// 0 if the connection was cut before the head.
+    /// The HTTP status; 0 if the connection was closed before the headers arrived.
     pub status: u16,
     pub head: Head,
     pub body: Vec<u8>,
 }
 
 impl Answer {
-    /// Returns true if a client would take the body for what it has asked for.
+    /// Returns true if a client would accept the download: the status is 200 or 206, and the body matches
+    /// `Content-Length`, if that header is present.
     pub fn is_complete(&self) -> bool {
         let is_cut = self.head.header("content-length").is_some_and(|it| it != self.body.len().to_string());
         [200, 206].contains(&self.status) && !is_cut
@@ -77,7 +78,7 @@ impl Download {
         Download { head: Head::read(&mut stream).unwrap_or_default(), stream }
     }
 
-    /// Waits for the next bytes of the body. `finish` returns only those after them.
+    /// Waits for the next `count` bytes of the body, and returns them. `finish` then returns only the rest.
     pub fn take(&mut self, count: usize) -> Vec<u8> {
         let mut bytes = vec![0; count];
         self.stream.read_exact(&mut bytes).expect("more of the body");

@@ -113,7 +113,7 @@ fn a_full_disk_fails_puts_and_no_download() {
     node.get(&blob_path(&file)).assert_is(200, &file);
     assert_eq!(put(), 507);
     disk.free();
-    // The mirror keeps its lowered limit for a minute.
+    // The full disk made the mirror lower its cache's size limit, which stays lowered for a minute.
     wait_until!(put() == 201, std::time::Duration::from_secs(60) + TIMEOUT, "{}", node.status());
 }
 

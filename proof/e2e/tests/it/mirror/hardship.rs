@@ -11,7 +11,8 @@ use crate::documents::isolated;
 
 const IS_ISOLATED: &str = "QUORATE_TEST_IS_ISOLATED";
 
-/// Runs the calling test again in namespaces of its own, after `setup`. Returns true in that second run.
+/// Reruns the calling test in new Linux namespaces, after running the shell commands `setup` there. Returns
+/// true inside that rerun, and false in the original process.
 fn is_isolated_after(setup: &str) -> bool {
     if std::env::var_os(IS_ISOLATED).is_some() {
         return true;
@@ -66,7 +67,8 @@ fn a_get_needs_few_descriptors_and_their_lack_deletes_nothing() {
         prlimit(Pid::from_raw(pid as i32), Resource::Nofile, limit).expect("a lower limit");
     };
     let open = || std::fs::read_dir(format!("/proc/{pid}/fd")).expect("a process").count();
-    // The connection takes the last descriptor, unless an earlier one was still being closed.
+    // Allow one more descriptor, which the request's connection uses up. Retry, because an earlier connection
+    // may still be closing, which frees another descriptor.
     let is_refused = || {
         allow(open() + 1);
         node.get("/name").status == 503
@@ -94,7 +96,7 @@ fn a_value_outlasts_a_writer_that_stops_at_once() {
     let lasting = Node::start(&["--store=0", IN_RING[0]]);
     let mut brief = Node::start(&["--store=0", IN_RING[0], "--join", &lasting.peer_address()]);
     assert_eq!(brief.put("/name", b"value"), 201);
-    // On a busy machine it may have founded a ring of its own first.
+    // Wait until `brief` has joined the ring: on a busy machine it may have founded its own ring first.
     wait_until!(brief.metric("ring_successors") == 1, TIMEOUT, "{}", brief.status());
     brief.process.stop(Signal::TERM);
     lasting.get("/name").assert_is(200, b"value");

@@ -1,4 +1,4 @@
-//! No client ends with a wrong file, not even one that resumes.
+//! Tests that a client never ends up with a wrong file, even if it resumes a download.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

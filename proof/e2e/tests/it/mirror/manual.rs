@@ -2,7 +2,8 @@
 
 use crate::documents::{has, run_page};
 
-/// Puts a local server in the place of the pages' origins. A busy machine may need more attempts.
+/// Shell functions that replace the manual's example origins with a local server. They also make `curl`
+/// retry, which a busy machine may need.
 const LOCAL_ORIGINS: &str = r#"
     quorate() { command quorate "${@/https:*.example.com/http://127.0.0.1:8000}"; }
     curl() { command curl "$@" --retry 60 --retry-delay 1 --retry-all-errors; }
@@ -13,7 +14,7 @@ fn from_one_machine_to_a_ring() {
     if !has(&["curl", "--version"]) {
         return quorate_harness::skip("curl is not installed");
     }
-    // Another mirror's store has ranges and ETags, as an origin must.
+    // Use another mirror's store as the origin: it supports ranges and ETags, as an origin must.
     let origin = "
         quorate mirror --store 8000 --data-dir origin
         head -c 102400 /dev/urandom | command curl -f -T - http://127.0.0.1:8000/model.bin

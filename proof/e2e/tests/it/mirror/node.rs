@@ -41,13 +41,13 @@ impl Node {
         self.process.prints("ready\n");
     }
 
-    /// Returns the word after `prefix`, in all lines of the output that begin with it.
+    /// Returns the word that follows `prefix` in each line of output that begins with `prefix`.
     pub fn printed(&self, prefix: &str) -> Vec<String> {
         let word = |line: &str| Some(line.strip_prefix(prefix)?.split(' ').next()?.to_owned());
         self.process.output().lines().filter_map(word).collect()
     }
 
-    /// Returns the address of the first port.
+    /// Returns the first HTTP address that the mirror printed when it started.
     pub fn address(&self) -> String {
         self.printed("http://").remove(0)
     }
@@ -64,7 +64,7 @@ impl Node {
         self.ask(&format!("GET {path}"), &[])
     }
 
-    /// Returns the answer's status.
+    /// Sends `value` to the mirror with `PUT path`, and returns the HTTP status.
     pub fn put(&self, path: &str, value: &[u8]) -> u16 {
         Download::begin(&self.address(), &format!("PUT {path}"), &[], value).finish().status
     }
@@ -108,7 +108,7 @@ impl Drop for Node {
     }
 }
 
-/// Returns `quorate mirror` for a user whose files are in `home`.
+/// Returns a `quorate mirror` command that uses `home` as its working directory and its cache directory.
 pub fn command(home: &Path, words: &[&str]) -> Command {
     let mut command = quorate();
     command
@@ -138,7 +138,7 @@ pub fn ring(size: usize, flags: &[&str]) -> Vec<Node> {
     nodes
 }
 
-/// Waits until every node has exactly the others as its successors, and the last of them as its predecessor.
+/// Waits until each node's successors are exactly the other nodes, and its predecessor is its last successor.
 pub fn await_ring(nodes: &[Node]) {
     let addresses: Vec<Value> = nodes.iter().map(|node| node.peer_address().into()).collect();
     let is_right = |node: &Node| {

@@ -36,7 +36,8 @@ impl Reply {
         Reply::new(307, b"").with("Location", location)
     }
 
-    /// Answers as a file server does, with ranges and conditions.
+    /// Answers `request` as a file server would for a file with `bytes` and `etag`, honouring `Range` and
+    /// conditional headers.
     pub fn file(request: &Head, bytes: &[u8], etag: &str) -> Reply {
         let differs = |name| request.header(name).is_some_and(|value| value != etag);
         let size = bytes.len();
@@ -80,7 +81,7 @@ pub struct Origin {
     pub url: String,
     pub address: SocketAddr,
     log: Arc<Mutex<Log>>,
-    /// The listener ends with the first connection after this is dropped.
+    /// Once this handler is dropped, the listener's thread exits at the next incoming connection.
     handler: Option<Arc<Handler>>,
 }
 
@@ -89,12 +90,12 @@ impl Origin {
         Origin::start_on("127.0.0.1", None, Arc::new(handler))
     }
 
-    /// Starts an origin that has these bytes under every path.
+    /// Starts an origin that serves `bytes` at every path.
     pub fn of(bytes: &[u8]) -> Origin {
         Origin::start_on("127.0.0.1", None, serving(bytes))
     }
 
-    /// The same, for requests whose `Authorization` contains this token.
+    /// Like `of`, but the origin answers 401 unless a request's `Authorization` header contains `token`.
     pub fn private(bytes: &[u8], token: &'static str) -> Origin {
         let serve = serving(bytes);
         Origin::start(move |request| match request.header("authorization") {

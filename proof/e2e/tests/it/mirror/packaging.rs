@@ -9,7 +9,8 @@ use super::{SMALL, content};
 use crate::common::free_ports;
 use crate::packaging::{MIRROR_METRICS, MONITORING, named_metrics, read};
 
-/// Only names, addresses and paths are replaced by local ones. Every pod is a seed, as in Kubernetes.
+/// Starts mirrors with the arguments from the Kubernetes manifest. Only names, addresses and paths are
+/// replaced by local ones. As in Kubernetes, every pod is a seed, through which other pods can join the ring.
 #[test]
 fn the_pods_of_the_daemon_set_form_a_ring() {
     let documents = YamlLoader::load_from_str(&read("kubernetes/mirror.yaml")).expect("YAML");

@@ -1,4 +1,5 @@
-//! Origins with unusual habits. What they give to a client, they also give through the mirror, and no more.
+//! Tests origins with unusual behaviour. Through the mirror, a client must get what it would get directly
+//! from the origin, and nothing more.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
@@ -26,7 +27,8 @@ fn is_within_first_piece(request: &Head) -> bool {
     range(request, SIZE).is_some_and(|range| range.end <= PIECE)
 }
 
-/// Afterwards, an answer with the whole file has begun before another piece can fail.
+/// Makes the mirror cache a file's first piece. The mirror then begins to answer a request for the whole file
+/// before the fetch of a later piece can fail.
 fn cache_first_piece(node: &Node, target: &str) {
     node.ask(&format!("GET {target}"), &["Range: bytes=0-99999"]).assert_is(206, &content(1, SMALL));
 }
@@ -73,7 +75,8 @@ fn etags_may_differ_among_an_origins_servers() {
     cache_first_piece(&node, "/file");
     node.get("/file").assert_is(200, &file);
     assert_eq!(node.ask("GET /file", &["Range: bytes=1-"]).status, 502);
-    // A range that has begun is cut, but only once.
+    // If the ETag changes after the answer to a range request has begun, the mirror cuts that answer off. The
+    // client's retry must succeed.
     for (path, range, bytes) in
         [("/part", format!("1-{PIECE}"), 1..PIECE + 1), ("/all", "0-".into(), 0..SIZE)]
     {
@@ -105,7 +108,8 @@ fn a_token_that_expires_after_the_probe_gets_its_challenge() {
     assert_eq!((answer.target(), answer.header("www-authenticate")), ("401", Some(CHALLENGE)));
 }
 
-/// Returns the head of a failed download. On a busy machine, a 200 may be sent before the failure is known.
+/// Repeats a failing download until its status is not 200, and returns that answer's head. On a busy machine,
+/// the mirror may send a 200 before it learns of the failure.
 fn refusal(node: &Node, path: &str) -> Head {
     (0..30).map(|_| node.get(path)).find(|answer| answer.status != 200).expect("a refusal").head
 }

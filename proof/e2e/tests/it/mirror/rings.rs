@@ -1,4 +1,4 @@
-//! Downloads through a ring, also while its members fail.
+//! Tests downloads through a ring of mirrors, including while some of the mirrors fail.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +11,9 @@ use super::node::{Node, await_ring, ring};
 use super::origin::{Origin, range, serving};
 use super::{PIECE, PROBE, SMALL, content};
 
-/// Reads a file at each node in turn, until all but the first have got one from peers alone. Returns its
-/// path. One attempt is enough, unless the machine is so busy that a reader gives up on a holder.
+/// Reads a file at each node in turn, and checks that all nodes but the first get its pieces only from peers.
+/// Returns the file's path. On a busy machine a reader may give up on a holder, so this makes up to five
+/// attempts, each with a new path.
 pub fn share(nodes: &[Node], origin: &Origin, file: &[u8], headers: &[&str]) -> String {
     let is_shared = |path: &String| {
         let read = |node: &Node| node.ask(&format!("GET {path}"), headers).assert_is(200, file);
@@ -48,7 +49,7 @@ fn simultaneous_readers_share_one_fetch() {
         });
         origin.log().sent_bytes == file.len() + 2 * nodes.len() * PROBE
     };
-    // On a busy machine, a claim may expire.
+    // Allow several attempts: on a busy machine a claim may expire, and its piece is then fetched twice.
     assert!((0..5).any(is_fetched_once));
 }
 
@@ -76,7 +77,8 @@ fn a_restarted_node_joins_again() {
     share(&nodes, &origin, &file, &[]);
 }
 
-/// The failing node has the only copy of the first piece, and the claim for the second.
+/// Checks that downloads from the other nodes complete when one node is killed or paused by `signal`. That
+/// node has the only copy of the file's first piece, and the claim for the second.
 fn downloads_outlast_a_peer(signal: Signal) {
     let file = content(1, PIECE + SMALL);
     let serve = serving(&file);

@@ -22,7 +22,7 @@ fn a_cached_blob_needs_its_token_which_is_in_no_file_or_log() {
     for node in &nodes {
         node.ask(&format!("GET {path}?token={TOKEN}"), &[&authorization]).assert_is(200, &file);
         assert_eq!(node.pieces().len(), 1);
-        // A failure is logged.
+        // Make a download fail, so that the mirror logs it. That message must not contain the token either.
         assert!(!node.ask(&format!("GET {}?token={TOKEN}", blob_path(b"")), &[&authorization]).is_complete());
     }
     for node in &mut nodes {

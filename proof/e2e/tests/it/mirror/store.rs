@@ -12,7 +12,8 @@ fn put(node: &Node, path: &str, value: &[u8]) {
     assert_eq!(node.put(path, value) / 100, 2, "{path}");
 }
 
-/// Waits until a node returns this value. On a busy machine it may give up on the keepers at first.
+/// Waits until a node returns this value. On a busy machine, the node's first requests to the keepers may
+/// time out.
 fn await_value(node: &Node, path: &str, value: &[u8]) {
     let has_value = || {
         let answer = node.get(path);
@@ -57,7 +58,7 @@ fn values_outlast_their_writer_and_another_node() {
     const VALUES: u64 = 20;
     let mut nodes = ring(5, &["--store=0"]);
     (0..VALUES).for_each(|at| put(&nodes[4], &format!("/{at}"), &content(at, 1000)));
-    // A put does not wait for slow keepers.
+    // A put does not wait for slow keepers, so wait here until each value has three copies.
     let has_copies = || {
         let all: Vec<_> = nodes.iter().flat_map(Node::pieces).collect();
         all.iter().all(|piece| all.iter().filter(|it| it.file_name() == piece.file_name()).count() >= 3)

@@ -9,7 +9,8 @@ use super::{PIECE, PROBE, SMALL, content, sha256};
 
 const SIZE: usize = PIECE + SMALL;
 
-/// Answers probes from `probed`, and sends each piece only while its gate is open.
+/// Starts an origin that answers probes with the bytes of `probed`. It holds back each piece for as long as
+/// the test holds the write lock on that piece's gate.
 fn gated_origin(gates: Arc<[RwLock<()>; 2]>, probed: Vec<u8>) -> Origin {
     Origin::start(move |request| match range(request, SIZE).expect("a range") {
         range if range == (0..PROBE) => Reply::file(request, &probed, ETAG),
@@ -29,7 +30,8 @@ fn bytes_arrive_before_the_first_piece_and_between_pieces() {
     let mut download = Download::begin(&node.address(), "GET /file", &[], b"");
     let mut body = download.take(1);
     drop(first);
-    // This reaches one byte into the 512 that are held back.
+    // The mirror holds back the last 512 bytes of the piece, to send them one by one. Read up to and
+    // including the first of these bytes.
     body.extend(download.take(PIECE - 512));
     drop(second);
     body.extend(download.finish().body);

@@ -13,7 +13,8 @@ use crate::documents::{has, isolated};
 
 const IS_ISOLATED: &str = "QUORATE_TEST_IS_ISOLATED";
 
-/// Prints each packet's protocol and ports, and whether it contains the argument.
+/// A script that prints each packet's protocol and ports, and whether the packet contains the script's
+/// argument.
 const CAPTURE: &str = r#"
 import socket, struct, sys
 capture = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
@@ -46,7 +47,8 @@ fn capture_a_download() {
     let mut capture = Process::start(Command::new("python3").args(["-uc", CAPTURE, TOKEN]));
     capture.prints("ready");
     share(&nodes, &origin, &file, &[&format!("Authorization: Bearer {TOKEN}")]);
-    // This datagram marks the end, and shows that a token would be seen.
+    // Send the token in a plain datagram. This marks the end of the capture, and proves that the capture
+    // would detect a leaked token.
     let marker = std::net::UdpSocket::bind("127.0.0.1:7").expect("a port");
     let has_ended = || {
         marker.send_to(TOKEN.as_bytes(), "127.0.0.1:7").expect("sent");

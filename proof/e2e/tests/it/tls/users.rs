@@ -64,7 +64,8 @@ async fn token(raw: &Raw, name: &str) -> String {
     raw.call(request).await.expect("a token").token
 }
 
-/// Returns the result of each call. `lock` names a lock that is still free.
+/// Makes five calls with `token`, and returns their outcomes: put `a`, put `z`, take the lock `lock` (which
+/// must be free), watch `a`, and list the users.
 async fn calls(raw: &Raw, token: &str, lock: String) -> [String; 5] {
     let raw = raw.with_token(token);
     let put = |key: &str| raw::put(key, "");

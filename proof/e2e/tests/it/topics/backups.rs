@@ -17,7 +17,7 @@ use super::{blocks, client, start};
 const ORDERS: &str = "orders";
 const WIDE: &str = "wide";
 
-/// The size of a record that is larger than any request to a member's gRPC port.
+/// A record size that exceeds the limit for requests to a member's gRPC port.
 const LARGE_BYTES: usize = 3 << 20;
 
 fn json(cluster: &Cluster, words: &[&str]) -> Value {
@@ -123,7 +123,8 @@ fn a_second_run_shares_the_records(source: &Cluster, folder: &str) {
     assert_eq!(Vec::from_iter(topics.map(|it| it["name"].clone())), [&odd_name(), ORDERS, WIDE]);
 }
 
-/// Damages the backup file that holds the large record, so that the restore fails partway.
+/// Checks that a partly restored topic is hidden from clients, and that its restore can be resumed. To make
+/// the restore fail partway, this damages the largest file of the backup.
 fn an_interrupted_restore_is_hidden_and_goes_on(target: &Cluster, folder: &str) {
     let client = &mut client(target, &[0]);
     let (_, path) = pool(folder).pop().expect("a file");

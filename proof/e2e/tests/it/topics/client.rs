@@ -280,7 +280,7 @@ pub fn base_time_ms() -> i64 {
     *TIME.get_or_init(|| std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis() as i64)
 }
 
-/// Returns the records of consecutive batches.
+/// Decodes concatenated Kafka record batches, and returns their records.
 fn open(mut batches: &[u8]) -> Vec<Fetched> {
     let mut fetched = Vec::new();
     while !batches.is_empty() {

@@ -134,7 +134,8 @@ fn a_topic_that_is_created_again_is_empty(cluster: &Cluster) {
     by_id.topics[0].topic_id = old_id;
     let refusal = other.retry(13, &by_id, |it| it.topics[0].partitions[0].error);
     assert_eq!(refusal.topics[0].partitions[0].error, Code::UNKNOWN_TOPIC_ID);
-    // The producer knows nothing of the deletion, and goes on with its sequence numbers.
+    // The producer does not know that the topic was deleted and created again, and continues its old sequence
+    // numbers.
     assert_eq!(producer.send(&mut other, &["new"]), 0);
     assert_eq!(admin.values("again", 0), ["new"]);
 }

@@ -142,7 +142,8 @@ async fn follow(member: &Raw, ends: &mut BTreeMap<u32, i64>, progress: &Progress
     Ok(())
 }
 
-/// Follows the topic until the test is over. Returns the end of each partition.
+/// Reads and checks the topic's new records until the test is over. Returns the offset reached in each
+/// partition.
 async fn read(members: Vec<Raw>, progress: Arc<Progress>) -> BTreeMap<u32, i64> {
     let mut ends = BTreeMap::from([(0, 0), (1, 0)]);
     for member in members.iter().cycle().take_while(|_| !progress.is_over.load(Ordering::Relaxed)) {

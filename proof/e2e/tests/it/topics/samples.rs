@@ -14,7 +14,7 @@ use super::client::{
 pub const TOPIC: &str = "sample";
 pub const GROUP: &str = "samplers";
 
-/// The type of resource that stands for a topic.
+/// The code for "topic" in Kafka's `ResourceType` fields.
 const TOPIC_RESOURCE: i8 = 2;
 
 /// The rights that a call requires.

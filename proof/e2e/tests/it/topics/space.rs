@@ -102,8 +102,8 @@ fn a_full_disk_stops_only_producers_until_records_expire() {
         wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
     }
 
-    // Shrink one member's disk, as if other files had used half of the space that it keeps free. That member
-    // has to store whatever the others commit, so they must refuse producers, too.
+    // Shrink one member's disk, as if other files had used half of its reserve of free space. That member has
+    // to store whatever the other members commit, so they must refuse producers, too.
     let kafka = &mut client(cluster, &[0]);
     let mut send = || {
         let request = production("open", 0, batch(&["small"], 0, None));

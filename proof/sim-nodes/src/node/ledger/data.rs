@@ -14,7 +14,7 @@ use quorate_commit::{Evaluation, Resource, Span, Timestamp, TxnId, Work};
 use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
-/// The initial balance of an account.
+/// The initial balance of each site's account in the simulated bank.
 pub const BALANCE: i64 = 100;
 
 /// Returns the key of the account at a site.
@@ -22,7 +22,7 @@ pub fn account(site: usize) -> Bytes {
     Bytes::from(format!("a{site}"))
 }
 
-/// The values of the versions of a key.
+/// All values that a key has had, one per version.
 type Values = Vec<i64>;
 
 /// The versions of a key, each with its commit timestamp.

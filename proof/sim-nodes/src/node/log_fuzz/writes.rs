@@ -10,7 +10,8 @@ use quorate_wal::{GroupId, Injection, MemoryDisk, Operation, Wal, WalError};
 use super::{EXTRA_GROUPS, LogCopy, Problem, SECTOR, segment};
 
 impl LogCopy<'_> {
-    /// Writes to many groups, including large frames. In many cases it then damages a frame.
+    /// Writes promises of many groups and some large entries, and often damages a frame. If the log then
+    /// reopens, it must have every group's last promise.
     pub(super) fn write_many_groups(
         &self,
         copy: &MemoryDisk,
@@ -120,7 +121,7 @@ impl LogCopy<'_> {
         }
     }
 
-    /// Makes the disk become full at a random moment.
+    /// Makes the disk run out of space during writes. The log must report `NoSpace`, and must reopen later.
     pub(super) fn fill_disk(&self, copy: &MemoryDisk, random: &mut Random) -> Result<&'static str, Problem> {
         use Operation::{Allocate, Create, Rename, Sync, SyncDir, Write};
         let Ok((mut wal, _)) = self.open(copy) else { return Ok("nothing") };

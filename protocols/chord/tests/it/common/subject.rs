@@ -12,7 +12,7 @@ pub enum Input<M> {
     Receive(NodeId, M),
     Join(NodeId),
     Stabilise,
-    /// The pending query times out. If there is none, the admission of a joiner does.
+    /// The pending query times out. If no query is pending, the admission of a joiner expires instead.
     Expire,
     Leave,
 }
@@ -120,7 +120,8 @@ impl<R: Rules + Clone> Subject for Overlay<R> {
                 receive(own, Message::Welcome { own, standing: Standing::Together, founder: None })
             }
             (Input::Stabilise, _) => receive(self.own(), Message::Changed),
-            // The core treats `Absent` like the last timeout. Ticks would start greetings and lookups.
+            // Deliver `Absent`, which the core treats like the timeout of a query's last try. A real timeout
+            // would need ticks, and those would also start greetings and lookups.
             (Input::Expire, Some((_, asked, token))) => {
                 receive(socket_peer(asked.id.0), Message::Absent { token })
             }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_chord::{Chord, Config, Effect, Event, Id, LookupId, Manner, Message, Peer, Phase, Rules, View};
 use quorate_protocol::{NodeId, Random};
 
-/// Nodes, and messages in flight.
+/// A simulated network of Chord nodes, with the messages in flight between them.
 pub struct World<R: Rules> {
     pub now: u64,
     pub nodes: BTreeMap<NodeId, Chord<R>>,

@@ -40,7 +40,8 @@ impl Ghost {
         self.begun.entry(txn).or_insert(StartedTxn { protocol, works });
     }
 
-    /// Checks a site after it has handled an event.
+    /// Records the decisions that `site` holds, as coordinator and as participant, and checks each of them.
+    /// Called after the site has handled an event.
     pub fn look<R: Rules>(&mut self, id: SiteId, site: &Site<Store, R>) -> Result<(), String> {
         for (txn, decision) in site.verdicts() {
             self.decides(id, true, txn, decision)?;
@@ -148,7 +149,8 @@ impl Ghost {
         }
     }
 
-    /// Checks at the end that a serial execution in timestamp order gives the same reads and the same state.
+    /// Replays the committed transactions one by one in timestamp order. Checks that this gives the same
+    /// reads as the run did, and the same final stores (`left`).
     pub fn serializable(&self, left: &BTreeMap<SiteId, Store>) -> Result<(), String> {
         let commits = self.decisions.iter().filter_map(|(txn, (decision, _))| match decision {
             Decision::Commit { ts, first } => Some((*ts, *txn, *first)),

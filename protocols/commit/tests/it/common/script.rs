@@ -39,7 +39,7 @@ pub enum Verb {
     /// Deliver the selected messages to the receiving site's driver (the replica that acts for the site), or
     /// to the replica that `r=` names.
     Deliver(#[arg(key, many, optional)] Keys),
-    /// Deliver the selected messages, and keep a copy of each in flight.
+    /// Deliver the messages that match the arguments, and keep a copy of each in flight.
     Dup(#[arg(key, many, optional)] Keys),
     Drop(#[arg(key, many, optional)] Keys),
     /// Make the proposals of the named sites (by default, all sites) durable, and apply them at all replicas.
@@ -212,7 +212,8 @@ impl<R: Rules> Script<R> {
         self.world.as_mut().expect("a script begins with its world")
     }
 
-    /// Returns the selected messages, and removes them from the network unless `keep` is true.
+    /// Returns the messages in flight that match the filter `keys`, and removes them from the network unless
+    /// `keep` is true.
     fn pick(&mut self, keys: &Keys, keep: bool) -> Result<Vec<Packet>, String> {
         let world = self.world();
         let mut picked = Vec::new();

@@ -19,7 +19,7 @@ pub struct Store {
     pub carried: Vec<TxnId>,
 }
 
-/// An operation of a payload.
+/// One operation of a test transaction, parsed from text such as `put k 1`.
 enum Op<'a> {
     Get(&'a str),
     Range(&'a str, Option<&'a str>),

@@ -217,7 +217,7 @@ impl<R: Rules> World<R> {
         Ok(true)
     }
 
-    /// Makes all proposals of a site durable, and applies them.
+    /// Makes all proposals of a site durable, and applies them. Returns true if there was anything to do.
     pub fn sync(&mut self, id: SiteId) -> Result<bool, String> {
         let mut any = !self.places[&id].proposed.is_empty();
         self.settle_all(id, true)?;
@@ -229,7 +229,7 @@ impl<R: Rules> World<R> {
         Ok(any)
     }
 
-    /// Delivers the message at this index.
+    /// Delivers the message in flight at index `which` of `net`.
     pub fn deliver(&mut self, which: usize) -> Result<(), String> {
         let packet = self.net.remove(which);
         self.hand_over(packet)

@@ -7,7 +7,7 @@ use quorate_golden::{Claims, CoreAdapter, show_client_message, show_data, show_m
 use quorate_protocol::{Ballot, LogId, NodeId};
 use quorate_raft::{Body, Message, Paper, Raft, Rules};
 
-/// Adapts Raft, under the rules `R`, to the shared scripts.
+/// Adapts Raft, with the rules `R`, to the test scripts that all consensus cores share.
 pub struct Adapter<R = Paper>(PhantomData<R>);
 
 fn id(id: LogId) -> String {

@@ -15,7 +15,7 @@ pub fn nodes(ids: impl IntoIterator<Item = u64>) -> Vec<Node> {
     ids.into_iter().map(|id| Node::new(id).at((id % 3) as u32)).collect()
 }
 
-/// Returns how many keys each node has.
+/// Places `count` pseudorandom keys, and returns how many of them each node owns.
 pub fn loads(placement: &impl Placement, count: u64) -> BTreeMap<NodeId, u64> {
     let mut loads: BTreeMap<NodeId, u64> = placement.nodes().iter().map(|node| (node.id, 0)).collect();
     keys(count).for_each(|key| *loads.get_mut(&placement.owner(key).unwrap()).unwrap() += 1);

@@ -37,7 +37,7 @@ impl Answering {
         }
     }
 
-    /// Returns the header for responses of the Cluster service, which has no revision.
+    /// Returns the header for responses of etcd's Cluster service. These headers carry no revision.
     pub fn cluster_header(&self) -> pb::ResponseHeader {
         self.header(0)
     }

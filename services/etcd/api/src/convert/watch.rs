@@ -24,14 +24,14 @@ pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 /// and the answer to a progress request.
 pub const NO_WATCHER: i64 = -1;
 
-/// The kinds of events to leave out.
+/// The kinds of events that a watcher does not want to receive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Filters {
     pub no_put: bool,
     pub no_delete: bool,
 }
 
-/// Takes the key range out of the request.
+/// Moves the range of keys to watch out of `request`. An empty key becomes `\0`, the smallest key.
 pub fn range(request: &mut WatchCreateRequest) -> KeyRange {
     let mut key = std::mem::take(&mut request.key);
     if key.is_empty() {
@@ -46,7 +46,7 @@ pub fn filters(request: &WatchCreateRequest) -> Filters {
     Filters { no_put: has(FilterType::Noput), no_delete: has(FilterType::Nodelete) }
 }
 
-/// Converts a message for the watcher `watch_id`.
+/// Converts a `WatchMessage` into the protobuf response for the watcher `watch_id`.
 pub fn response(answering: Answering, watch_id: i64, message: &WatchMessage) -> WatchResponse {
     let cancel_reason = match &message.cancel_reason {
         None => String::new(),

@@ -90,7 +90,7 @@ fn what_is_no_message_is_refused_with_a_clear_text() {
     let deep = r#"{"success":[{"request_txn":"#.repeat(10_000);
     let error = read::<pb::TxnRequest>(messages("etcdserverpb.KV", "Txn").0, &deep).expect_err("deep");
     assert!(error.contains("recursion limit"), "{error}");
-    // An ignored value may be nested to any depth.
+    // The value of an unknown field is ignored, however deeply it is nested.
     let ignored = format!(r#"{{"nosuch":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
     assert_eq!(range(&ignored), Ok(pb::RangeRequest::default()));
 }
@@ -155,7 +155,7 @@ fn json() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// Any accepted JSON yields a valid message, which survives being written and read again.
+    /// Any JSON that `to_protobuf` accepts yields a valid message, which converts to JSON and back again.
     #[test]
     fn accepted_json_survives_a_round_trip(json in json(), damage in any::<Option<(u16, u8)>>()) {
         let mut json = json.into_bytes();

@@ -50,7 +50,7 @@ pub struct Field {
     pub json_name: String,
 }
 
-/// The label of a repeated field.
+/// The value of a field descriptor's `label` that marks the field as `repeated`.
 pub const REPEATED: i32 = 3;
 
 #[derive(Clone, PartialEq, prost::Message)]

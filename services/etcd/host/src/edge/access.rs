@@ -30,12 +30,12 @@ use quorate_config::Config;
 #[derive(Clone, Copy, Debug)]
 pub struct InTheClear;
 
-/// The prefix of the names of the services that etcd does not have.
+/// The name prefix of Quorate's own gRPC services, which etcd does not have.
 const OWN_PACKAGE: &str = "quorate.";
 
 #[derive(Debug)]
 pub struct Access {
-    /// The allowed origins; empty allows all.
+    /// The origins of the web pages that may read responses (CORS). An empty list allows all origins.
     origins: Vec<String>,
     /// The host names that `--host-whitelist` allows; empty allows all.
     hosts: Vec<String>,
@@ -46,7 +46,8 @@ impl Access {
         Arc::new(Access { origins: config.cors.clone(), hosts: config.host_whitelist.clone() })
     }
 
-    /// Returns the origin to report to the browser, if the requesting origin may read the answer.
+    /// Returns the value for `Access-Control-Allow-Origin`, or `None` if the request's origin may not read
+    /// the response.
     fn allowed_origin(&self, request: &Request) -> Option<HeaderValue> {
         if self.origins.is_empty() {
             return Some(HeaderValue::from_static("*"));
@@ -117,7 +118,7 @@ pub async fn check_call(State(access): State<Arc<Access>>, request: Request, nex
     if access.may_call(&request) { next.run(request).await } else { refuse_page() }
 }
 
-/// Applies the rules for hosts and origins. This is a middleware for the routes of plain HTTP.
+/// Middleware for plain HTTP: refuses requests with a disallowed host or origin, and adds the CORS headers.
 pub async fn check(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
     if request.extensions().get::<InTheClear>().is_some() && !access.is_host_allowed(&request) {
         let host = host(request.uri(), request.headers());

@@ -67,7 +67,7 @@ const MAX_INLINE_KEYS: u64 = 64;
 /// How often a delayed read checks whether its client has caught up with reading earlier answers.
 const CONGESTION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The calls that are batched.
+/// The gRPC methods whose calls a `Batch` handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
     Range,
@@ -109,7 +109,7 @@ struct Call<R> {
 pub struct Batch<R: Reply> {
     service: Service,
     group: Arc<KeyspaceReplica>,
-    /// The counters of each method.
+    /// The metrics of each `Method`.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
     /// Encoded writes, to be proposed by the next call of `run`.
     proposals: Vec<Bytes>,
@@ -127,7 +127,7 @@ pub struct Batch<R: Reply> {
     apart: Arc<()>,
     proposed: Arc<Inbox<Proposed>>,
     confirmed: Arc<Inbox<bool>>,
-    /// Buffers for the outcomes taken from the two inboxes, reused to avoid allocations.
+    /// Buffers for the outcomes taken from `proposed` and `confirmed`, reused to avoid allocations.
     proposed_now: Vec<Arrival<Proposed>>,
     confirmed_now: Vec<Arrival<bool>>,
 }

@@ -75,7 +75,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Serves a connection until it ends. Its preface must have been read already.
+    /// Serves a connection until it ends. The caller must already have read the HTTP/2 preface from `socket`.
     pub async fn serve(
         self,
         mut socket: impl AsyncRead + AsyncWrite + Unpin,
@@ -290,7 +290,7 @@ impl Pings {
         Pings { pings, is_waiting: false }
     }
 
-    /// Returns true if the client has not answered in time.
+    /// Sends a ping when one is due. Returns true if the client has not answered the last ping in time.
     fn has_timed_out(&mut self, mut timer: std::pin::Pin<&mut Sleep>, cx: &mut Context<'_>) -> bool {
         if self.is_waiting && self.pings.poll_pong(cx).is_ready() {
             self.is_waiting = false;

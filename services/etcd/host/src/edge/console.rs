@@ -31,7 +31,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
 struct File {
-    /// The path after [`ROOT`].
+    /// The file's URL path, relative to [`ROOT`].
     path: &'static str,
     media_type: &'static str,
     source: &'static str,

@@ -19,7 +19,7 @@ use super::reply::Reply;
 use crate::keyspace::KeyspaceReplica;
 use crate::metrics::rpcs::Rpc;
 
-/// Counts a call. This is a middleware for the gRPC services' routes.
+/// Middleware for the gRPC routes: records each call in the metrics of its method.
 pub async fn count(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let Some(rpc) = group.shared.metrics.rpcs.get(request.uri().path()).map(Arc::clone) else {
         return next.run(request).await;
@@ -140,7 +140,7 @@ impl http_body::Body for Counted {
 /// length.
 #[derive(Default)]
 struct Prefixes {
-    /// The part of a prefix that has arrived.
+    /// The bytes received so far of the next gRPC message's five-byte prefix.
     prefix: Vec<u8>,
     /// The number of bytes of the current message that have yet to arrive.
     missing: usize,

@@ -28,7 +28,7 @@ const GATHERED_BYTES: usize = 64 << 10;
 
 /// A request's body.
 struct Incoming {
-    /// The bytes read before the request was forwarded.
+    /// The start of the body, which was read from `stream` before the request was forwarded.
     first: Bytes,
     stream: RecvStream,
     has_ended: bool,
@@ -121,15 +121,17 @@ pub async fn forward(
     }
 }
 
-/// Sends what is ready of a response's body. Returns `Ready` once the call has ended or is cancelled.
+/// Sends the part of a response's body that is ready. Returns `Ready` once the call has ended or is
+/// cancelled.
 fn poll_send(
     stream: &mut SendStream<Outgoing>,
     body: &mut Body,
     unread: &Unread,
     cx: &mut Context<'_>,
 ) -> Poll<Result<(), h2::Error>> {
-    // Withdraw the waker. Reserving capacity would wake it, and a pump yields to the connections as soon as
-    // two of its futures have woken themselves.
+    // Poll with a no-op waker, to replace the waker that the last poll left in the stream. Otherwise
+    // reserving capacity would wake this future, and a `Pump` yields to the connections as soon as two of its
+    // futures have woken themselves.
     if stream.poll_reset(&mut Context::from_waker(Waker::noop())).is_ready() {
         return Poll::Ready(Ok(()));
     }
@@ -143,7 +145,7 @@ fn poll_send(
     let mut data = Rope::default();
     let end = loop {
         if data.remaining() >= GATHERED_BYTES {
-            // Other streams get their turn first.
+            // Enough data is gathered. Yield to the other streams, and ask to be polled again.
             cx.waker().wake_by_ref();
             break Poll::Pending;
         }

@@ -60,7 +60,7 @@ pub fn max_body_bytes(config: &Config) -> usize {
     max_receive_bytes(config.max_request_bytes).saturating_mul(2)
 }
 
-/// Returns the RPC that a path leads to.
+/// Returns the gRPC method for a URL path of the JSON gateway, such as `Range` for `/v3/kv/range`.
 pub fn method(path: &str) -> Option<&'static schema::Method> {
     static METHODS: LazyLock<HashMap<&str, &schema::Method>> =
         LazyLock::new(|| paths::methods(Schema::get()));

@@ -49,7 +49,7 @@ const LIVEZ: &[Check] = &[Check::SerializableRead];
 const READYZ: &[Check] =
     &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
 
-/// The checks that run only on request.
+/// The health checks that run only if the URL asks for them, as in `?include=caches`.
 const OPTIONAL: &[Check] = &[Check::Caches, Check::Blocks];
 
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
@@ -146,8 +146,9 @@ async fn awaits_caches(group: &KeyspaceReplica) -> bool {
     assessed.groups.iter().any(|health| is_behind_another(health, group.cluster.member()))
 }
 
-/// Returns true for a cache in which `member` is behind and another replica is not. So the check holds up a
-/// rolling restart, but does not keep clients from their keyspaces while no replica has loaded the cache.
+/// Returns true if `group` is a cache whose replica on `member` is behind while another replica is current.
+/// The readiness check then fails, which holds up a rolling restart. While no replica has loaded the cache,
+/// the check passes, so that clients can still reach their keyspaces.
 fn is_behind_another(group: &Health, member: u64) -> bool {
     group.kind == GroupKind::Cache && group.absent.contains(&member) && !group.current.is_empty()
 }
@@ -158,15 +159,16 @@ async fn awaits_blocks(group: &KeyspaceReplica) -> bool {
     has_volumes && lacks_blocks(&cluster.survey(SURVEY_AGE).await.groups, cluster.member())
 }
 
-/// Returns true if `member` may lack blocks that another member has. A member that is current in any volume
-/// passes, because during a move every member can be joining one.
+/// Returns true if `member` may lack blocks that another member has. Returns false if `member` is current in
+/// at least one volume, because during a move every member may be joining some volume.
 fn lacks_blocks(groups: &[Health], member: u64) -> bool {
     let volumes = || groups.iter().filter(|group| group.kind == GroupKind::Volume);
     volumes().all(|volume| !volume.current.contains(&member))
         && volumes().any(|volume| volume.absent.contains(&member) && !volume.current.is_empty())
 }
 
-/// Runs these checks, and reports those that failed.
+/// Answers a health probe by running `checks`, adjusted by the URL's `include` and `exclude` parameters. The
+/// response reports the checks that failed.
 async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks: &[Check]) -> Response {
     if request.method() != Method::GET {
         return only_get();

@@ -39,7 +39,7 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 /// The size of the buffer between the socket and the HTTP library.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// How long the HTTP library may leave the buffer full before the connection is closed.
+/// The connection is closed if its receive buffer stays full this long because `hyper` is not reading it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the server may go on answering after the client has closed its side of the connection.

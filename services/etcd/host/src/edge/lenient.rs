@@ -71,7 +71,7 @@ struct Filter {
     skip: usize,
     /// The beginning of a frame that is still incomplete.
     held: Vec<u8>,
-    /// The number of DATA frames with only padding so far.
+    /// The number of DATA frames seen so far that contained nothing but padding.
     padding: usize,
 }
 
@@ -79,7 +79,7 @@ struct Filter {
 enum FrameAction {
     Pass,
     Remove,
-    /// More bytes of the frame are needed.
+    /// Hold the frame back until more of it has arrived.
     Hold,
 }
 
@@ -98,7 +98,7 @@ impl Filter {
         self.held = held;
     }
 
-    /// Passes on the held bytes after the client has closed its side.
+    /// Appends any incomplete frame that was held back to `out`. Called once the client has stopped sending.
     fn finish(&mut self, out: &mut Vec<u8>) {
         out.append(&mut self.held);
     }
@@ -206,7 +206,7 @@ impl<S> Lenient<S> {
         Lenient { inner, filter: Filter::default(), ready: preface.to_vec(), taken: 0, turn: 0 }
     }
 
-    /// Copies as many ready bytes as fit. Returns true if any byte was copied.
+    /// Copies as many filtered bytes from `ready` as fit into `buf`. Returns true if any byte was copied.
     fn copy_ready(&mut self, buf: &mut ReadBuf<'_>) -> bool {
         let ready = &self.ready[self.taken..];
         let fits = ready.len().min(buf.remaining());

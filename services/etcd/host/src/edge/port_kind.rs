@@ -18,8 +18,8 @@ impl PortKind {
         if root(path).contains('.') { PortKind::Clients } else { PortKind::Http }
     }
 
-    /// Returns true if a request for this path may be relayed to another member. That member serves all
-    /// paths, so a port must hold back those that it would not serve itself.
+    /// Returns true if a request for this path may be relayed to another member. The receiving member serves
+    /// all paths, so a port must not relay a path that it would not serve itself.
     pub(super) fn may_relay(self, path: &str, has_http_ports: bool) -> bool {
         match self {
             PortKind::Clients | PortKind::Http => !has_http_ports || self == PortKind::of_path(path),
@@ -27,7 +27,8 @@ impl PortKind {
         }
     }
 
-    /// Returns the kind that a request is marked with. Clients' HTTP/2 requests have no mark.
+    /// Returns the kind of port that is recorded in a request's extensions. Clients' HTTP/2 requests have
+    /// none recorded, and count as `Clients`.
     pub(super) fn of<B>(request: &http::Request<B>) -> PortKind {
         request.extensions().get::<PortKind>().copied().unwrap_or(PortKind::Clients)
     }

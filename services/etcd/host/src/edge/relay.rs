@@ -4,9 +4,9 @@
 //! other member cannot see the client's connection, so information about the client is sent in Quorate's own
 //! headers. These headers are accepted only from members.
 //!
-//! A member whose replica has not started yet passes a call on in turn, to a member that has not had it. If
-//! there is none, the call waits for the local replica. Each member either serves a call or sends it on once,
-//! and never retries, so no write is executed twice.
+//! If the receiving member's replica has not started yet, that member relays the call again, to a member that
+//! has not seen the call. If there is no such member, the call waits for the local replica. Each member
+//! either serves a call or sends it on once, and never retries, so no write is executed twice.
 
 use std::collections::HashMap;
 use std::io;
@@ -45,7 +45,7 @@ use quorate_node::ports::socket::Socket;
 /// The header that carries the host name by which the client has selected the keyspace.
 const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 
-/// The header that has the id of each member that has passed the call on.
+/// The header that lists the ids of the members that have relayed the call so far.
 pub const VIA: HeaderName = HeaderName::from_static("quorate-via");
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -102,8 +102,8 @@ impl Relay {
         channels.entry(to).or_insert_with(connect).clone()
     }
 
-    /// Waits until the keyspace is served here, or a member that has not had the call is connected. Returns
-    /// `None` if the keyspace is deleted, or this member stops.
+    /// Waits until the keyspace is served here, or until there is a connection to a member that serves it and
+    /// has not already relayed this call. Returns `None` if the keyspace is deleted, or if this member stops.
     async fn next_hop(&self, routes: &Keyspaces, to: &RemoteKeyspace, headers: &HeaderMap) -> Option<Hop> {
         let is_candidate = |member: &NodeId| {
             self.node.peers.is_connected(*member)
@@ -127,7 +127,8 @@ impl Relay {
         }
     }
 
-    /// Returns the answer to a call, or `None` if no replica can be reached within the request timeout.
+    /// Relays a call to a replica of its keyspace, and returns the response. Returns `None` if no replica can
+    /// be reached within the request timeout.
     async fn deliver(&self, mut request: Request) -> Option<Response> {
         let remote = request.extensions_mut().remove::<Arc<RemoteKeyspace>>()?;
         let router = request.extensions_mut().remove::<KeyspaceRouter>()?;
@@ -166,7 +167,8 @@ async fn pass_on(State(relay): State<Relay>, request: Request) -> Response {
     }
 }
 
-/// Copies the connection's information about the client into headers.
+/// Prepares a request for relaying: puts the name in the client's certificate, and the host name that the
+/// client asked for, into headers.
 fn name_client(request: &mut Request) {
     let extensions = request.extensions();
     let info = extensions.get::<Arc<ConnectionInfo>>();
@@ -181,7 +183,7 @@ fn name_client(request: &mut Request) {
     }
 }
 
-/// Restores the information that [`name_client`] has put into headers.
+/// Restores a relayed request's certificate name and host name from the headers that [`name_client`] set.
 pub fn recall_client<B>(request: &mut http::Request<B>) {
     let mut take = |name: HeaderName| {
         let value = request.headers_mut().remove(name)?;

@@ -30,7 +30,7 @@ const MAX_UNREAD_BYTES: usize = 64 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct Unread(Arc<AtomicUsize>);
 
-/// A part of an answer. It counts as unread until the HTTP/2 library has written it.
+/// A part of a response. Its bytes count towards `unread` until the HTTP/2 library has written them.
 #[derive(Debug)]
 pub struct Outgoing {
     data: Rope,

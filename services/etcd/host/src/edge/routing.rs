@@ -31,7 +31,8 @@ use quorate_node::groups::GroupId;
 
 pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
 
-/// How long a handler is kept after its last request. It takes more memory than an idle replica.
+/// How long a handler is kept after its last request. Unused handlers are dropped because each takes more
+/// memory than an idle replica.
 const APP_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Routes the requests of one port to their keyspaces.
@@ -47,8 +48,9 @@ pub struct KeyspaceRouter {
 
 /// The HTTP routers of the local keyspaces, and the routers that relay requests to other members.
 struct Apps {
-    /// The local handlers with their last use, by the replica's address and the kind of port. The group's id
-    /// would not do: a keyspace can leave and return while connections still refer to its former replica.
+    /// The local handlers with the time of their last use, keyed by the replica's memory address and the kind
+    /// of port. The group's id would not do as a key: a keyspace can leave this member and return while
+    /// connections still refer to its former replica.
     here: Mutex<HashMap<(usize, PortKind), (App, Instant)>>,
     relays: Relays,
 }

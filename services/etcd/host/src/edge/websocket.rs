@@ -39,7 +39,7 @@ use quorate_node::NodeContext;
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
-/// The suffix that the key of a handshake is hashed with (RFC 6455, section 1.3).
+/// The text that is appended to a client's `Sec-WebSocket-Key` before it is hashed (RFC 6455, section 1.3).
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 const BUFFER_BYTES: usize = 8 << 10;
@@ -134,7 +134,7 @@ fn to_post(request: Request, body: Body) -> Request {
     Request::from_parts(parts, body)
 }
 
-/// Returns the token in the subprotocol names: `Bearer, TOKEN`.
+/// Converts the header `Sec-WebSocket-Protocol: Bearer, TOKEN` into the value `Bearer TOKEN`.
 fn token(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocols = headers.get(header::SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
     let token = protocols.strip_prefix("Bearer")?.trim_start().strip_prefix(',')?;
@@ -165,7 +165,7 @@ async fn receive(
     }
 }
 
-/// Sends each line of the answer. Returns when the answer has ended, or the client has gone.
+/// Sends each line of the body of `answer` as a WebSocket message, until the body ends or the client is gone.
 async fn send(answer: Response, socket: &mut SplitSink<Socket, Message>) {
     let (mut body, mut lines) = (answer.into_body(), Lines::default());
     loop {
@@ -234,7 +234,7 @@ mod tests {
             let headers = [(header::SEC_WEBSOCKET_PROTOCOL, protocols.parse().expect("a value"))];
             token(&headers.into_iter().collect()).map(|token| token.to_str().expect("text").to_owned())
         };
-        // Some browsers leave out the space.
+        // Some browsers leave out the space after the comma.
         assert_eq!(token("Bearer, a.1"), Some("Bearer a.1".to_owned()));
         assert_eq!(token("Bearer,a.1"), Some("Bearer a.1".to_owned()));
         assert_eq!([token("Bearer"), token("chat, a.1"), token("")], [None, None, None]);

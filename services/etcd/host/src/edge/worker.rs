@@ -38,7 +38,7 @@ const FORGET_INTERVAL: Duration = Duration::from_secs(10);
 /// The state that an edge thread's connections share, for one keyspace.
 pub struct Worker {
     group: Arc<KeyspaceReplica>,
-    /// Locked by tasks of this thread only.
+    /// The keyspace's batched calls. Only tasks of this edge thread take the lock.
     pub batch: Mutex<Batch<StreamReply>>,
     /// Signals that the batch has work.
     pub work: Arc<Notify>,
@@ -99,7 +99,7 @@ async fn keep_tidy(workers: Arc<Workers>) {
 }
 
 impl Workers {
-    /// Must be called within the runtime of the edge thread.
+    /// Creates an empty set of workers. Must be called within the edge thread's Tokio runtime.
     pub fn new(router: KeyspaceRouter) -> Self {
         Workers { router, by_group: Mutex::default(), pump: Pump::start() }
     }
@@ -161,7 +161,8 @@ impl Worker {
         self.services.spawn(forward(app, request, Bytes::new(), reply, None));
     }
 
-    /// Forwards a request to the gRPC services, in a task of its own.
+    /// Forwards a request to the gRPC services, in a task of its own. `first` is the part of its body that
+    /// has already been read.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         let pump = (request.uri().path() == WatchRequest::PATH).then(|| self.pump.clone());
         let app = self.router.app(&self.group, PortKind::of(&request));

@@ -35,7 +35,7 @@ use quorate_node::replica::leadership::Leadership;
 static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// A duration longer than any client waits.
+/// The timeout that stands in for "no deadline". It is longer than any client waits.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The handler of all gRPC services for one keyspace. It is cheap to clone.
@@ -44,14 +44,14 @@ pub struct Service {
     group: Arc<KeyspaceReplica>,
 }
 
-/// A call that was admitted.
+/// The context of a call that has passed admission: its keyspace, its deadline and the caller's identity.
 #[derive(Clone)]
 pub struct Caller<'s> {
     group: &'s Arc<KeyspaceReplica>,
     admission: Admission,
 }
 
-/// The information in an admitted call's headers.
+/// What admission has derived from a call's headers, such as its deadlines and the caller's identity.
 #[derive(Clone, Debug)]
 pub struct Admission {
     /// The deadline for each single proposal or read that the call submits to the keyspace's replica.
@@ -310,7 +310,7 @@ impl<'s> Caller<'s> {
         &self.group.shared.keyspaces
     }
 
-    /// See [`KeyspaceReplica::wait_until`].
+    /// Waits until `condition` returns true. Fails if `deadline` passes or the keyspace's replica stops.
     pub async fn wait_until(
         &self,
         deadline: Deadline,
@@ -319,7 +319,7 @@ impl<'s> Caller<'s> {
         self.group.wait_until(deadline, condition).await
     }
 
-    /// See [`KeyspaceReplica::pause`].
+    /// Waits before a retry, for `time` or until the leader changes. Fails if the call's deadline has passed.
     pub async fn pause(&self, time: Duration) -> Result<(), ApiError> {
         self.group.pause(time, self.admission.deadline).await
     }
@@ -386,12 +386,12 @@ impl<'s> Caller<'s> {
         }
     }
 
-    /// Calls [`KeyspaceReplica::propose_by`] with this caller and its deadline.
+    /// Replicates `command` on behalf of this caller, and waits until it is applied or the deadline passes.
     pub async fn propose(&self, command: &Command) -> Result<Applied, ApiError> {
         self.group.propose_by(self.principal()?, command, self.admission.deadline).await
     }
 
-    /// Calls [`KeyspaceReplica::confirm_read_by`] with this call's deadline.
+    /// Waits until a read of the local state is linearizable. Fails if the call's deadline passes first.
     pub async fn confirm_read(&self) -> Result<(), ApiError> {
         self.group.confirm_read_by(self.admission.deadline).await
     }

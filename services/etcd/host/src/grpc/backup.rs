@@ -24,7 +24,7 @@ use crate::keyspace::KeyspaceReplica;
 
 pub type SnapshotStream = BoxStream<'static, Result<pb::KeyspaceSaveResponse, Status>>;
 
-/// Returns true if a path leads to a method of `Backups`.
+/// Returns true if `path` is the URL path of a method of the gRPC service `Backups`.
 pub fn is_call(path: &str) -> bool {
     path.trim_start_matches('/').starts_with(pb::backups_server::NAME)
 }

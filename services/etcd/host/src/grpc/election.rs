@@ -24,7 +24,7 @@ const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
 const NO_LEADER_KEY: &str = "\"leader\" field must be provided";
 
-/// The maximum number of unread answers of one `Observe`.
+/// The maximum number of responses that are queued for the client of one `Observe` call.
 const MAX_ANSWERS: usize = 64;
 
 type Answers = Sender<Result<pb::LeaderResponse, Status>>;
@@ -77,7 +77,8 @@ impl Caller<'_> {
         Ok(None)
     }
 
-    /// Sends the values that this winner of an election proclaims after `revision`, until its key is deleted.
+    /// Sends each value that the election's winner writes to its `key` after `revision`, until `key` is
+    /// deleted.
     async fn follow(&self, key: &bytes::Bytes, revision: i64, answers: &Answers) -> Result<(), ApiError> {
         let mut stream = self.watch(single(key), revision);
         while let Some(message) = next(&mut stream, answers).await? {

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use quorate_node::NodeContext;
 
-/// How often a watched status is checked.
+/// How often a `Watch` call of gRPC's health service checks whether the status has changed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub struct Health {

@@ -83,7 +83,7 @@ async fn keep_alive(
         let principal = caller.identify(group)?;
         users.check(&principal, |auth, user| group.state.read().check_lease_write_under(auth, user, id))?;
     }
-    // The header is filled before the renewal, as in etcd.
+    // As in etcd, the response header has the revision from before the renewal.
     let header = Some(group.answering().header(group.revision()));
     let ttl = group.renew(id).await?.unwrap_or(0);
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
@@ -108,7 +108,8 @@ impl pb::lease_server::Lease for Service {
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let (caller, pb::LeaseRevokeRequest { id }) = self.admit(request)?;
         if caller.as_node().closed_by().is_some() {
-            // Only this member checks the rights to the lease's keys, so its replica must be current.
+            // In a closed keyspace, the rights to the lease's keys are checked only by this member, before it
+            // proposes the command. So the local replica must be current.
             caller.confirm_read().await?;
         }
         let Applied { revision, outcome, .. } = caller.propose(&Command::LeaseRevoke { id }).await?;

@@ -28,10 +28,10 @@ use crate::keyspace::KeyspaceReplica;
 
 pub type LoadStream = ReceiverStream<Result<pb::KeyspaceLoadResponse, Status>>;
 
-/// The maximum number of unread answers. Beyond it, progress messages are dropped.
+/// The maximum number of responses that are queued for the client. Further progress messages are dropped.
 const MAX_UNREAD: usize = 16;
 
-/// A client that sends nothing for this long counts as gone.
+/// A snapshot upload is abandoned if the client sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest pause between two proposals while a snapshot is loaded.

@@ -96,7 +96,7 @@ needs! {
 }
 
 impl Protected for pb::AlarmRequest {
-    /// Every user may list alarms.
+    /// Any user may list alarms, but raising or clearing one needs the role `root`.
     fn need(&self) -> Need {
         match self.action == pb::alarm_request::AlarmAction::Get as i32 {
             true => Need::User,

@@ -25,14 +25,14 @@ use super::admission::UnaryRequest;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::StateMachine;
 
-/// A valid operation on the store.
+/// A read or write of the key-value store that has passed validation.
 #[derive(Debug)]
 pub enum Operation {
     Read(Read),
     Write(Command),
 }
 
-/// An operation that needs no entry of the log.
+/// A read-only operation, which is served without a log entry.
 #[derive(Debug)]
 pub enum Read {
     Range(Range),

@@ -39,7 +39,7 @@ const LEASE_TTL_SECONDS: i64 = 60;
 pub fn without_code(error: ApiError) -> Status {
     match error.code() {
         Code::DeadlineExceeded | Code::Cancelled => error.status(),
-        // The member is stopping. Keep the code, so that the client tries another member.
+        // The member is stopping. Keep the gRPC status code, so that the client tries another member.
         _ if error == ApiError::Stopped => error.status(),
         _ => Status::unknown(error.text()),
     }
@@ -101,7 +101,7 @@ pub struct QueuePosition {
     pub key: Bytes,
     pub lease: LeaseId,
     pub create_revision: i64,
-    /// The revision of the response that reported this position in the queue.
+    /// The store's revision after the transaction that created the caller's key, or found it already queued.
     pub revision: i64,
     /// The value of the caller's key in the queue, if that key already existed.
     pub found_value: Option<Bytes>,

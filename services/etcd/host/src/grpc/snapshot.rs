@@ -23,10 +23,10 @@ use quorate_node::replica::checkpoint::checkpoint;
 
 pub type SnapshotStream = ReceiverStream<Result<pb::SnapshotResponse, Status>>;
 
-/// The size of the data in one message, as in etcd.
+/// The number of bytes of the snapshot file in one gRPC message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
 
-/// The maximum number of unread messages.
+/// The maximum number of gRPC messages that are queued for the client that downloads a snapshot.
 const MAX_UNREAD: usize = 16;
 
 /// A client that reads nothing for this long counts as gone. The limit matters because the state's file grows

@@ -27,7 +27,7 @@ use quorate_node::replica::ticks::wall_us;
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The part of a transaction in one keyspace.
+/// One keyspace's part of a transaction across keyspaces.
 struct Part {
     name: String,
     site: SiteId,

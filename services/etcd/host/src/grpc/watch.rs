@@ -37,7 +37,7 @@ const MAX_UNREAD: usize = 2 * STREAM_CAPACITY;
 /// How often a watch stream checks whether it must end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// All streams count their intervals from this time, so that one wake-up serves them all.
+/// All streams count their `CHECK_INTERVAL`s from this time, so that one timer wake-up serves them all.
 static FIRST_CHECK: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// How long the server holds back the response headers while it waits for a stream's first request. The limit
@@ -64,7 +64,7 @@ impl Admitted {
 struct Responses {
     /// The first response, if the handler has already awaited it before sending the response headers.
     first: Option<Result<Delivery, Status>>,
-    /// The second piece of the current message.
+    /// The unsent rest of the current message, if `SharedResponse::pieces` has returned it in two pieces.
     tail: Option<Bytes>,
     heads: BytesMut,
     stream: WatchStream,

@@ -214,7 +214,7 @@ fn sec1(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut key = Der(Der(der).take(SEQUENCE)?);
     key.take(INTEGER)?;
     let private = key.take(OCTET_STRING)?;
-    // The curve is optional.
+    // Skip the optional field that names the elliptic curve.
     if key.0.first() == Some(&CURVE) {
         key.take(CURVE)?;
     }

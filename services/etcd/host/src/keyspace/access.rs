@@ -23,7 +23,7 @@ use super::KeyspaceReplica;
 /// The cluster level that introduced [`AccessCalls`].
 const LEVEL: u32 = 6;
 
-/// How long a member may take to answer.
+/// How long to wait for another member's answer to an `AccessCalls` request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct AccessCalls;

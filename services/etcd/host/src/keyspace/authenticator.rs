@@ -101,7 +101,7 @@ impl Authenticator {
         self.replace(auth);
     }
 
-    /// Replaces the users and roles with those of the state.
+    /// Replaces the cached users and roles with `auth`. Forgets all tokens if authentication is now off.
     pub fn replace(&self, auth: &Arc<Auth>) {
         *self.auth.write() = Arc::clone(auth);
         self.is_enabled.store(auth.is_enabled(), Ordering::SeqCst);

@@ -24,7 +24,7 @@ pub struct Capacity {
     /// at the moment when the applied writes stop counting as proposed. The quota adds up stored and proposed
     /// bytes, so an earlier update would count those writes twice.
     staged: AtomicU64,
-    /// Signals that an alarm is due, or has been raised or cleared.
+    /// Notified when an alarm needs to be raised, and when one has been raised or cleared.
     pub changed: Notify,
 }
 
@@ -54,7 +54,8 @@ impl Capacity {
         self.count_staged();
     }
 
-    /// Like `update`, but the size takes effect only with [`count_staged`](Self::count_staged).
+    /// Updates the alarms from `state`, and notes its size. That size counts against the quota only after
+    /// [`count_staged`](Self::count_staged).
     pub fn stage(&self, state: &State<Store>) {
         self.staged.store(state.storage().size().in_use, Ordering::Relaxed);
         self.change(|quota| quota.set_alarms(state.meta()));

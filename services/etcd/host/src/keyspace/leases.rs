@@ -16,14 +16,14 @@ use quorate_node::replica::conditions::Deadline;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The maximum number of leases revoked in one interval.
+/// The maximum number of expired leases that are revoked per `EXPIRY_INTERVAL`.
 const MAX_REVOKED: usize = 1000;
 
 /// The delay between two attempts to ask the leader about a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl KeyspaceReplica {
-    /// Returns the leader's answer to [`PeerRequest::LeaseRenew`].
+    /// Renews a lease if this member is the leader. Returns the answer to [`PeerRequest::LeaseRenew`].
     pub fn renew_here(&self, id: LeaseId) -> PeerResponse {
         let lessor = &mut self.machine.lock().kind.lessor;
         if !lessor.is_leading() {
@@ -38,7 +38,8 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Returns the leader's answer to [`PeerRequest::LeaseRemaining`].
+    /// Looks up a lease's remaining time if this member is the leader. Serves
+    /// [`PeerRequest::LeaseRemaining`].
     pub fn remaining_here(&self, id: LeaseId) -> PeerResponse {
         let lessor = &self.machine.lock().kind.lessor;
         if !lessor.is_leading() {

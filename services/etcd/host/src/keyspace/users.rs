@@ -76,7 +76,7 @@ impl KeyspaceReplica {
         self.default_keyspace().map_or(self, |default| default).is_closing.load(Ordering::SeqCst)
     }
 
-    /// Returns the default keyspace if this keyspace is closed.
+    /// If this keyspace is closed, returns the default keyspace, against whose users it checks its callers.
     pub fn closed_by(&self) -> Option<&Arc<KeyspaceReplica>> {
         self.default_keyspace().filter(|_| self.is_cluster_closed() && !self.authenticator.is_enabled())
     }

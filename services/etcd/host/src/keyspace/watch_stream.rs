@@ -12,11 +12,12 @@ use quorate_kv::{StreamId, WatchCreate};
 use super::KeyspaceReplica;
 use super::inputs::WatchInput;
 
-/// Ids of watch streams, unique within the process.
+/// The id for the next watch stream. Ids are unique within the process.
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
 
-/// Deliveries are reported to the watch task once they amount to this many messages or bytes. Both must be
-/// well below half of a stream's capacity, at which its blocked watchers continue.
+/// Deliveries are reported to the watch task once they amount to this many messages or bytes. Both limits
+/// must be well below half of a stream's capacity, because blocked watchers resume only when the task sees
+/// that the stream is at most half full.
 const REPORT_MESSAGES: usize = 256;
 const REPORT_BYTES: usize = 1 << 20;
 

@@ -23,12 +23,12 @@ use quorate_node::mailbox::Receiver;
 /// fall behind and are served from history.
 pub const STREAM_CAPACITY: usize = 8192;
 
-/// If the task is this many revisions behind the state, it drops their events, and the watchers are served
-/// from history. That bounds its queue.
+/// The task drops queued events that are more than this many revisions behind the state, and serves the
+/// watchers from history instead. This bounds the task's queue.
 const MAX_BACKLOG_REVISIONS: i64 = 32_768;
 
-/// After this time, the task takes no further input. It releases the state's read lock, sends what it has,
-/// and yields its thread to other tasks.
+/// The length of a *turn*, one run of the watch task. After this time the task takes no further input: it
+/// releases the state's read lock, sends the messages that are ready, and yields its thread to other tasks.
 const TURN: Duration = Duration::from_millis(2);
 
 /// The approximate number of key changes that are read from history for lagging watchers before the state's
@@ -38,7 +38,7 @@ const CATCH_UP_RECORDS: usize = 4096;
 pub struct Watches {
     group: Arc<KeyspaceReplica>,
     inputs: Receiver<WatchInput>,
-    /// The inputs that earlier turns have left over.
+    /// The inputs that earlier calls of `turn` had no time to process.
     backlog: VecDeque<WatchInput>,
     hub: Hub,
     streams: BTreeMap<StreamId, feed::Sender>,
@@ -53,7 +53,8 @@ impl Watches {
         Watches { group, inputs, backlog: VecDeque::new(), hub, streams: BTreeMap::new(), next_progress }
     }
 
-    /// Runs one turn. Returns the time at which the next one is due, even without input.
+    /// Processes queued inputs for up to about `TURN`, and sends the resulting watch messages. Returns the
+    /// time at which to call it again even if no input arrives.
     pub fn turn(&mut self) -> Option<Instant> {
         let start = Instant::now();
         let mut inputs = Vec::new();
@@ -109,7 +110,8 @@ impl Watches {
         }
     }
 
-    /// Publishes revisions for at most the time of a turn, and puts the others back.
+    /// Publishes the events of these revisions until `TURN` has passed. Puts the remaining revisions back
+    /// into the backlog.
     fn publish(&mut self, revisions: Vec<(i64, Vec<Event>)>) {
         let state = self.group.state.read();
         if let Some(&(last, _)) = revisions.last()
@@ -117,7 +119,8 @@ impl Watches {
         {
             return self.hub.jump(last);
         }
-        // The wait for the lock does not count, or a turn might publish only one revision.
+        // Start timing only after the lock is acquired. Otherwise the wait could use up the turn, and only
+        // one revision would be published.
         let start = Instant::now();
         let mut revisions = revisions.into_iter();
         while let Some((revision, events)) = revisions.next() {

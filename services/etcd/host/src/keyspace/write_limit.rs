@@ -14,7 +14,7 @@ const BURST: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub struct WriteLimit {
-    /// Nanoseconds between two writes; 0 for no limit.
+    /// The time between two writes at the permitted rate, in nanoseconds; 0 for no limit.
     interval: AtomicU64,
     /// When the next write is due at the permitted rate, in nanoseconds.
     next: AtomicU64,

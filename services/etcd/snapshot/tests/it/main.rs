@@ -83,7 +83,7 @@ fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenanc
     let role = |at: usize| (Arc::from(format!("role {at}")), (0..at % 5).map(permission).collect());
     let roles: BTreeMap<Arc<str>, Vec<Permission>> = (0..users).map(role).collect();
     let user = |at: usize| {
-        // No password, an empty one, and one as long as a hash.
+        // Users have no password hash, an empty one, or one of bcrypt's length (60 bytes), in turn.
         let password = [None, Some(0), Some(60)][at % 3].map(|length| Secret(vec![b'h'; length].into()));
         let held = roles.keys().take(at % 7).cloned().collect();
         (Arc::from(format!("user {at}")), User::new(password, 77, held))

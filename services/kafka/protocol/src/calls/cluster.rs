@@ -23,8 +23,9 @@ const CONTROLLER_ENDPOINTS: i8 = 2;
 /// The maximum number of topics that one `Metadata` request creates. Clients ask again for the others.
 const MAX_CREATED: usize = 1_000;
 
-/// The features of the cluster, each with its level. Clients use KIP-890 if `transaction.version` is 2. Tools
-/// take the release from `metadata.version`, in which 29 stands for Kafka 4.2.
+/// The Kafka features that the cluster announces, each with its feature level. Clients use the transaction
+/// protocol of KIP-890 if `transaction.version` is 2. Tools infer Kafka's release from `metadata.version`, in
+/// which 29 stands for Kafka 4.2.
 const FEATURES: [(&str, i16); 2] = [("metadata.version", 29), ("transaction.version", 2)];
 
 /// Maps each right to a bit set of Kafka's ACL operations on a topic. Row by row: read; write and create;
@@ -69,7 +70,8 @@ impl Call<'_> {
                 response = Response { error, ..Response::default() };
             }
         } else {
-            // Every client can read version 0, and then asks again with a version that is listed.
+            // Answer in version 0, which every client can read. The client then asks again with a version
+            // that the answer lists.
             self.header.version = 0;
             response.error = Code::UNSUPPORTED_VERSION;
             response.api_keys.retain(|api| api.api_key == Request::API.key);
@@ -171,7 +173,7 @@ impl Call<'_> {
         };
         let (name, topic_id) = match key {
             Key::Name(name) => (Some(name.into()), 0),
-            // The name can be null only from version 12 on.
+            // Before version 12 of `Metadata`, a topic's name cannot be null, so send an empty one.
             Key::Uuid(uuid) => ((self.version() < 12).then(String::new), uuid),
         };
         metadata::ResponseTopic { error, name, topic_id, ..Default::default() }
@@ -231,7 +233,8 @@ impl Call<'_> {
         Response { cluster_id, controller_id, brokers: brokers.collect(), ..Response::default() }
     }
 
-    /// Reports the sizes of the partitions that `Metadata` lists on this broker, in one folder.
+    /// Reports the sizes of the partitions for which `Metadata` lists this broker as a replica. They are all
+    /// reported under a single log directory.
     pub(super) async fn describe_log_dirs(
         &self,
         request: describe_log_dirs::Request,

@@ -12,11 +12,11 @@ use crate::messages::describe_configs::{ResponseConfig, ResponseResult, Response
 use crate::messages::{alter_configs, describe_configs, incremental_alter_configs};
 use crate::rights::Right;
 
-/// The types of resources.
+/// Kafka's codes for the type of resource whose settings a request reads or changes.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Where a setting's value comes from.
+/// Kafka's codes for the source of a setting's value: set for this topic, or the default.
 const SET_FOR_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
 
@@ -76,7 +76,8 @@ impl Call<'_> {
 
     /// Returns a broker's settings. An empty `name` asks for the cluster-wide overrides, and gets none.
     fn broker_configs(&self, known: &Topics<'_>, name: &str) -> Result<Vec<ResponseConfig>, Refusal> {
-        // Brokers are numbered without gaps. A member is broker 0 until it has its number.
+        // Brokers are numbered from 1 without gaps, so the highest id equals their count. The id 0 is valid
+        // too: a member uses it until the catalog has given it a number.
         if !name.is_empty() && !name.parse().is_ok_and(|id: usize| id <= known.catalog.brokers.len()) {
             return Err(invalid_request("there is no such broker"));
         }
@@ -174,7 +175,8 @@ fn edit_of(operation: i8, value: Option<&str>) -> Result<Edit, Refusal> {
     }
 }
 
-/// Checks the edits of a resource, which is given by its type and its name.
+/// Validates `edits` to the settings of the resource `name`, which must be a topic. Returns the catalog
+/// change that applies them.
 fn configure(
     known: &Topics<'_>,
     (resource_type, name): (i8, &str),

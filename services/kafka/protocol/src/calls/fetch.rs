@@ -159,7 +159,7 @@ fn respond(request: &Request, results: Vec<Result<Fetched, Code>>) -> Response {
     Response { topics: topics.collect(), ..Response::default() }
 }
 
-/// Some clients go through the aborted transactions in the order in which they are listed.
+/// Sorts aborted transactions by their first offset, because some clients process them in the listed order.
 fn by_first_offset(mut aborted: Vec<ResponseAbortedTransaction>) -> Vec<ResponseAbortedTransaction> {
     aborted.sort_unstable_by_key(|it| it.first_offset);
     aborted

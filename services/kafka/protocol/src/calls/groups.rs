@@ -25,7 +25,7 @@ const TRANSACTION_KEY: i8 = 1;
 /// The maximum number of assignment protocols that a consumer may offer.
 const MAX_PROTOCOLS: usize = 16;
 
-/// The maximum length of the part of a consumer's member id that comes from the client.
+/// A consumer's member id begins with its instance id or client id, truncated to this many bytes.
 const MAX_ID_PREFIX_BYTES: usize = 256;
 
 /// Kafka's operations on a consumer group, as bits: read, delete, describe, describe configs and alter
@@ -93,7 +93,7 @@ impl Call<'_> {
         let joining =
             async { self.coordinate(&request.group, GroupCall::Join(self.join_of(&request)?)).await };
         let Some(answer) = self.connection.while_open(joining).await else { return Ok(Reply::last()) };
-        // The protocol's name can be null only from version 7 on.
+        // Before version 7 of `JoinGroup`, `protocol_name` cannot be null, so refusals send an empty one.
         let protocol_name = (self.version() < 7).then(String::new);
         let refusal = |error, member_id| Response { error, member_id, protocol_name, ..Response::default() };
         Ok(self.reply::<Request>(&match answer {
@@ -275,7 +275,8 @@ impl Call<'_> {
     /// and merge the lists, so each broker covers the shards that it leads.
     pub(super) async fn own_shards(&self) -> Vec<u8> {
         let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
-        // All brokers ask a shard that has no majority, so that clients get an error, not a partial list.
+        // A shard without a majority has no leader. Every broker includes such a shard, so that clients get
+        // an error instead of a partial list.
         let is_own =
             |number: &u8| brokers.shards[usize::from(*number)].leader.is_none_or(|id| id == brokers.own);
         (0..quorate_streams::SHARDS).filter(is_own).filter(|_| self.rights.is_known()).collect()

@@ -16,7 +16,7 @@ pub(super) enum Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// Chooses between the two fields of a message. The UUID is 0 in versions that use the name.
+    /// Returns `uuid` as the key, or `name` if `uuid` is 0, as it is in message versions that use names.
     pub fn of(name: &'a str, uuid: u128) -> Self {
         if uuid == 0 { Key::Name(name) } else { Key::Uuid(uuid) }
     }
@@ -28,7 +28,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// Returns the code for a topic that does not exist.
+    /// Returns the error code to report if no topic has this name or UUID.
     pub fn unknown(self) -> Code {
         match self {
             Key::Name(_) => Code::UNKNOWN_TOPIC_OR_PARTITION,
@@ -76,7 +76,8 @@ impl Topics<'_> {
         if self.is_confirmed { code } else { Code::NOT_LEADER_OR_FOLLOWER }
     }
 
-    /// Returns a topic. A caller without the right cannot tell whether a topic of some name exists.
+    /// Looks up a topic, and checks that the caller has `right` for it. A caller without that right gets the
+    /// same error for a name whether or not the topic exists.
     pub fn topic(&self, key: Key<'_>, right: Right) -> Result<&Arc<Topic>, Code> {
         let topic = key.find(&self.catalog);
         let name = if let Key::Name(name) = key { Some(name) } else { topic.map(|topic| &*topic.name) };
@@ -120,7 +121,7 @@ pub(super) fn map_errors<R, E, F>(results: Vec<Result<R, E>>, convert: fn(E) -> 
     results.into_iter().map(|result| result.map_err(convert)).collect()
 }
 
-/// Returns the code with which a result is reported.
+/// Returns the Kafka error code for `result`, which is `Code::NONE` on success.
 pub(super) fn code_of<R>(result: &Result<R, Code>) -> Code {
     result.as_ref().err().copied().unwrap_or_default()
 }

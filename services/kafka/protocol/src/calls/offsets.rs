@@ -16,7 +16,7 @@ use crate::messages::offset_fetch::{
 use crate::messages::{offset_commit, offset_delete, offset_fetch};
 use crate::rights::Right;
 
-/// The maximum size of the metadata in one commit.
+/// The maximum total size of the metadata strings that a consumer attaches to the offsets of one commit.
 const MAX_COMMIT_BYTES: usize = 1 << 20;
 
 /// Once the offsets in a response have this size, no further consumer group is read for it.
@@ -92,7 +92,7 @@ impl Call<'_> {
         let mut bytes = 0;
         for asked in request.groups.iter().filter(|asked| seen.insert(&asked.group)) {
             if bytes > MAX_FETCHED_BYTES {
-                // The client asks again for the consumer groups that get this error.
+                // The response is full. This retriable error makes the client ask for the group again.
                 let error = Code::COORDINATOR_LOAD_IN_PROGRESS;
                 response.groups.push(ResponseGroup { group: asked.group.clone(), error, topics: Vec::new() });
                 continue;
@@ -108,7 +108,8 @@ impl Call<'_> {
         if self.version() >= 8 {
             return response;
         }
-        // Earlier versions ask for one consumer group, in other structs.
+        // Versions before 8 ask for a single consumer group, and use different structs, which are converted
+        // here.
         let convert = |RequestTopic { name, indexes }| RequestGroupTopic { name, topic_id: 0, indexes };
         let asked: Option<Vec<_>> = request.topics.map(|topics| topics.into_iter().map(convert).collect());
         let mut group =

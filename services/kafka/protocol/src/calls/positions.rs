@@ -1,5 +1,6 @@
 //! The calls about the offsets of partitions: `ListOffsets`, `OffsetForLeaderEpoch` and `DeleteRecords`. All
-//! are linearizable. The leader epoch is always 0, because a recovery skips the offsets that it truncates.
+//! are linearizable. The leader epoch is always 0. Clients need it only to detect truncation, and the offsets
+//! that a recovery truncates are never reused.
 
 use bytes::Bytes;
 use quorate_streams::batch::Header;
@@ -39,7 +40,8 @@ type Position = (i64, i64);
 const NOT_FOUND: Position = (-1, -1);
 
 impl Call<'_> {
-    /// Finds the partitions with these topics and indexes, and reads their bounds.
+    /// Looks up each pair of topic and partition index in `named`. Returns each partition's shard number, id
+    /// and `Bounds`.
     pub(super) async fn bounds(
         &self,
         named: Vec<(Key<'_>, i32)>,
@@ -100,7 +102,8 @@ impl Call<'_> {
         response
     }
 
-    /// Finds the first record at or after `seek.timestamp`. `None` stands for the greatest timestamp.
+    /// Finds the first record whose timestamp is at least `seek.timestamp`. If that is `None`, finds the
+    /// record with the greatest timestamp.
     async fn search(&self, shard: u8, mut seek: Seek) -> Result<Position, Error> {
         loop {
             let fetched = self.service.streams.seek(shard, seek).await?;
@@ -110,7 +113,7 @@ impl Call<'_> {
             let search = move || first_match(&fetched.batches, fetched.bounds.start_offset, seek.timestamp);
             match self.decompressing(search).await? {
                 Some(position) => return Ok(position),
-                // The matching records of these batches were before the partition's start.
+                // Any match in these batches is before the start offset, so continue after them.
                 None => seek.offset = last.end_offset(),
             }
         }

@@ -16,10 +16,10 @@ use crate::messages::produce::{Request, RequestPartition, Response, ResponsePart
 use crate::records::{self, MAX_OPENED_BYTES};
 use crate::rights::Right;
 
-/// From this version on, a producer knows the code that tells it to abort its transaction.
+/// The first version of `Produce` whose clients understand the error code `TRANSACTION_ABORTABLE`.
 const ABORTABLE_VERSION: i16 = 11;
 
-/// From this version on, a batch adds its partition to the transaction by itself (KIP-890).
+/// From this version of `Produce` on, writing to a partition implicitly adds it to the transaction (KIP-890).
 const ENLISTING_VERSION: i16 = 12;
 
 /// Returns the producer of a transactional batch.
@@ -28,7 +28,7 @@ fn writer_of(append: &Append) -> Option<Producer> {
     Some(Producer { id: header.producer, epoch: header.producer_epoch })
 }
 
-/// Serves consecutive requests of one connection together.
+/// Serves consecutive `Produce` requests of one connection together.
 pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
     let Some((first, _)) = requests.first() else { return Reply::default() };
     let streams = &first.service.streams;

@@ -81,7 +81,8 @@ impl Connection<'_> {
         let users = &self.service.users;
         let auth = users.auth()?;
         if !auth.is_enabled() {
-            // No password has this revision, so the client must log in again once authentication is on.
+            // No password has the revision `u64::MAX`, so the client must log in again once authentication is
+            // on.
             *self.login.lock() = Some(Login { name: name.into(), password_revision: Some(u64::MAX) });
             return Some(Ok(()));
         }

@@ -16,10 +16,10 @@ use crate::code::{Code, Refusal, report};
 use crate::messages::{create_partitions, create_topics, delete_topics};
 use crate::rights::Right;
 
-/// The replication factor that is accepted even if the cluster has fewer members.
+/// A new topic may ask for a replication factor up to this, even if the cluster has fewer members.
 const USUAL_REPLICAS: usize = 3;
 
-/// The number of topics for which a `CreateTopics` response lists all settings. That bounds its size.
+/// To bound its size, a `CreateTopics` response lists the settings of at most this many topics.
 const MAX_DESCRIBED: usize = 2_000;
 
 /// Returns a function that refuses a key if it occurs more than once in `keys`.
@@ -59,7 +59,7 @@ fn wrong_assignments() -> Refusal {
 }
 
 impl Call<'_> {
-    /// Applies the changes that have not been refused, unless they are only to be validated.
+    /// Applies the `Ok` items of `changes` to the catalog, unless `only_validates` is set.
     pub(super) async fn change_catalog(
         &self,
         changes: Vec<Result<CatalogChange, Refusal>>,
@@ -158,7 +158,7 @@ impl Call<'_> {
         let once = refuse_duplicates(asked.iter().map(|it| (&it.name, it.topic_id)));
         let found = asked.iter().map(|it| once((&it.name, it.topic_id)).and(find_deletable(&known, it)));
         let found: Vec<_> = found.collect();
-        // A topic can also be named once by its name and once by its id.
+        // Check for duplicates again: a request may list the same topic once by name and once by id.
         let once = refuse_duplicates(found.iter().flatten().map(|topic| topic.id));
         let ids = found.iter().cloned().map(|topic| topic.and_then(|it| once(it.id).map(|()| it.id)));
         let delete = |ids: Vec<_>| async move {

@@ -15,7 +15,8 @@ use crate::rights::Right;
 /// retry.
 const MAX_LISTED: usize = 200_000;
 
-/// The maximum size of the transactional ids in one list. A longer list is refused, and needs a filter.
+/// The maximum total size of the ids in a `ListTransactions` response. A request for more is refused, and the
+/// client must use a filter.
 const MAX_LISTED_ID_BYTES: usize = 16 << 20;
 
 impl Call<'_> {

@@ -14,7 +14,7 @@ use crate::messages::{
 };
 use crate::rights::Right;
 
-/// From this version of `TxnOffsetCommit` on, a producer knows the code that tells it to abort.
+/// The first version of `TxnOffsetCommit` whose clients understand the error code `TRANSACTION_ABORTABLE`.
 const ABORTABLE_VERSION: i16 = 4;
 
 /// From this version on, `TxnOffsetCommit` adds its consumer group to the transaction by itself, and `EndTxn`
@@ -34,7 +34,8 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the code for an error of a coordinator. `PRODUCER_FENCED` exists from `fenced_version` on.
+    /// Returns the code for an error of a coordinator. `fenced_version` is the first version of this call
+    /// that has the code `PRODUCER_FENCED`.
     fn code_for_producer(&self, error: Error, fenced_version: i16) -> Code {
         match error {
             Error::TransactionFenced if self.version() >= fenced_version => Code::PRODUCER_FENCED,
@@ -56,7 +57,8 @@ impl Call<'_> {
         }
     }
 
-    /// A producer without a transactional id always gets a new id, even if it asks only for a new epoch.
+    /// Returns the producer id and epoch for an `InitProducerId` request. A producer without a transactional
+    /// id always gets a new id, even if it asks only for a new epoch.
     async fn init_producer(&self, request: &init_producer_id::Request) -> Result<Producer, Code> {
         let streams = &self.service.streams;
         let current = Producer { id: request.producer_id, epoch: request.producer_epoch };
@@ -79,7 +81,7 @@ impl Call<'_> {
         producer.map_err(|error| self.code_for_producer(error, 4))
     }
 
-    /// Adds all partitions of the request, or none.
+    /// Adds the request's partitions to the producer's transaction: either all of them, or none.
     pub(super) async fn add_partitions_to_txn(
         &self,
         request: add_partitions_to_txn::Request,

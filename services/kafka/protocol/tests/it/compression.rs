@@ -47,7 +47,8 @@ fn zstd(data: &[u8]) -> Vec<u8> {
     ruzstd::encoding::compress_to_vec(data, ruzstd::encoding::CompressionLevel::Fastest)
 }
 
-/// Returns a frame of zeros, with a window of 2^`window_log` bytes. Each block of 4 bytes expands to 128 KiB.
+/// Returns a Zstandard frame that decompresses to zeros, with a window of 2^`window_log` bytes. Each block of
+/// 4 bytes expands to 128 KiB.
 fn zstd_zeros(window_log: u8, bytes: usize) -> Vec<u8> {
     let mut frame = vec![0x28, 0xb5, 0x2f, 0xfd, 0, (window_log - 10) << 3];
     frame.extend([2, 0, 0x10, 0].repeat(bytes >> 17));
@@ -63,7 +64,7 @@ fn compressed(codec: u8, data: &[u8]) -> Bytes {
     records::seal(batch)
 }
 
-/// Returns the records of the sample batch in each form that clients write.
+/// Returns the sample batch's records compressed in each way that clients use, each with its codec number.
 fn forms() -> Vec<(u8, Vec<u8>)> {
     let data = batch().slice(HEADER_BYTES..);
     let (first, second) = data.split_at(100);
@@ -119,7 +120,8 @@ fn small_inputs_that_claim_or_expand_to_huge_sizes_are_refused() {
     for (codec, data) in huge {
         assert!(failure(codec, &data).contains("exceed 32 MiB"), "codec {codec}");
     }
-    // Exactly the maximum is decompressed, and fails only because zeros are not records.
+    // Data of exactly the maximum size is decompressed. It is refused only because zeros are not valid
+    // records.
     assert_eq!(failure(ZSTD, &zstd_zeros(17, MAX_OPENED_BYTES)), "record");
     assert!(failure(ZSTD, &zstd_zeros(26, MIB)).contains("cannot be decompressed"));
 }

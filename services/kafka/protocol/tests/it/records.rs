@@ -51,7 +51,7 @@ fn malformed_batches_are_refused() {
         (records::build(&samples(), Some((1, 0, -1))), "sequence number"),
         (with_count(2), "bytes after the last record"),
         (with_count(i32::MAX), "record"),
-        // The offset of the only record follows its length, its attributes and its timestamp.
+        // Patch the record's offset delta, which follows its length, attributes and timestamp (a byte each).
         (patched(&records::build(&[Record::default()], None), HEADER_BYTES + 3, &[2]), "not consecutive"),
     ];
     for (batch, reason) in cases {

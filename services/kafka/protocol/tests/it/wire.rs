@@ -43,7 +43,8 @@ fn arbitrary<T: Field>(version: i16, random: &mut Random) -> T {
     }
 }
 
-/// Checks round trips in all versions of a call, and that no damaged request causes a panic. Returns its key.
+/// Checks that the messages of `R` survive encoding and decoding in all versions, and that no damaged request
+/// causes a panic. Returns the API key of `R`.
 fn check<R: Request<Response: PartialEq> + PartialEq>() -> i16 {
     let Api { key, name, versions, .. } = R::API;
     let random = &mut Random::new(*key as u64);
@@ -140,7 +141,7 @@ fn lengths_that_are_only_claimed_are_refused() {
     assert_eq!(failure(b"\x02\xff\xff\x03"), "string: longer than 32,767 bytes");
     assert_eq!(failure(b"\x02\x02t\x02\0\0\0\x02\xff\xff\xff\xff\x07"), "length");
 
-    // The limit is for all lists together: one topic and its partitions.
+    // The limit of 100,000 items counts all lists of a message: here, one topic plus its partitions.
     for (count, is_accepted) in [(99_999, true), (100_000, false)] {
         let mut request = produce(Vec::new());
         request.topics[0].partitions.resize(count, Default::default());

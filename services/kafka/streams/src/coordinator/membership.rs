@@ -17,7 +17,7 @@ pub(super) type Answers = Vec<(u64, Result<GroupAnswer, Error>)>;
 pub(super) enum Phase {
     #[default]
     Empty,
-    /// The consumers are joining the group. The phase ends when all have, but not before `not_before_ms`.
+    /// Consumers are joining the group. The phase ends once all have joined, but not before `not_before_ms`.
     Joining {
         not_before_ms: u64,
         deadline_ms: u64,
@@ -70,8 +70,8 @@ impl Session {
         answers.extend(self.waiting.take().map(|token| (token, answer)));
     }
 
-    /// Makes `token` the consumer's pending request. If an earlier request is still pending, it came over a
-    /// connection that the consumer has given up.
+    /// Makes `token` the consumer's pending request. An earlier request that is still pending gets an error:
+    /// it came over a connection that the consumer has abandoned.
     pub fn wait(&mut self, token: u64, now_ms: u64, answers: &mut Answers) {
         self.answer(Err(Error::RebalanceInProgress), answers);
         self.waiting = Some(token);
@@ -150,7 +150,8 @@ impl Group {
                 session.answer(Ok(synced(&self.agreed, &session.member)), answers);
             }
         } else if self.phase == Phase::Stable && self.saving == 0 {
-            // Only static members that have replaced their predecessors wait in a stable group.
+            // In a stable group, the only pending requests are the joins of restarted static members. Their
+            // new member ids are now stored, so answer them.
             let waiting =
                 self.sessions.iter_mut().filter_map(|(id, it)| Some((it.waiting.take()?, id.clone())));
             for (token, id) in waiting.collect::<Vec<_>>() {
@@ -172,9 +173,10 @@ impl Group {
     pub fn session(&mut self, identity: &Identity) -> Result<&mut Session, Error> {
         let is_known = self.sessions.get(&identity.id).is_some_and(|it| it.member.identity == *identity);
         if let Some(instance) = identity.instance.as_ref().filter(|_| !is_known) {
-            // A member id that was given out during a rebalance is lost when the coordinator changes. So a
-            // member from the stored `GroupRecord` may be the caller's predecessor, and must not fence the
-            // caller: a fenced consumer stops, whereas an unknown one joins again.
+            // A member id that was given out during a rebalance is lost when the coordinator changes. So if
+            // the holder of this instance id is known only from the stored `GroupRecord`, it may be the
+            // caller's predecessor, and must not fence the caller. A consumer stops after `FencedInstance`,
+            // but joins again after `UnknownMember`.
             let holder = self.id_of(instance).and_then(|id| self.sessions.get(&id));
             let is_fenced = holder.is_some_and(|holder| !holder.is_inherited);
             return Err(if is_fenced { Error::FencedInstance } else { Error::UnknownMember });
@@ -248,7 +250,7 @@ impl Group {
     pub fn subscriptions(&self) -> Option<BTreeSet<&[u8]>> {
         let mut topics = BTreeSet::new();
         for (_, metadata) in self.members().flat_map(|member| &member.protocols) {
-            // The metadata always begins with its version in two bytes, and then has the list of topics.
+            // A consumer's metadata always begins with a two-byte version, followed by the list of topics.
             let list = metadata.get(2..).filter(|_| self.agreed.protocol_type == "consumer")?;
             let (count, mut rest) = list.split_first_chunk()?;
             for _ in 0..u32::from_be_bytes(*count) {

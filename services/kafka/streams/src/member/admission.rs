@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::limits::MAX_BATCH_BYTES;
 use crate::query::{Answer, Query};
 
-/// How long an append waits for room. It checks again every `RETRY_MS`.
+/// How long an append waits if its shard has no room for more batches. It checks again every `RETRY_MS`.
 const TIMEOUT_MS: u64 = 5_000;
 const RETRY_MS: u64 = 10;
 
@@ -28,7 +28,7 @@ pub(super) fn kept_bytes(allowance: u64) -> u64 {
     allowance.saturating_sub(MAX_BATCH_BYTES as u64).clamp(allowance / 4, allowance / 2)
 }
 
-/// Returns the size of the largest command for which offloads are sure to make room.
+/// Returns the size of the largest append that is sure to fit within `allowance` once tails are offloaded.
 pub(super) fn max_command_bytes(allowance: u64) -> u64 {
     allowance - kept_bytes(allowance)
 }

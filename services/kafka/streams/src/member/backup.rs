@@ -20,7 +20,7 @@ use crate::limits::MAX_APPEND_BYTES;
 use crate::query::{Answer, Bounds, Data, Found, Query, Read};
 use crate::topic::{PartitionId, SHARDS, Topic, TopicId, shard_of_group};
 
-/// The next records of a partition: one segment, or a part of the tail.
+/// The next records of a partition to be written to a backup: one segment, or a part of the tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exported {
     /// The import that restores these records. It has no batches yet if they are in a segment.

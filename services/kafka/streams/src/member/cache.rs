@@ -1,5 +1,6 @@
-//! Keeps the segments that this member has written or read last. Large blocks bypass the page cache, and a
-//! consumer often fetches one segment in several steps.
+//! Caches the segments that this member has most recently written or read. The cache is needed because large
+//! blocks bypass the operating system's page cache, and a consumer often fetches one segment in several
+//! steps.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

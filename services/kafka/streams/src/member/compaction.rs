@@ -1,7 +1,7 @@
 //! Runs the [compaction by key](crate::compaction) of the shards that this member leads.
 //!
-//! A segment is replaced only if it is still listed. So a compaction can stop at any point, and a former
-//! leader that goes on with one does no harm.
+//! A segment is replaced only if its partition still lists it. So a compaction can stop at any point, and a
+//! former leader that continues its compaction does no harm.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -22,14 +22,14 @@ use crate::record::{NO_TIMESTAMP, build_gap};
 use crate::topic::{PartitionId, Topic};
 use crate::transaction::Aborted;
 
-/// How many times per sweep interval a member looks for partitions that are due.
+/// How many times per sweep interval a member looks for partitions that are due for compaction.
 const CHECKS_PER_INTERVAL: u64 = 4;
 
-/// For how many sweep intervals a partition is skipped after its compaction has failed because of its
-/// records.
+/// The number of sweep intervals for which a partition is skipped after its records have made a compaction
+/// fail.
 const PAUSED_INTERVALS: u64 = 60;
 
-/// The total size of the segments that one query lists.
+/// Compaction lists a partition's segments in pages. This is the total size of the segments in one page.
 const LISTING_BYTES: u32 = 64 << 20;
 
 /// The maximum number of segments that one command replaces.
@@ -74,8 +74,8 @@ fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
     settings.is_compacted().then(|| Rule {
         topic: topic.id,
         appended_until_ms: match settings.min_compaction_lag_ms() {
-            // Without a minimum lag, times are ignored. Otherwise a segment that a wrong clock has dated in
-            // the future would hold up all later ones.
+            // If the topic has no minimum compaction lag, ignore append times. Comparing them would let a
+            // segment that a wrong clock has dated in the future hold up all later segments.
             0 => u64::MAX,
             lag_ms => now_ms.saturating_sub(lag_ms),
         },
@@ -179,7 +179,7 @@ fn size_of_all(batches: &[(Header, Bytes)]) -> usize {
     batches.iter().map(|(_, batch)| batch.len()).sum()
 }
 
-/// Consecutive segments, and the batches that are left of them.
+/// Consecutive segments, and those of their batches that survive the compaction.
 #[derive(Default)]
 struct Joined {
     old: Vec<Segment>,
@@ -193,7 +193,7 @@ impl Joined {
         self.old.push(segment);
         self.bytes += size_of_all(batches);
         self.has_dropped |= has_dropped;
-        // The batches are copied, because each would keep its whole segment in memory.
+        // Copy the batches: each is a slice of its segment, and would keep the whole segment in memory.
         self.batches.extend(batches.iter().map(|(header, batch)| (*header, Bytes::copy_from_slice(batch))));
     }
 }

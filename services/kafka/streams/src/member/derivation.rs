@@ -14,7 +14,7 @@ use crate::topic::PartitionId;
 /// lacks only the new commit index. After this time the leader sends it the segment.
 const CATCH_UP_MS: u64 = 200;
 
-/// Identifies consecutive batches of a tail.
+/// Tells a follower which consecutive batches of its own tail make up a new segment.
 struct Source {
     partition: PartitionId,
     base_offset: i64,
@@ -46,7 +46,8 @@ pub(super) fn concat(batches: &[Bytes]) -> Bytes {
 }
 
 impl Shard {
-    /// Returns the segment that `source` identifies, if the tail of this member's replica has its batches.
+    /// Builds a new segment from the local replica's tail. `source` is an encoded `Source`, which names the
+    /// batches. Returns `None` if the tail lacks them.
     pub(super) async fn derive_segment(&self, source: Bytes) -> Option<Bytes> {
         let source: Source = Reader::whole(source).ok()?;
         within(self.catch_up(&source), self.streams.sleep(CATCH_UP_MS)).await??;

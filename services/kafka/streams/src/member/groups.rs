@@ -37,7 +37,7 @@ impl Streams {
         self.groups_of((0..SHARDS).collect()).await
     }
 
-    /// Like [`groups`](Self::groups), for the shards with these numbers.
+    /// Lists the consumer groups of the shards whose numbers are in `shards`.
     pub async fn groups_of(&self, shards: Vec<u8>) -> Result<Vec<Listed>, Error> {
         let list = |number| async move {
             let request = GroupRequest { group: String::new(), call: GroupCall::List };

@@ -25,7 +25,8 @@ impl Streams {
         mut offset: i64,
     ) -> Result<(Vec<Range<i64>>, Option<i64>), Error> {
         let shard = self.shard(number)?;
-        // Probe with a one-byte read, which can return a segment but no batch. This avoids copying a tail.
+        // First check whether `offset` is in a segment. A read that is limited to one byte can return a
+        // segment but no batch, so it avoids copying the tail.
         if shard.segments_of(Read { partition, offset, max_bytes: 1, is_committed: false }).await?.is_empty()
         {
             return Ok((Vec::new(), None));

@@ -1,7 +1,7 @@
 //! Moves the oldest batches of tails into segments. The leader of each shard does this.
 //!
-//! A blob is written first and listed afterwards. If the leader fails in between, or the tail has changed,
-//! the blob is never listed, and the volumes remove it as garbage.
+//! The blob is written first, and then a command lists it as a segment in the shard's state. If the leader
+//! fails in between, or the tail has changed, the blob is never listed, and the volumes remove it as garbage.
 
 use alloc::vec::Vec;
 

@@ -43,7 +43,7 @@ impl Fetched {
 /// The items for one shard, and the position of each among the items of the whole request.
 type Share<T> = (Vec<usize>, Vec<T>);
 
-/// Divides items by shard. The shards are in the order of their first items.
+/// Groups `items` by their shard number. The shards are in the order in which they first appear.
 fn divide<T>(items: Vec<(u8, T)>) -> Vec<(u8, Share<T>)> {
     let mut shares: BTreeMap<u8, Share<T>> = BTreeMap::new();
     for (position, (number, item)) in items.into_iter().enumerate() {
@@ -74,7 +74,7 @@ fn unanswered<R>(count: usize) -> Vec<Result<R, Error>> {
 }
 
 impl Streams {
-    /// Runs `act` for all shards at once, each with its items.
+    /// Groups `items` by their shard number, and runs `act` concurrently for each shard and its items.
     async fn on_shards<T, R, F>(
         &self,
         items: Vec<(u8, T)>,
@@ -99,7 +99,7 @@ impl Streams {
         self.on_shards(appends, |shard, appends| async move { shard.append(appends).await }).await
     }
 
-    /// Returns the offsets of partitions, linearizably.
+    /// Reads the `Bounds` of each partition linearizably. Each partition is given with its shard number.
     pub async fn bounds(&self, partitions: Vec<(u8, PartitionId)>) -> Vec<Result<Bounds, Error>> {
         self.on_shards(partitions, |shard, ids| async move {
             ask!(shard, Query::Bounds(ids), Answer::Bounds(results) => results)
@@ -107,7 +107,7 @@ impl Streams {
         .await
     }
 
-    /// Executes [`Command::Trim`], and returns the new start offsets.
+    /// Deletes each partition's records before the given offset, and returns the new start offsets.
     pub async fn trim(&self, offsets: Vec<(u8, (PartitionId, i64))>) -> Vec<Result<i64, Error>> {
         self.on_shards(offsets, |shard, offsets| async move {
             match shard.execute(Command::Trim(offsets)).await? {
@@ -124,9 +124,9 @@ impl Streams {
     pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
         let mut all = unanswered(reads.len());
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
-        // One shard after the other, because they share the limit.
+        // Read the shards one after the other, because they share the size limit.
         for (number, (positions, reads)) in divide(reads) {
-            // Waiting for a shard without a majority would hold up the remaining shards.
+            // Fail at once for a shard without a majority: waiting for it would hold up the remaining shards.
             let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable);
             let results = async { shard?.fetch(reads, &mut limit).await }.await;
             scatter(&positions, results, &mut all);
@@ -251,10 +251,10 @@ impl Shard {
     }
 }
 
-/// The remaining size limit of a fetch.
+/// How many more bytes of batches a fetch may return.
 struct Limit {
     bytes: usize,
-    /// Nothing has been returned yet, and the first batch may exceed the limits.
+    /// True until the first batch is taken. That batch is returned even if it exceeds the size limits.
     has_minimum: bool,
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Shard {
 }
 
 impl Streams {
-    /// Returns true if the cluster has the groups for topics, as far as this member knows.
+    /// Returns true if the shards and the catalog have been created, as far as this member knows.
     pub fn has_shards(&self) -> bool {
         self.named(CATALOG).is_ok()
     }
@@ -49,7 +49,7 @@ impl Streams {
             result => result,
         };
         if missing().next().is_some() {
-            // Create the shards first: a cluster below level 6 refuses them, and so gets no volumes.
+            // Create the shards before the volumes, so that a cluster below level 6 fails here with neither.
             unless_created(self.volumes.create_groups(GroupKind::Shard, missing().collect()).await)?;
         }
         if !self.has_shards() {
@@ -151,7 +151,7 @@ impl Shard {
         }
     }
 
-    /// Executes a command whose outcome is the error of each of its items.
+    /// Executes a command that has a list of items. Returns each item's error, or `None` where it succeeded.
     pub async fn execute_each(&self, command: Command) -> Result<Vec<Option<Error>>, Error> {
         match self.execute(command).await? {
             Outcome::Each(errors) => Ok(errors),

@@ -89,7 +89,7 @@ impl Streams {
         }
     }
 
-    /// Returns a new [`Topic::salt`](crate::Topic::salt).
+    /// Returns the random part of a new topic's UUID, its [`Topic::salt`](crate::Topic::salt).
     pub(super) fn salt(&self) -> u64 {
         self.volumes.host().nonce().wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }

@@ -16,7 +16,7 @@ use crate::transaction::{ActiveProducer, Enlistment, Marker, Phase, Producer, St
 
 /// How often a shard's leader looks for transactions that have timed out. The leader also waits this long
 /// before it sends the markers of a decided transaction, because the member that asked for the decision
-/// usually does.
+/// usually sends them itself.
 const CHECK_MS: u64 = 1_000;
 
 /// The number of transactions that a shard's leader ends at a time.
@@ -204,7 +204,8 @@ impl Shard {
         for_each_concurrent(open, ENDED_AT_ONCE, |ticket| self.end_orphan(ticket)).await.into_iter().collect()
     }
 
-    /// If the transaction has ended here in the meantime, the marker has no effect.
+    /// Ends a transaction that is open in this shard, unless its coordinator says that it is ongoing. It is
+    /// aborted unless the coordinator has committed it. Has no effect if it has ended here in the meantime.
     async fn end_orphan(&self, Ticket { id, producer, number }: Ticket) -> Result<(), Error> {
         let known = self.streams.transaction(&id).await?.map(|(transaction, _)| transaction);
         let is_commit = match known.filter(|it| (it.writer, it.number) == (producer, number)) {

@@ -38,7 +38,7 @@ impl AbortedIndex {
     }
 }
 
-/// Ignores `longest`, which depends on the transactions that have been removed.
+/// Compares only the transactions. `longest` is ignored, because it also reflects ones that were removed.
 impl PartialEq for AbortedIndex {
     fn eq(&self, other: &Self) -> bool {
         self.all == other.all

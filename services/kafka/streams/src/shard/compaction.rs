@@ -72,7 +72,8 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    /// See [`Command::Compacted`](crate::Command::Compacted).
+    /// Marks the compaction that `done` describes as finished, and notes whether it left tombstones for a
+    /// later compaction to remove.
     pub(super) fn finish_compaction(
         &mut self,
         done: &Due,

@@ -16,9 +16,9 @@ use crate::topic::PartitionId;
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
     record: GroupRecord,
-    /// When a sweep first found the consumer group without members; 0 if none has since the group's last
-    /// change. Only sweeps decide when a group expires, because a majority of the cluster's clocks confirms
-    /// their time.
+    /// When a sweep first found the consumer group without members; 0 if no sweep has done so since the
+    /// group's last change. Only sweeps decide when a group expires, because a sweep's time is confirmed by a
+    /// majority of the cluster's clocks.
     idle_since_ms: u64,
 }
 
@@ -74,7 +74,8 @@ impl<S: Storage> ShardState<S> {
                 None => writes.remove(keys::offset(group, id)),
             }
         }
-        // Reset `idle_since_ms` unless it is 0. It is encoded last, so the check need not decode the members.
+        // Storing the group resets its `idle_since_ms` to 0; skip that if it is 0 already. The field is
+        // encoded last, so it can be read without decoding the members.
         let value = self.value(&keys::group(group));
         if value.is_none_or(|value| keys::number_in(&value) != Some(0)) {
             self.store_group(group, self.group(group).unwrap_or_default(), writes);

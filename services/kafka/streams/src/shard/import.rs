@@ -30,7 +30,7 @@ use crate::transaction::{Aborted, Producer};
 const PAGE_KEYS: usize = 50_000;
 const PAGE_BYTES: usize = 128 << 10;
 
-/// The size of a committed offset in a page, without its consumer group's name and its metadata.
+/// The bytes that a committed offset counts towards a page of a backup, besides its group name and metadata.
 const OFFSET_BYTES: usize = 40;
 
 /// Returns the batches that have records in the range of an import. Fails unless all batches are whole and in
@@ -41,7 +41,8 @@ fn batches_of(import: &Import) -> Result<Vec<(Header, Bytes)>, Error> {
     let is_whole = batches.iter().map(|(header, _)| header.bytes).sum::<usize>() == import.batches.len();
     let is_ordered = batches.windows(2).all(|pair| pair[0].0.end_offset() <= pair[1].0.base_offset);
     batches.retain(|(header, _)| header.end_offset() > first_offset);
-    // Only a trim can leave a partition's start in the middle of a batch.
+    // A batch may begin before `first_offset` only at the partition's start, which a trim can leave in the
+    // middle of a batch.
     let least = if is_start { 0 } else { first_offset };
     let fits =
         |(header, _): &(Header, Bytes)| header.base_offset >= least && header.end_offset() <= end_offset;
@@ -88,8 +89,9 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Returns placeholders for batches that the backup has lost. First comes an abort marker for each open
-    /// transaction: its real marker may be lost, and the producer's next commit would then commit it, too. An
-    /// empty batch spans the remaining offsets, so that consumers skip them.
+    /// transaction. The real marker may be among the lost batches, and without a marker, the producer's next
+    /// commit would commit the open transaction too. An empty batch then spans the remaining offsets, so that
+    /// consumers skip them.
     fn fill_gap(&self, import: &Import, time_ms: u64) -> Result<Vec<(Header, Bytes)>, Error> {
         let mut offsets = import.first_offset..import.end_offset;
         let mut batches = BytesMut::new();

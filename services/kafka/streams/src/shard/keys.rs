@@ -64,7 +64,7 @@ pub fn transaction(id: &str) -> Vec<u8> {
     [&[TRANSACTION], id.as_bytes()].concat()
 }
 
-/// Returns the name in the key of a consumer group or of a transactional id.
+/// Extracts the name of a consumer group, or a transactional id, from the key under which it is stored.
 pub fn name_in(key: &[u8]) -> String {
     String::from_utf8_lossy(key.get(1..).unwrap_or_default()).into_owned()
 }
@@ -82,7 +82,7 @@ pub fn offset(group: &str, id: PartitionId) -> Vec<u8> {
     with_partition(&offsets(group), id, &[])
 }
 
-/// Returns the name of the consumer group in the key of an offset.
+/// Extracts the consumer group's name from the key under which a committed offset is stored.
 pub fn group_in(key: &[u8]) -> Option<&[u8]> {
     key.get(1 + size_of::<u32>()..key.len().checked_sub(PARTITION_BYTES)?)
 }
@@ -92,7 +92,8 @@ pub fn numbered(prefix: u8, number: u64) -> Vec<u8> {
     [&[prefix], &number.to_be_bytes()[..]].concat()
 }
 
-/// Returns the number at the end of the key of a page of segments, a batch, a topic or a broker.
+/// Returns the last 8 bytes of `key` as a number. The keys of batches, topics, brokers and pages of the
+/// segment list end in such a number.
 pub fn number_in(key: &[u8]) -> Option<u64> {
     key.last_chunk().copied().map(u64::from_be_bytes)
 }

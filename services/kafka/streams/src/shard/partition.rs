@@ -35,7 +35,8 @@ pub struct Head {
     /// The records before this offset have been compacted.
     pub cleaned_offset: i64,
     pub tombstones: Option<Tombstones>,
-    /// The number of the shard's [rebuilds](super::recovery) for which offsets have been skipped.
+    /// After each [rebuild](super::recovery) of the shard, the partition skips a range of offsets. This is
+    /// the number of rebuilds for which it has done so.
     pub rebuilds: u64,
 }
 
@@ -49,7 +50,8 @@ pub struct Unmarked {
 }
 
 impl Head {
-    /// Opens or ends a batch's transaction. The batch's base offset must already be assigned.
+    /// Updates `open` for an appended batch: a transactional batch opens its producer's transaction, and a
+    /// marker ends it. The batch's base offset must already be assigned.
     pub fn track_transaction(&mut self, batch: &Header, is_imported: bool) {
         if batch.is_control() {
             self.open.remove(&batch.producer);
@@ -75,12 +77,13 @@ pub struct TailBatch {
 pub struct Partition {
     pub head: Head,
     pub aborted: AbortedIndex,
-    /// Each segment with the number of the page of the segment list in which it is stored.
+    /// The partition's segments. This list is stored in pages, and each segment is paired with its page
+    /// number.
     segments: VecDeque<(u64, Segment)>,
     tail: VecDeque<TailBatch>,
     /// The size of all segments and batches.
     bytes: u64,
-    /// The sum of the [weights](TailBatch::weight) in `tail`.
+    /// The memory that the batches in `tail` take: the sum of their [weights](TailBatch::weight).
     tail_weight: u64,
 }
 
@@ -176,7 +179,7 @@ impl Partition {
         removed
     }
 
-    /// Returns the number of the segment list's page that takes the next segment.
+    /// The list of segments is stored in pages. Returns the number of the page for the next segment.
     pub fn next_page(&self) -> u64 {
         let last = self.segments.back().map_or(0, |(page, _)| *page);
         last + u64::from(self.page(last).len() >= PAGE_SEGMENTS)

@@ -192,10 +192,11 @@ impl<S: Storage> ShardState<S> {
     }
 }
 
-/// The remaining size limit of a [`Query::Read`].
+/// How many more bytes a [`Query::Read`] may return.
 struct Budget {
     bytes: u64,
-    /// True if the next batch is returned even if it exceeds the limits. Only the first batch can be.
+    /// True if the next batch is returned even if it exceeds the limits. This applies only to the first
+    /// batch.
     has_minimum: bool,
 }
 
@@ -211,7 +212,7 @@ impl Budget {
         fits
     }
 
-    /// Like `take`, but succeeds as long as anything is left.
+    /// Like `take`, but succeeds even if `bytes` does not fit, unless the budget or `left` is already 0.
     fn overdraw(&mut self, left: &mut u64, bytes: u64) -> bool {
         self.has_minimum |= self.bytes.min(*left) > 0;
         self.take(left, bytes)

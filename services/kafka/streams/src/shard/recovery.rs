@@ -17,7 +17,8 @@ use crate::catalog::allocate_id;
 use crate::record::build_gap;
 use crate::topic::{PartitionId, TopicId};
 
-/// After a recovery, offsets continue at a multiple of this number. No replica lags by that many records.
+/// After a recovery, offsets continue at a multiple of this number. It is greater than the number of records
+/// by which any replica can lag.
 const OFFSET_STEP: i64 = 1_000_000_000_000;
 
 /// The value of `first_new_topic` after a recovery has rebuilt the shard, until a command with a recent time
@@ -25,10 +26,10 @@ const OFFSET_STEP: i64 = 1_000_000_000_000;
 const UNKNOWN_TOPIC: TopicId = TopicId(u64::MAX);
 
 impl<S: Storage> ShardState<S> {
-    /// Records that a recovery has rebuilt the shard, when the first timestamped command after the rebuild is
-    /// applied. Also derives `first_new_topic` from the time: topics from that id on were created after the
-    /// rebuild, and have lost nothing. If `is_recent` is false, the time may precede the rebuild, so the id
-    /// stays unknown.
+    /// Records that a recovery has rebuilt the shard. This happens at the first timestamped command after the
+    /// rebuild. Topic ids grow with time, so `time_ms` also yields `first_new_topic`: topics from that id on
+    /// were created after the rebuild, and have lost nothing. If `is_recent` is false, the time may precede
+    /// the rebuild, so the id stays unknown.
     pub(super) fn note_rebuilds(&mut self, index: u64, time_ms: u64, is_recent: bool) {
         let rebuilds = Rebuild::count_before(index);
         if time_ms > 0

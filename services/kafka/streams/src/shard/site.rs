@@ -49,7 +49,7 @@ impl<S: Storage> ShardSite<S> {
 }
 
 impl<S: Storage> Resource for Data<S> {
-    /// A shard's part of a transaction with keys has no comparisons.
+    /// Always reports that the comparisons hold, because a shard's part of a transaction with keys has none.
     fn evaluate(&self, _: &Bytes) -> Evaluation {
         Evaluation { holds: true, answer: Bytes::new() }
     }

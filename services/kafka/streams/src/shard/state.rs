@@ -41,13 +41,14 @@ pub(super) const TIME_BYTES: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
-    /// The epoch of the shard's blobs.
+    /// The shard's epoch as an owner of blobs, which fences uploads that began too long ago.
     pub epoch: u32,
     /// The number of commands that have added blobs to the shard or removed blobs from it.
     pub changes: u64,
     /// Greater than the id of every producer so far. Only the catalog allocates these ids.
     pub next_producer: u64,
-    /// How often the shard has been [rebuilt](super::recovery), and the least id of a topic created since.
+    /// `rebuilds` counts the shard's [rebuilds](super::recovery). Topics with an id of at least
+    /// `first_new_topic` were created after the last rebuild.
     pub rebuilds: u64,
     pub first_new_topic: TopicId,
 }
@@ -164,7 +165,8 @@ impl<S: Storage> ShardState<S> {
 impl<S: Storage> Replicated for ShardState<S> {
     type Storage = S;
 
-    /// Loads the keys in ascending order, in which a partition's head precedes the batches of its tail.
+    /// Rebuilds the in-memory state from `store`. Keys are loaded in ascending order, so a partition's `Head`
+    /// is loaded before the batches of its tail.
     fn restore(store: State<S>) -> Result<Self, Malformed> {
         let mut state = ShardState {
             store,

@@ -38,7 +38,8 @@ impl Transaction {
         }
     }
 
-    /// Replaces the producer by its next incarnation.
+    /// Increments the producer's epoch. If its epochs are used up, switches to the id `spare_id` with epoch
+    /// 0.
     fn renew(&mut self, spare_id: Option<i64>) -> Result<(), Error> {
         self.producer = match self.producer.epoch.saturating_add(1) {
             FENCING_EPOCH => Producer { id: spare_id.ok_or(Error::NoProducerId)?, epoch: 0 },
@@ -55,7 +56,7 @@ impl Transaction {
         self.began_ms = time_ms;
     }
 
-    /// Aborts the ongoing transaction without its producer's consent.
+    /// Aborts the ongoing transaction, and fences its producer by incrementing the epoch.
     fn fence(&mut self, previous: Option<Producer>) {
         self.phase = Phase::Ending { is_commit: false };
         self.producer.epoch += 1;
@@ -89,7 +90,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Ends a transaction for a producer that keeps its epoch. A repeated request finds the same decision.
+    /// Decides to commit or abort the transaction `number`, without changing the producer's epoch. Repeating
+    /// the request with the same decision succeeds.
     fn end(&mut self, producer: Producer, is_commit: bool, number: u64) -> Result<(), Error> {
         self.check(producer)?;
         if number != self.number {
@@ -116,8 +118,8 @@ impl Transaction {
             Phase::Ongoing => {}
             Phase::Ending { .. } => return Err(Error::TransactionIsEnding),
             _ if is_commit => return Err(Error::NotInTransaction),
-            // No transaction is ongoing, so an empty one is aborted. A producer asks for that when it does
-            // not know whether its first write has arrived.
+            // No transaction is ongoing, so begin an empty one and abort it. A producer requests such an
+            // abort when it does not know whether its first write has arrived.
             _ => self.begin(time_ms),
         }
         self.phase = Phase::Ending { is_commit };
@@ -176,7 +178,8 @@ impl<S: Storage> ShardState<S> {
         writes: &mut Writes,
     ) -> Result<Transaction, Error> {
         let mut stored = match (self.transaction(&id), step) {
-            // A recovery may have lost the abort of this transaction, so it must not be continued.
+            // A transaction that began before a recovery must not continue: the recovery may have lost its
+            // abort.
             (Some((it, _)), Step::Enlist { .. } | Step::End { .. } | Step::EndAndRenew { .. })
                 if self.predates_rebuild(&it) =>
             {

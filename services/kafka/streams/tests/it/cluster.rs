@@ -1,7 +1,7 @@
 //! A cluster of four members in memory, with real [`Streams`] and [`Volumes`].
 //!
-//! A shard's log commits at once, in place of consensus. Each replica applies that log in its own time.
-//! A member that is *down* is cut off but keeps running, and restarts when it comes back.
+//! There is no consensus: a shard's log commits each command at once. Each replica applies that log at its
+//! own pace. A member that is *down* is cut off but keeps running, and restarts when it comes back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,7 +59,8 @@ pub struct World {
     /// The replicas, by member and group.
     replicas: BTreeMap<(u64, u32), Shard>,
     members: BTreeMap<u64, Streams>,
-    /// The tasks that were started in this tick. Each has its member's id if it is a worker, and otherwise 0.
+    /// The tasks started in this tick. A member's background worker is paired with the member's id, others
+    /// with 0.
     started: Vec<(u64, Task<'static, ()>)>,
 }
 

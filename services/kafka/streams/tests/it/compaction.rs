@@ -15,10 +15,10 @@ use crate::transactions::Writer;
 
 const KEYS: u64 = 24;
 
-/// The keys from here on are written only in transactions.
+/// Keys from this value up are written only in transactions.
 const TRANSACTIONAL_KEYS: u8 = 20;
 
-/// Records with this key only push others out of the tail.
+/// Records with this key serve only to push other records out of the tail.
 const FILLER: u8 = 200;
 
 type Entry = (u8, Option<u64>);

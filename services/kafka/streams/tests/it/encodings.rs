@@ -117,7 +117,7 @@ fn ticket(number: u64) -> Ticket {
     Ticket { id: "e".into(), producer: PRODUCER, number }
 }
 
-/// Like `commands`, for transactions and compaction.
+/// Returns further sample commands, which cover transactions and compaction.
 fn later_commands() -> Vec<Command> {
     let transact = |step| Command::Transact { id: "e".into(), step };
     let append = |sequence, number| {

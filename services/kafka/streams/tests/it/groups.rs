@@ -101,7 +101,7 @@ fn a_new_member_starts_a_rebalance_in_which_the_others_may_still_commit() {
     assert_eq!(leader.call(heartbeat(&a, 1)), Err(Error::RebalanceInProgress));
     assert_eq!(leader.call(commit(&a, 1, &[0])), DONE);
     assert_eq!(joined(Some(leader.call(rejoin(&a)))).group.members.len(), 2);
-    // The rebalance has ended between two attempts of the same join.
+    // `b` retries the join that was answered with `Pending`. The rebalance has ended in the meantime.
     assert_eq!(joined(Some(leader.call(rejoin(&b)))).group.generation, 2);
     assert_eq!(leader.call(sync(&a, 2, assignments(&[&a, &b]))), synced("a"));
     assert_eq!(leader.call(commit(&a, 1, &[0])), Err(Error::IllegalGeneration));

@@ -147,7 +147,7 @@ impl ShardHost for Process {
         self.check_replica(&world, shard)?;
         match world.replica(self.id, shard).state.query(query) {
             Answer::DueCompactions(mut all) if world.plant == Some(Plant::DropsTombstonesFirst) => {
-                // The compaction drops tombstones, but skips the older records of their keys.
+                // The planted bug: compaction drops tombstones, but keeps the older records of their keys.
                 all.iter_mut()
                     .for_each(|due| (due.start_offset, due.tombstones_offset) = (due.dirty_offset, i64::MAX));
                 Ok(Answer::DueCompactions(all))
@@ -161,7 +161,8 @@ impl ShardHost for Process {
     fn coordinate(&self, _: u32, _: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
         at_once(Err(Error::NotHere))
     }
-    /// A member that is down still believes that it leads.
+    /// Returns the first replica that is up. This member counts itself as up, so it can still believe that it
+    /// leads while it is down.
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {
         let world = self.cluster.world();
         self.check_replica(&world, shard)?;
@@ -238,7 +239,8 @@ impl Host for Process {
             |data: Bytes| data.slice(offset as usize..data.len().min(offset as usize + length as usize));
         at_once(data.map(range).ok_or(volumes::Error::NotHere))
     }
-    /// Volumes never move in this cluster, so only garbage may be removed.
+    /// Removes blocks, and checks that they are garbage. Volumes never move in these tests, so no other block
+    /// may be removed.
     fn remove_blocks(&self, blocks: Vec<BlockId>) -> Task<'_, Result<(), volumes::Error>> {
         let mut world = self.cluster.world();
         for block in blocks {

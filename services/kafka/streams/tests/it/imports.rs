@@ -10,7 +10,7 @@ fn batch() -> Batch {
     Batch { records: 2, producer: 7, epoch: 0, sequence: 0, ..Batch::plain(0) }
 }
 
-/// Imports a range of offsets whose batches have two records each, and begin at these offsets.
+/// Imports the offsets in `range`, as batches of two records whose base offsets are `bases`.
 fn import(shard: &mut Shard, range: (i64, i64), is_start: bool, bases: &[i64]) -> Option<Error> {
     let batches = Vec::from_iter(bases.iter().map(|base| batch().placed(*base))).concat().into();
     let (first_offset, end_offset) = range;
@@ -39,10 +39,10 @@ fn ranges_are_imported_once_and_in_order() {
     assert_eq!(import(shard, (16, 18), false, &[12, 14, 16]), None);
     assert_eq!(import(shard, (13, 16), true, &[10, 12, 14]), None);
     assert_eq!(extent(shard), (13, 18, 3));
-    // Retention overtook the backup.
+    // Retention deleted records before the backup could read them, so the partition gets a new start.
     assert_eq!(import(shard, (30, 32), true, &[30]), None);
     assert_eq!(extent(shard), (30, 32, 1));
-    // A new producer has the id and the sequence numbers of the imported batches.
+    // A new producer that reuses the imported batches' id and sequence numbers is not taken for a duplicate.
     let append =
         Append { partition: partition(1, 0), batch: batch().sent(), first_new_producer: 0, ticket: None };
     shard.apply(START_MS, Command::Append(vec![append]));

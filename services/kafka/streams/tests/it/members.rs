@@ -24,7 +24,7 @@ type Place = (u8, PartitionId);
 /// What the clients of one partition have been told.
 #[derive(Default)]
 struct History {
-    /// The offset and the mark of each batch that was acknowledged.
+    /// The offset of each acknowledged batch, and the number that identifies the batch (`Batch::mark`).
     acknowledged: Vec<(i64, u64)>,
     consumed: Vec<Bytes>,
     is_stopped: bool,
@@ -53,7 +53,8 @@ fn append((shard, partition): Place, batch: Batch) -> (u8, Append) {
     )
 }
 
-/// Sends two batches at a time, each time through any member. Only the idempotent producer sends them again.
+/// Sends two batches at a time, each pair through an arbitrary member. Only the idempotent producer resends a
+/// pair after a failure.
 async fn produce(cluster: Cluster, place: Place, history: Shared, first_mark: u64) {
     let mut sequence = 0;
     while !history.lock().unwrap().is_stopped {
@@ -115,7 +116,8 @@ async fn check(cluster: &Cluster, place: Place, history: &History) {
     assert!(!idempotent.is_empty() && !history.consumed.is_empty(), "the clients make no progress");
 }
 
-/// Returns the number of blocks that were swept.
+/// Runs producers and consumers while members fail, and then checks every partition against what they were
+/// told. Returns the number of blocks that were swept.
 fn run(seed: u64, plant: Option<Plant>) -> usize {
     let mut runner = Runner::new(seed, plant);
     let cluster = runner.cluster.clone();

@@ -1,6 +1,6 @@
-//! Transactions over a key and two shards. The key is a counter in a group that also coordinates. Each
-//! transaction raises it, and appends a record to each shard. The test decides the fate of every message and
-//! entry, and restarts groups from their checkpoints.
+//! Transactions over a key and two shards. The key is a counter in a third group, which is also the
+//! coordinator. Each transaction increments the counter, and appends a record to each shard. The test decides
+//! the fate of every message and entry, and restarts groups from their checkpoints.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -105,7 +105,7 @@ impl World {
         self.shards.keys().copied().chain([KEYS]).collect()
     }
 
-    /// Lets a group take a step. The key's group uses the same `Output` type as the shards.
+    /// Runs `act` as one step of `group`. The coordinator's group uses the same `Output` type as the shards.
     fn run(&mut self, group: u32, act: impl FnOnce(&mut World, &mut Context<Output>)) {
         let now = Now { monotonic_ms: 0, wall_us: self.now_us };
         let mut context = Context {
@@ -176,7 +176,7 @@ impl World {
         });
     }
 
-    /// Gives a group a new leader, which loses the proposed entries. A shard starts from a checkpoint.
+    /// Gives a group a new leader, and discards its proposed entries. A shard restarts from a checkpoint.
     fn restart(&mut self, group: u32) {
         self.logs.remove(&group);
         self.run(group, |world, context| match world.shards.get_mut(&group) {
@@ -200,7 +200,7 @@ impl World {
         shard.map_or(self.coordinator.is_active(&self.key), |(kind, shard)| kind.is_active(&shard.state))
     }
 
-    /// Ticks the active groups, and then delivers messages and applies entries, each with this chance.
+    /// Ticks the active groups. Then delivers messages and applies entries, each with a chance of `percent`.
     fn tick(&mut self, percent: u64) {
         self.now_us += 10_000;
         for group in self.groups() {
@@ -258,7 +258,8 @@ impl World {
     }
 }
 
-/// Returns the number of committed transactions.
+/// Runs 30 transactions under random faults, and checks that both shards' records match the writes to the
+/// key, in order. Returns the number of committed transactions.
 fn run(seed: u64, plant: Option<Plant>) -> Result<usize, &'static str> {
     let mut world = World::new(seed, plant);
     for number in 1..=30 {
@@ -349,7 +350,8 @@ fn a_transaction_that_outlasts_a_recovery_lets_no_topic_reuse_offsets() {
     rebuild(&mut world.shards.get_mut(&2).unwrap().1);
     world.settle().unwrap();
     assert_eq!(world.offsets(1, 2), Some(vec![(partition(1, 0), STEP)]));
-    // The first topic was created between the beginning of the transaction and the recovery.
+    // The first of the two topics below was created after the transaction began, but before the recovery, so
+    // it must skip offsets. The second was created after the recovery.
     let shard = &mut world.shards.get_mut(&2).unwrap().1;
     for (created_ms, base_offset) in [(START_MS + 1_000, STEP), (START_MS + 9_000, 0)] {
         let append = Append { partition: partition(created_ms * 1024, 0), ..append(0) };

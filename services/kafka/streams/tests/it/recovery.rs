@@ -48,7 +48,7 @@ fn a_consumer_that_has_read_lost_records_skips_no_new_ones() {
     assert_eq!(fetch(&shard, known, 0), Ok(vec![0, STEP, STEP + 1]));
     let new = partition((START_MS + 1) * 1024, 0);
     assert_eq!([append(&mut shard, new), append(&mut shard, new)], [0, 1]);
-    // The second recovery may have lost the batches that followed the first.
+    // A second recovery may lose the batches written since the first recovery, so offsets are skipped again.
     rebuild(&mut shard);
     assert_eq!([known, idle, new].map(|id| append(&mut shard, id)), [2 * STEP, 2 * STEP, STEP]);
 }

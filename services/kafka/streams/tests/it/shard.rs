@@ -14,7 +14,7 @@ use quorate_volumes::{Blob, BlobId};
 use crate::common::{Batch, DAY_MS, START_MS, Shard, partition};
 use crate::model::{Content, Model, Piece, next_sequence};
 
-/// One name is a prefix of another, to check that the keys of their offsets are kept apart.
+/// The names of consumer groups. One is a prefix of another, to check that their offsets are stored apart.
 const GROUPS: [&str; 3] = ["g", "g1", "h"];
 const VOLUMES: [u32; 3] = [2, 3, 5];
 
@@ -184,7 +184,8 @@ impl Run {
         self.expect(Command::SetOffsets { group: group.into(), offsets: vec![(id, offset)] }, Outcome::Done);
     }
 
-    /// The catalog has no model. These changes test that it reloads correctly, and that names and ids agree.
+    /// Makes a random change to the catalog. The reference model has no catalog, so this tests only that the
+    /// catalog reloads correctly, and that names and ids agree.
     fn change_catalog(&mut self) {
         let Answer::Catalog(catalog) = self.shard.state.query(&Query::Catalog) else { unreachable!() };
         let name = format!("t{}", self.below(3));
@@ -213,7 +214,8 @@ impl Run {
         assert!(catalog.topics().map(|topic| topic.partitions).sum::<u32>() <= limits::MAX_PARTITIONS);
     }
 
-    /// While `is_growing`, time passes slowly and nothing is trimmed, so segments and producers accumulate.
+    /// Performs one random operation. While `is_growing`, time passes slowly and nothing is trimmed, so
+    /// segments and producers accumulate.
     fn step(&mut self, is_growing: bool) {
         self.now_ms += self.random.below(if is_growing { 1000 } else { DAY_MS / 2 });
         let id = self.partition();
@@ -241,7 +243,8 @@ impl Run {
         }
     }
 
-    /// Goes on with the restored state, so that a difference which `==` overlooks shows in later steps.
+    /// Checks that the state restored from the store equals the current one. Sometimes the test continues
+    /// with the restored state, so that a difference which `==` overlooks shows in later steps.
     fn check_restore(&mut self) {
         let mut restored = self.shard.restored();
         if self.plant == Some(Plant::RestoresWithoutProducers) {

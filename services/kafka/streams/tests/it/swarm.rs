@@ -91,8 +91,8 @@ impl Consumer {
     }
 }
 
-/// A new shard leader renews all consumers' sessions, so sessions end only in runs with a small
-/// `election_percent`.
+/// Injects a random fault, or none. A new shard leader renews all consumers' sessions, so sessions expire
+/// only in runs with a small `election_percent`.
 fn inject_fault(consumer: &mut Consumer, leader: &mut Leader, election_percent: u64, random: &mut Random) {
     match random.below(300) {
         0..2 => {
@@ -111,7 +111,8 @@ fn inject_fault(consumer: &mut Consumer, leader: &mut Leader, election_percent: 
     }
 }
 
-/// Returns the consumer group's last generation.
+/// Runs a consumer group under random faults, and checks that it then becomes stable, with each partition
+/// assigned once. Returns the group's last generation.
 fn run(seed: u64, plant: Option<Plant>) -> i32 {
     let random = &mut Random::new(seed);
     let mut leader = Leader::new();

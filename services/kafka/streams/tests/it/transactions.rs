@@ -22,7 +22,7 @@ pub struct Writer {
     cluster: Cluster,
     id: &'static str,
     producer: Producer,
-    /// The producer follows KIP-890.
+    /// True if the producer gets a new epoch at the end of each transaction (KIP-890).
     renews_epoch: bool,
     sequences: BTreeMap<Place, i32>,
 }
@@ -156,7 +156,7 @@ fn run(seed: u64, plant: Option<Plant>) {
     let cluster = runner.cluster.clone();
     let places = places(&runner.create("t", 3, &[]));
     let history = Arc::new(Mutex::new(History::default()));
-    // Two producers have the same id, and fence each other.
+    // Two of the producers have the same transactional id, and fence each other.
     for id in ["old", "new", "shared", "shared"] {
         cluster.spawn(produce(cluster.clone(), id, places.clone(), history.clone()));
     }

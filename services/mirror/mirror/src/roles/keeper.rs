@@ -13,14 +13,15 @@ use crate::link::{User, Work};
 use crate::message::RECORDS_PER_MESSAGE;
 use crate::{ALL_PIECES, Effect, File, Id, Message, Name, Reason, Record, RequestId, Verdict};
 
-/// With this many wants, copies that no client waits for are left to the sender's next sweep.
+/// Once the node has this many wants, it begins only the copies that a client waits for. The sender's next
+/// sweep asks for the other copies again.
 const MAX_WANTS_FOR_SWEEPS: usize = 512;
 const MAX_SOURCES: usize = 8;
 
 /// A value on its way to this keeper.
 pub struct Incoming {
     pub record: Record,
-    /// Who has sent this record or an older one, and gets an answer at the end.
+    /// The nodes that have sent this record or an older one. They get a verdict when the copy is complete.
     senders: Vec<(SocketAddr, Record)>,
     supplier: SocketAddr,
 }
@@ -68,7 +69,8 @@ impl Roles {
         true
     }
 
-    /// Returns the room for the pieces of a file that are neither cached nor wanted.
+    /// Returns the cache space still to be reserved for `pieces`: for those that are neither cached nor
+    /// wanted.
     pub fn unreserved_bytes(&self, file: File, pieces: &Range<u32>) -> u64 {
         let new =
             file.pieces_in(pieces).filter(|piece| !self.cache.has(*piece) && !self.wants.contains_key(piece));
@@ -87,7 +89,8 @@ impl Roles {
         }
     }
 
-    /// Returns whether a value has been gathered, or `None` if that is still open.
+    /// Returns true if all these pieces are cached, false if one has been given up, and `None` while pieces
+    /// are still arriving.
     pub fn gathered(&self, user: User, file: File, pieces: &Range<u32>) -> Option<bool> {
         let mut absent = file.pieces_in(pieces).filter(|piece| !self.cache.has(*piece)).peekable();
         if absent.peek().is_none() {
@@ -126,7 +129,8 @@ impl Roles {
         self.link.send(to, Message::Verdicts { verdicts: [(record, Verdict::Kept)].into() });
     }
 
-    /// Deletes an older record than this one. It would spread again once the keepers evict the newer.
+    /// Deletes this node's record of the name if it is older than `record`. Otherwise the older record would
+    /// spread again once the keepers evict the newer one.
     pub fn forget_older(&mut self, record: Record) {
         if self.cache.record(record.name).is_some_and(|own| own < record) {
             self.cache.delete_record(record.name, &mut self.link);
@@ -141,7 +145,8 @@ impl Roles {
         }
     }
 
-    /// Begins to copy a value if that is needed and possible. Returns the verdict, if there is one yet.
+    /// Handles a record that `from` asks this keeper to store, and begins to copy its value if that is needed
+    /// and possible. Returns the verdict to send back, or `None` if there is none yet.
     fn consider(&mut self, from: SocketAddr, record: Record, reason: Reason) -> Option<(Record, Verdict)> {
         if !self.is_news(record) {
             return Some((self.cache.record(record.name)?, Verdict::Kept));
@@ -154,7 +159,7 @@ impl Roles {
                 self.forget_older(record);
                 return Some((record, Verdict::TooLarge));
             }
-            // If repairs evicted, full keepers would push the same values to each other for ever.
+            // If a repair could evict, full keepers would push the same values to each other forever.
             let may_evict = reason != Reason::Repair || self.cache.record(name).is_some();
             if !may_evict && self.cache.missing_bytes(file) + BLOCK_BYTES > self.cache.spare_bytes() {
                 return Some((record, Verdict::Full));

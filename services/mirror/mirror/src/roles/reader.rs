@@ -11,9 +11,9 @@ use crate::link::User;
 use crate::{Effect, Failure, File, FileId, Message, Outcome, PIECE_BYTES, Piece, RequestId};
 
 const MAX_WINDOW: u64 = 32;
-/// With this many wants, nobody reads ahead.
+/// Reading ahead stops while the node is already waiting for this many pieces.
 const MAX_WANTS_AHEAD: usize = 1024;
-/// A read that gets nothing but promises from the ring for this time goes to the origin.
+/// A read that has waited this long without progress fetches from the origin, even if the homes still answer.
 const PATIENCE_MS: u64 = 120_000;
 const QUARANTINE_MS: u64 = 600_000;
 const MAX_QUARANTINED: usize = 4096;
@@ -32,7 +32,7 @@ enum Phase {
 }
 
 pub struct Read {
-    /// The origin is not asked for this request before that time.
+    /// The end of the backoff: nothing is fetched from the origin for this request before this time.
     pub fetch_at: u64,
     pub progressed: u64,
     file: File,
@@ -115,7 +115,8 @@ impl Roles {
         self.widen_window(request);
     }
 
-    /// The reads share half of the cache. The other half keeps what they have passed, for slower peers.
+    /// Returns how many pieces each read may pin. The reads share half of the cache. The other half keeps
+    /// pieces that they have already delivered, for slower peers.
     fn fair_window(&self) -> u32 {
         (self.cache.limit / 2 / PIECE_BYTES / self.reads.len().max(1) as u64).clamp(1, MAX_WINDOW) as u32
     }
@@ -137,7 +138,7 @@ impl Roles {
         }
     }
 
-    /// Takes room from those who read ahead, for something that a client waits for.
+    /// Shrinks the read-ahead windows until `bytes` are available for something that a client waits for.
     pub fn make_room(&mut self, bytes: u64) {
         if bytes <= self.cache.limit {
             self.narrow_windows(self.fair_window(), bytes);
@@ -145,7 +146,8 @@ impl Roles {
         }
     }
 
-    /// Narrows windows to this width until that many bytes are available.
+    /// Shrinks the read-ahead window of one read after another to `width` pieces, until `bytes` are
+    /// available.
     fn narrow_windows(&mut self, width: u32, bytes: u64) {
         while self.cache.available_bytes() < bytes
             && let Some((&request, _)) =
@@ -193,7 +195,8 @@ impl Roles {
         }
     }
 
-    /// Puts a file with a wrong digest into quarantine. Nobody knows which piece was wrong, so all go.
+    /// Quarantines a file with a wrong digest. It is unknown which piece was wrong, so all pieces are
+    /// deleted.
     fn condemn(&mut self, file: FileId) {
         if self.quarantine.len() >= MAX_QUARANTINED
             && let Some((&oldest, _)) = self.quarantine.iter().min_by_key(|(_, until)| **until)
@@ -223,7 +226,8 @@ impl Roles {
         self.advance_read(request);
     }
 
-    /// A failed fetch counts only against the request whose credentials it used.
+    /// Handles a failed fetch from the origin: the read backs off, or fails. This affects only `request`,
+    /// whose credentials the fetch used.
     pub fn origin_failed(&mut self, request: RequestId, failure: Failure) {
         let Some(read) = self.reads.get_mut(&request) else { return };
         let now = self.link.now;

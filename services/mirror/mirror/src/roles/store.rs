@@ -13,11 +13,12 @@ use crate::{
     ALL_PIECES, Effect, MAX_VALUE_BYTES, Message, Name, Outcome, Piece, Reason, Record, RequestId, Verdict,
 };
 
-/// A put is acknowledged when no keeper has reported on its copy for this time.
+/// A put stops waiting for the keepers, and is acknowledged, if none has reported on its copy for this long.
 const PUT_SILENCE_MS: u64 = 1000;
-/// A put waits this long for keepers that report, but receive nothing.
+/// How long a put waits for keepers that still report, but whose copies make no progress.
 const PUT_STALL_MS: u64 = 5000;
-/// A get that has no record yet waits this long, which is enough to reach those who stand in for keepers.
+/// How long a get waits while no keeper has answered with a record. This is long enough to skip silent
+/// keepers, and to ask the successors that replace them.
 const GET_MS: u64 = 3500;
 
 /// A question to the keepers of a name, which is repeated until they answer.
@@ -40,8 +41,8 @@ impl Poll {
         self.nodes.iter().flatten().any(|peer| peer.node == node)
     }
 
-    /// Gives the keepers this node's record if all have lost it. Otherwise only this node would return it.
-    /// A client has just asked for the value, so it is worth an eviction.
+    /// Sends this node's record to the keepers if they have all lost it, or else only this node would return
+    /// the value. A client has just asked for the value, so the keepers may evict to make room for it.
     fn restore(&self, own: Option<Record>, link: &mut Link) {
         if let Some(record) = own.filter(|_| self.answers.values().all(|answer| *answer < own)) {
             let message = Message::Replicate { records: [record].into(), reason: Reason::Handover };
@@ -49,7 +50,8 @@ impl Poll {
         }
     }
 
-    /// Asks the keepers that have not answered, if that is due. Returns their number, once it is known.
+    /// Asks the keepers that have not answered, if a repetition is due. Returns how many they are, or `None`
+    /// while the keepers are still being looked up.
     fn ask(&mut self, question: &Message, link: &mut Link) -> Option<usize> {
         let mut open = link.first_live(self.nodes.as_ref()?, KEEPERS);
         open.retain(|keeper| !self.answers.contains_key(&keeper.node));
@@ -165,7 +167,8 @@ impl Roles {
             return;
         }
         let newest = put.poll.answers.values().copied().max();
-        // A later time may come from a clock that is ahead. In the second round, it is a concurrent put's.
+        // A keeper's newer record may come from a clock that is ahead, so repeat the put once with a later
+        // time. A record that is newer even then belongs to a concurrent put.
         if let Some(newer) = newest.flatten().filter(|newest| *newest > put.record && !put.is_restamped) {
             put.record.time_us = newer.time_us.saturating_add(1);
             put.is_restamped = true;
@@ -274,7 +277,8 @@ impl Roles {
         }
     }
 
-    /// Gathers the value of the newest answer that has not been tried.
+    /// Picks the newest untried record among the keepers' answers to a get, and begins to pull its value.
+    /// Ends the get if no record is left, or there is no room.
     fn choose_record(&mut self, request: RequestId) {
         let Some(get) = self.gets.get_mut(&request) else { return };
         get.chosen = get.poll.answers.values().copied().max().flatten();

@@ -15,7 +15,7 @@ use crate::message::{PIECES_PER_MESSAGE, RECORDS_PER_MESSAGE};
 use crate::{Id, Message, Name, Piece, Reason, Record, Verdict};
 
 const PASS_ON_MS: u64 = 30_000;
-/// A walk is repeated after this time if it has left something open, or if the ring has just changed.
+/// A sweep of the cache is repeated after this time if it left work unfinished, or the ring has just changed.
 const AGAIN_MS: u64 = 3000;
 const STEPS_PER_TICK: u32 = 4;
 const RECORDS_PER_STEP: usize = 512;
@@ -25,7 +25,8 @@ const MAX_KNOWN_KEEPERS: usize = 16_384;
 pub struct Timetable {
     start_at: u64,
     began: u64,
-    /// After a walk the node rests as long as it has walked, however often the ring changes.
+    /// The earliest start of the next walk. The pause is as long as the last walk took, up to `PASS_ON_MS`,
+    /// however often the ring changes.
     rest_until: u64,
     steps: u32,
     is_locating: bool,
@@ -65,7 +66,7 @@ pub struct Sweeps {
     pub records: Timetable,
     next_piece: Option<(Id, Piece)>,
     next_record: Option<Name>,
-    /// The identifiers under which keepers were last sent records.
+    /// For each keeper's address, the ring identifier that it had when this node last sent it records.
     keepers: BTreeMap<SocketAddr, Id>,
 }
 
@@ -77,7 +78,8 @@ impl Sweeps {
         self.keepers.extend(keepers.iter().map(|keeper| (keeper.node, keeper.id)));
     }
 
-    /// Returns a walk's timetable, and the key that it has come to.
+    /// Returns the timetable of the sweep over `subject`, and the ring key of the next item that it will
+    /// visit.
     fn walk(&mut self, subject: Subject) -> (&mut Timetable, Option<Id>) {
         match subject {
             Subject::Pieces => (&mut self.pieces, self.next_piece.map(|(key, _)| key)),
@@ -202,11 +204,12 @@ impl Roles {
         {
             *free = Some((id, verdict));
             self.sweeps.records.again_ms = AGAIN_MS;
-            // Only a node that is not a keeper itself gets that many verdicts.
+            // A node records no verdict of its own, so it has `KEEPERS` verdicts only if it is not a keeper
+            // itself.
             if cached.verdicts.iter().all(|it| it.is_some_and(|(_, other)| other == verdict)) {
                 match verdict {
                     Verdict::Kept if record.writer != self.link.own.id => self.cache.mark_surplus(name),
-                    // No other node could find the value.
+                    // No keeper can store the value, so no other node could find it.
                     Verdict::TooLarge => self.cache.delete_record(name, &mut self.link),
                     Verdict::Kept | Verdict::Full => {}
                 }

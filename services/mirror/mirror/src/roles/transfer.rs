@@ -10,12 +10,13 @@ use crate::{Effect, Failure, Message, Outcome, PIECE_BYTES, Piece, RequestId, Tr
 
 const FETCH_SLOTS: usize = 4;
 const PULL_SLOTS: usize = 8;
-/// Pieces that clients wait for may exceed the slots, up to this number of pulls.
+/// The limit on concurrent pulls that replaces `PULL_SLOTS` for a piece that a client waits for.
 const URGENT_SLOTS: usize = 32;
 const FETCH_STALL_MS: u64 = 60_000;
 const PULL_STALL_MS: u64 = 5000;
 const MAX_PULL_MS: u64 = 600_000;
-/// After this many failures a piece comes from the origin; or, if the disk fails, is relayed.
+/// After this many failed transfers, a piece is fetched from the origin instead of from peers. If the disk is
+/// at fault, the reads that need the piece are relayed.
 const MAX_FAILURES: u32 = 4;
 const SLOW_FACTOR: u64 = 8;
 const SAMPLES: usize = 15;
@@ -29,7 +30,7 @@ enum Source {
 
 pub struct Transfer {
     pub bytes: u32,
-    /// The pull looks for another holder.
+    /// The pull is too slow, so the node is looking for another holder.
     pub is_slow: bool,
     id: TransferId,
     source: Source,
@@ -74,7 +75,8 @@ impl Transfers {
 
 impl Roles {
     /// Returns a request for which the piece can be fetched now, if `promised` more slots count as taken. A
-    /// request without any fetch gets a slot for its next piece, so a hanging origin delays no other one.
+    /// request with no running fetch may exceed `FETCH_SLOTS` for its next piece, so an origin that hangs
+    /// does not delay the requests to other origins.
     pub fn request_to_fetch(&self, piece: Piece, promised: usize) -> Option<RequestId> {
         let want = self.wants.get(&piece)?;
         let taken = self.transfers.fetches + promised;
@@ -92,7 +94,7 @@ impl Roles {
             || taken < URGENT_SLOTS && self.wants.get(&piece).is_some_and(|want| want.is_urgent)
     }
 
-    /// Gives the free slots to the wants that wait for one.
+    /// Assigns free transfer slots to the wanted pieces that are waiting for one.
     pub fn schedule(&mut self) {
         let now = self.link.now;
         let waits = |(_, piece): &(_, &Piece)| {
@@ -268,7 +270,8 @@ impl Roles {
             }
             let is_pull = transfer.holder().is_some();
             if is_dead || is_pull && age >= MAX_PULL_MS {
-                // Each further stall would pause the client as long again.
+                // After a repeated failure, use the origin: each stalled pull costs the client
+                // `PULL_STALL_MS`.
                 want.avoids_peers |= is_pull && stalled >= PULL_STALL_MS && want.failures > 0;
                 self.cancel_transfer(piece);
                 self.failed(piece, source, Failure::Broken);
@@ -279,10 +282,11 @@ impl Roles {
             {
                 let expected_ms = age * u64::from(want.bytes) / u64::from(transfer.bytes.max(1));
                 let limit_ms = self.transfers.crowded_ms().max(SLOW_FACTOR * median.max(100));
-                // A pull that has no bytes yet is left to the timeouts; otherwise it could move for ever.
+                // Leave a pull that has received nothing to the timeouts, or it could switch holders forever.
                 if transfer.bytes > 0 && age > median && expected_ms > limit_ms {
                     transfer.is_slow = true;
-                    // If no other pull has ended meanwhile, this node may be the slow one.
+                    // Blame the holder only if another pull has ended meanwhile. Otherwise this node may be
+                    // the slow one.
                     if let Some(holder) =
                         transfer.holder().filter(|_| self.transfers.sampled_at > transfer.began)
                     {

@@ -1,7 +1,8 @@
 //! The pieces that a node lacks and needs, and what it tells their homes.
 //!
-//! All users of a piece share one want. A want says that it can fetch and pull until it has to refuse a
-//! claim or an offer. Then it is *parked* until a slot is free, so full slots cost few messages.
+//! All users of a piece share one want. The node tells the home that it can fetch and pull the piece, until
+//! it has to refuse a claim or an offer. The want is then *parked* until a transfer slot is free, so a node
+//! whose slots are all busy causes few messages.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -22,7 +23,8 @@ const MAX_WANTS: usize = 16_384;
 pub struct Want {
     pub bytes: u32,
     pub users: BTreeSet<User>,
-    /// Older wants get slots first, which is the order in which clients need them.
+    /// The want's position in order of creation. Older wants get transfer slots first, since clients need the
+    /// pieces in that order.
     rank: u64,
     pub transfer: Option<Transfer>,
     pub is_urgent: bool,
@@ -34,7 +36,7 @@ pub struct Want {
     pub failures: u32,
     pub is_fetch_parked: bool,
     pub is_pull_parked: bool,
-    /// The want has left the parked state, and the home has not answered yet.
+    /// The node has told the home that it has a transfer slot for the piece again, and awaits the answer.
     pub is_waking: bool,
     /// When a home last answered, or a transfer ended.
     pub heard: u64,
@@ -42,14 +44,14 @@ pub struct Want {
     fetched: u32,
     homes: Vec<Member>,
     home: Option<SocketAddr>,
-    /// `None` while a lookup runs.
+    /// When to look up the piece's home again; `None` while a lookup is in progress.
     locate_at: Option<u64>,
     repeat_at: u64,
     stance: Stance,
     serial: u64,
 }
 
-/// All wants, by [`Want::turn`].
+/// All wanted pieces, in the order in which they get transfer slots: see [`Want::turn`].
 #[derive(Default)]
 pub struct Queues {
     pub files: BTreeMap<(bool, u64), Piece>,
@@ -63,7 +65,7 @@ impl Queues {
 }
 
 impl Want {
-    /// The want with the lowest turn gets the next slot.
+    /// Returns the sort key for assigning transfer slots: urgent wants come first, and then older ones.
     fn turn(&self) -> (bool, u64) {
         (!self.is_urgent, self.rank)
     }
@@ -115,7 +117,7 @@ impl Roles {
         true
     }
 
-    /// Takes back a user's pin, and its share in the want.
+    /// Removes a user's pin on a piece, and removes the user from the piece's want.
     pub fn release(&mut self, user: User, piece: Piece) {
         self.cache.unpin(piece);
         if self.wants.get_mut(&piece).is_some_and(|want| want.users.remove(&user) && want.users.is_empty()) {

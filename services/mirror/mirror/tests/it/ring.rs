@@ -11,7 +11,8 @@ pub struct Host {
     pub mirror: Mirror,
     pub pieces: BTreeSet<Piece>,
     pub records: BTreeMap<Name, Record>,
-    /// Only nodes on the same side reach each other. A dead node has none.
+    /// The node's side of a network partition; `None` if it is dead. Only nodes on the same side reach each
+    /// other.
     pub side: Option<u8>,
     pub upload_ms: u64,
 }
@@ -23,7 +24,7 @@ pub struct Ring {
     pub fetch_ms: u64,
     /// How long a transfer reports no progress at first.
     pub silent_ms: u64,
-    /// With this probability a datagram is lost, and with the same it comes again later.
+    /// The probability that a datagram is lost, and also the probability that it is delivered again later.
     pub fault_percent: u64,
     pub has_wrong_digest: bool,
     pub pull_failure: Option<Failure>,
@@ -60,7 +61,8 @@ impl Ring {
         Ring::of((0..nodes).map(config).collect(), random)
     }
 
-    /// Returns nodes with these limits, at the places that their addresses give them.
+    /// Creates a ring with a node for each cache size in `limits`. A node's position follows from its
+    /// address.
     pub fn placed(limits: &[u64], seed: u64) -> Ring {
         let mut random = Random::new(seed);
         let config = |node| Config::at(address(node), random.next_u64() as u32, limits[node]);
@@ -87,7 +89,8 @@ impl Ring {
         ring
     }
 
-    /// Gives the nodes the small values of an earlier ring. The smaller a value, the older its last use.
+    /// Simulates a restart: each node finds the small values on its disk that it had in the ring `before`.
+    /// Smaller values count as less recently used.
     pub fn recover(&mut self, before: Ring) {
         for (node, host) in before.hosts.into_iter().enumerate() {
             let mut pieces = Vec::from_iter(host.pieces.iter().copied());

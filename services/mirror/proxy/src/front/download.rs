@@ -41,7 +41,7 @@ impl Downloads {
     pub(super) async fn serve(&self, head: &Parts, host: &str, reply: &mut Reply) -> Result<(), Refusal> {
         let mut asked = Question { url: self.origin.clone(), headers: headers::for_origin(&head.headers) };
         asked.url.target += &target::for_origin(&head.uri.to_string());
-        // Ranges, sizes and digests must all mean the same bytes.
+        // Ask for no compression, so that ranges, sizes and digests all refer to the same bytes.
         headers::set(&mut asked.headers, "accept-encoding", "identity");
         let is_head = head.method == Method::HEAD;
         if is_head {
@@ -69,9 +69,9 @@ impl Downloads {
                     return Ok(());
                 }
             }
-            // An empty file has no range.
+            // The probe asks for a range, which an empty file cannot satisfy.
             StatusCode::RANGE_NOT_SATISFIABLE => drop(answer),
-            // A signature may cover the client's own range.
+            // The client may have signed its `Range` header, which the probe has replaced.
             StatusCode::FORBIDDEN if asked.headers.contains_key("range") => drop(answer),
             _ => return self.relay(&asked, answer, reply).await,
         }
@@ -132,7 +132,8 @@ impl Downloads {
             first_bytes: &first_bytes,
             size,
         });
-        // If the ETag differs among the origin's servers, the next range would be cut as well.
+        // If a download of this URL was recently cut off because the file changed, relay range requests: the
+        // ETag may differ among the origin's servers, and this answer would be cut off too.
         let is_unsteady = reply.status != StatusCode::OK && self.suspects.has(&asked.url, Fault::Changed);
         let Some(file) = file.filter(|_| !is_unsteady) else { return Ok(false) };
         let source = Source::new(self.origins.clone(), self.origin.clone(), probe, &answer, size);
@@ -142,7 +143,7 @@ impl Downloads {
         self.serve_pieces(asked, reading, size, digest, reply).await
     }
 
-    /// Returns false if the request must be relayed instead.
+    /// Sends the body to the client piece by piece. Returns false if the request must be relayed instead.
     async fn serve_pieces(
         &self,
         asked: &Question,
@@ -165,7 +166,8 @@ impl Downloads {
         result
     }
 
-    /// Completes an answer without ranges. Returns false if it has not begun, and can simply be relayed.
+    /// Completes an answer from a GET of the whole file, after the origin has stopped serving ranges. Returns
+    /// false if nothing has been sent yet, so that the request can simply be relayed.
     async fn recover(
         &self,
         asked: &Question,
@@ -181,11 +183,13 @@ impl Downloads {
         if reply.sent().is_none() {
             return Ok(false);
         }
-        // The client may give up and resume while the bytes that it has are compared.
+        // Mark the path now: the client may give up and resume while `pass_on` is still comparing the bytes
+        // that were already sent.
         if failure == Failure::Changed {
             self.suspect(asked, Fault::Changed);
         }
-        // A range could continue in another version than that of the client's other ranges.
+        // Continue only a download of the whole file. A range might be completed from a different version
+        // than the client's other ranges.
         if reply.status == StatusCode::OK
             && let Ok(answer) = self.origins.ask(&self.origin, Method::GET, asked.clone()).await
             && answer.status == StatusCode::OK
@@ -211,7 +215,8 @@ impl Downloads {
             || part.as_ref().is_some_and(|(given, size)| *given == (0..*size));
         if answer.status.is_success() {
             check_if_match(asked, &answer)?;
-            // A client that gets more than it has asked for may skip what it has.
+            // Check even an answer with the whole file: a client that asked for a range may skip the bytes
+            // that it already has.
             if headers::text(&asked.headers, "range").is_some_and(|range| range != "bytes=0-") {
                 let size = part.map(|(_, size)| size).or(range::content_length(&answer.headers));
                 self.suspects.allow_part(&asked.url, &asked.headers, size.unwrap_or(u64::MAX))?;
@@ -269,7 +274,8 @@ impl Downloads {
     }
 }
 
-/// Returns whether redirects have led to a page. The client must learn its URL, for the relative links.
+/// Returns whether redirects have led to an HTML page. The client must learn the page's URL to resolve its
+/// relative links.
 fn is_moved_page(asked: &Url, answer: &Answer) -> bool {
     let reached = &answer.reached.url;
     answer.status.is_success()

@@ -47,7 +47,7 @@ pub async fn serve(node: Arc<Node>, socket: TcpStream, client: Client) {
     }
 }
 
-/// Holds one of the node's slots until it is dropped.
+/// An upload of a piece to a peer. It occupies one of the node's upload slots until it is dropped.
 struct Upload<'a> {
     node: &'a Arc<Node>,
     pull: Pull,
@@ -59,7 +59,8 @@ impl<'a> Upload<'a> {
         Upload { node, pull }
     }
 
-    /// The reader checks the piece before it uses it. The check here only rids the cache of a damaged one.
+    /// Sends the piece. The receiving peer verifies it before use, so the check here serves only to remove a
+    /// damaged piece from this cache.
     async fn send(&self, stream: &mut Box<dyn Stream>) -> io::Result<()> {
         let Pull { piece, offset, .. } = self.pull;
         let damaged = |error: &io::Error| self.node.report_damage(piece, None, error);

@@ -22,7 +22,7 @@ use crate::net::{Work, within};
 use crate::node::Node;
 use crate::web::{headers, identity, target, url};
 
-/// How long a connection may be without the whole head of a request.
+/// How long a connection may go without delivering the complete head of a request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const LINGER: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -87,7 +87,7 @@ impl Port {
         let (head, body) = request.into_parts();
         let result = self.route(&head, body, &client, &mut reply).await;
         if let Some(refusal) = result.as_ref().err().filter(|refusal| refusal.status.is_server_error()) {
-            // Some origins take tokens in the path.
+            // Log only a hash of the path, because some origins take tokens in it.
             let hash = identity::to_hex(&Sha256::digest(head.uri.path())[..6]);
             tracing::warn!(
                 "{} of the path with hash {hash} on {}: {}",
@@ -120,7 +120,8 @@ impl Port {
         }
     }
 
-    /// Returns the name and port under which the client knows the mirror.
+    /// Validates a request's target and `Host`. Returns the host and port by which the client knows the
+    /// mirror.
     fn check(&self, head: &Parts) -> Result<String, Refusal> {
         let malformed = |why| Refusal::new(StatusCode::BAD_REQUEST, why);
         if head.method == Method::CONNECT

@@ -15,13 +15,13 @@ use crate::source::Source;
 
 /// The longest that a client hears nothing while it waits for a piece.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
-/// How often in a row the origin may fail a relay.
+/// A relay is given up after this many consecutive failures of the origin.
 const ATTEMPTS: u32 = 4;
 const RETRY_MS: u64 = 250;
 const MAX_RETRY_MS: u64 = 30_000;
 
 pub enum Stop {
-    /// The origin gives no ranges of the rest.
+    /// The origin does not serve the rest of the file in ranges.
     Failed(Failure),
     WrongDigest,
     Refused(Refusal),
@@ -82,7 +82,7 @@ impl<'a> Reading<'a> {
                         return Err(Stop::Failed(failure));
                     }
                     Outcome::WrongDigest => return Err(Stop::Refused(Fault::WrongDigest.refusal())),
-                    // An origin that refuses several requests at once may still serve one.
+                    // Relay: an origin that refuses concurrent requests may still serve a single one.
                     Outcome::Failed(_) | Outcome::Relay | Outcome::NoRoom | Outcome::Missing => break,
                 },
                 _ => return Err(Stop::Refused(Refusal::stopping())),
@@ -91,7 +91,8 @@ impl<'a> Reading<'a> {
         self.relay(reply).await
     }
 
-    /// Returns the piece and the hash up to its end, or reports it as damaged.
+    /// Opens a cached piece and verifies its checksum. Returns it with the file's running hash, extended by
+    /// this piece. On failure, reports the error to the node and returns `None`.
     async fn check(&self, piece: Piece) -> Option<(Checked, Option<Sha256>)> {
         let mut hash = self.hash.clone();
         let checked =
@@ -120,7 +121,8 @@ impl<'a> Reading<'a> {
                 _ if failures == ATTEMPTS => return Err(Stop::Failed(failure)),
                 Failure::Throttled { retry_after_ms: Some(pause_ms) } => pause_ms.min(MAX_RETRY_MS),
                 Failure::Throttled { .. } | Failure::Broken => RETRY_MS << failures,
-                // The origin may still count cancelled fetches, or another of its servers may have the ETag.
+                // Retry even a refusal: the origin may still count cancelled fetches as running, or another
+                // of its servers may have the expected ETag.
                 _ => RETRY_MS,
             };
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
@@ -128,7 +130,7 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Returns the origin's failure, if it has not sent all.
+    /// Makes one attempt to relay the unsent bytes. Returns the origin's failure if it has not sent them all.
     async fn relay_once(&mut self, reply: &mut Reply) -> Result<Option<Failure>, Stop> {
         let mut part = match self.source.read_skipping(self.unsent.clone()).await {
             Ok(part) => part,

@@ -75,7 +75,8 @@ pub struct Reply {
     pub headers: HeaderMap,
     pub trickle: Trickle,
     head: Option<oneshot::Sender<(StatusCode, HeaderMap)>>,
-    /// `None` ends the body. If the channel closes without it, the connection is cut.
+    /// Passes the body's chunks to the connection. `None` ends the body; if the channel closes without that,
+    /// the connection is cut.
     chunks: mpsc::Sender<Option<Bytes>>,
     sent: Prefix,
     began: SystemTime,
@@ -88,7 +89,8 @@ pub struct Body {
     _busy: Busy,
 }
 
-/// Runs a request's task until the connection needs no more of it.
+/// Spawns `write` as a task that produces the response, and returns the response once its head is ready.
+/// Dropping the response's body cancels the task.
 pub async fn respond(
     counters: Arc<Counters>,
     busy: Busy,
@@ -112,7 +114,7 @@ pub async fn respond(
 }
 
 impl Reply {
-    /// Sets the status and the lengths, and returns the bytes of the file that are to be sent.
+    /// Sets the status and the length headers for `selection`, and returns the file's byte range to send.
     pub fn select(&mut self, selection: Selection, size: u64) -> Result<Range<u64>, Refusal> {
         let range = match selection {
             Selection::Whole => 0..size,
@@ -159,7 +161,7 @@ impl Reply {
         self.send_part(bytes, false).await;
     }
 
-    /// Fails if the body does not begin with the bytes that the client has got ahead of it.
+    /// Fails if the body does not begin with the probe's bytes that `keep_alive` has sent in advance.
     pub fn check_prefix(&self) -> Result<(), Refusal> {
         match self.trickle.is_contradicted {
             true => Err(Refusal::new(StatusCode::BAD_GATEWAY, "the file does not begin as its probe did")),
@@ -178,7 +180,7 @@ impl Reply {
         }
     }
 
-    /// Sends what a piece has of a range of its file.
+    /// Sends the bytes of a piece that lie within `range`, which is a range of the whole file.
     pub async fn send_piece(&mut self, checked: &Checked, range: &Range<u64>) -> Result<(), Refusal> {
         let base = u64::from(checked.piece.index) * PIECE_BYTES;
         let within = |offset: u64| offset.saturating_sub(base).min(checked.stored.bytes.into()) as u32;
@@ -198,7 +200,7 @@ impl Reply {
         self.check_prefix()
     }
 
-    /// Sends a whole body of the mirror's own.
+    /// Sends `text` as the whole body, for a response that the mirror generates itself.
     pub async fn send_text(&mut self, content_type: &str, text: String) {
         set(&mut self.headers, "content-type", content_type);
         set(&mut self.headers, "content-length", &text.len().to_string());

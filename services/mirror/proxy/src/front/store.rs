@@ -66,7 +66,7 @@ pub async fn serve(
 }
 
 async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> Result<(), Refusal> {
-    // Unless the whole value is certain to be sent, a first round gets only its record.
+    // A HEAD, range or conditional request may not need all pieces, so the first pass gets only the record.
     let is_partial = CONDITIONS.into_iter().chain(["range"]).any(|name| head.headers.contains_key(name));
     let mut asked = if is_partial || head.method == Method::HEAD { 0..0 } else { ALL_PIECES };
     loop {
@@ -78,7 +78,7 @@ async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> R
         let range = prepare_head(record, head, reply)?;
         let needed = (range.start / PIECE_BYTES) as u32..range.end.div_ceil(PIECE_BYTES) as u32;
         if asked != needed && asked != ALL_PIECES {
-            // A third round is needed only if the value was replaced after the first.
+            // Retry with the needed pieces. If the value is replaced meanwhile, a third pass may ask for all.
             asked = if asked.is_empty() { needed } else { ALL_PIECES };
             reply.status = StatusCode::OK;
             reply.headers.clear();
@@ -97,7 +97,7 @@ async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> R
     }
 }
 
-/// Sets the status and the headers, and returns the bytes of the value that are to be sent.
+/// Sets the response's status and headers, and returns the value's byte range to send.
 fn prepare_head(record: Record, head: &Parts, reply: &mut Reply) -> Result<Range<u64>, Refusal> {
     let etag = format!("\"{}\"", to_hex(&record.digest.0));
     headers::set(&mut reply.headers, "etag", &etag);
@@ -128,7 +128,7 @@ async fn find(
     'answers: loop {
         let record = match session.effects.recv().await.ok_or_else(Refusal::stopping)? {
             Effect::Found { record, .. } => record,
-            // This too is a 404, because build tools stop using a cache that answers with errors.
+            // Answer 404, as for a miss, because build tools stop using a cache that answers with errors.
             Effect::End { outcome: Outcome::NoRoom, .. } => {
                 if node.counters.store_no_room.add(1).is_power_of_two() {
                     tracing::warn!("a value exists, but the cache has no room to read it: see --max-bytes");
@@ -174,7 +174,7 @@ async fn put(
     mut body: Incoming,
     client: &Client,
 ) -> Result<(), Refusal> {
-    // This comes before the first read, which tells a client with `Expect` to send.
+    // Check the size first: reading the body tells a client with `Expect: 100-continue` to send it.
     check_size(node, body.size_hint().lower())?;
     if value_cost(body.size_hint().lower()) > node.status().limit_bytes {
         return Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "the disk has no room for the value"));
@@ -189,7 +189,7 @@ async fn put(
     while let Some(chunk) = next_chunk(&mut body, &mut pace).await? {
         size += chunk.len() as u64;
         check_size(node, size)?;
-        // Only bytes that have arrived evict others, not a length that is merely claimed.
+        // Reserve room as the bytes arrive, so that a length that is merely claimed evicts nothing.
         node.step(Event::Reserve { request, bytes: chunk.len() as u64 });
         granted(&mut session).await?;
         hash.update(&chunk);

@@ -1,7 +1,8 @@
-//! The paths whose downloads were cut after bytes that must not be completed.
+//! The paths whose downloads were cut off because the file had changed, or had a wrong digest.
 //!
-//! A client that resumes would append the rest and keep a wrong file, so its range is refused. The node does
-//! that for cached files; this also covers relayed ones, and those whose identity has changed since.
+//! A client that resumes such a download would append the rest and keep a wrong file, so its range request is
+//! refused. The node's quarantine does that for cached files. This list also covers relayed files, and files
+//! whose identity has changed since.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -24,7 +25,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// A query may select another file, but hardly one with a digest.
+    /// Returns the key under which this fault is remembered. The query counts for `Changed`, because it may
+    /// select another file. That is unlikely for a file with a digest, so `WrongDigest` uses only the path.
     fn key(self, url: &Url) -> [u8; 32] {
         match self {
             Fault::WrongDigest => Sha256::digest(url.path()).into(),
@@ -41,7 +43,7 @@ impl Fault {
     }
 }
 
-/// The oldest comes first.
+/// The paths whose downloads were cut off because the file had changed or had a wrong digest, oldest first.
 #[derive(Default)]
 pub struct Suspects(Mutex<VecDeque<([u8; 32], Fault, Instant)>>);
 
@@ -62,7 +64,8 @@ impl Suspects {
         self.0.lock().iter().any(|known| (known.0, known.1) == (key, fault) && known.2.elapsed() < MEMORY)
     }
 
-    /// Decides whether a request may get less than the whole of a file of this size.
+    /// Refuses a range request that may resume a download which was cut off for a wrong digest or a changed
+    /// file, since the client would end up with a wrong file.
     pub fn allow_part(&self, url: &Url, request: &HeaderMap, size: u64) -> Result<(), Refusal> {
         if self.has(url, Fault::WrongDigest) {
             Err(Fault::WrongDigest.refusal())

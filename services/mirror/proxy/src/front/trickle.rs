@@ -1,8 +1,9 @@
 //! Keeps a client from timing out while it waits for a piece.
 //!
-//! A ring fetches many pieces at once, so behind a slow link the next one can take a minute. Clients give up
-//! after 10 or 15 s of silence. So a waiting client gets single bytes: at first those of the probe, ahead of
-//! their piece, and later the end of the last piece, which was held back.
+//! A ring fetches many pieces at once, so behind a slow link the next piece can take a minute. Clients give
+//! up after 10 or 15 s of silence, so a waiting client is sent single bytes. Before the first piece, these
+//! bytes come from the probe's answer. Later they come from the end of the previous piece, which was held
+//! back.
 
 use bytes::Bytes;
 
@@ -12,15 +13,16 @@ const HELD_BYTES: usize = 512;
 pub struct Trickle {
     /// The bytes that the body is expected to continue with.
     expected: Bytes,
-    /// How many of those the client has already.
+    /// How many bytes of `expected` have been sent to the client in advance.
     advanced: usize,
     held: Bytes,
-    /// The body has turned out not to begin with the bytes that the client has. It gets no more.
+    /// The bytes sent in advance have turned out to differ from the real body, so nothing more is sent.
     pub is_contradicted: bool,
 }
 
 impl Trickle {
-    /// `first_bytes` must be less than the whole body, whose end waits for the check of the digest.
+    /// Creates a `Trickle` that may send `first_bytes`, the expected start of the body, in advance. They must
+    /// not be the whole body, whose end may be sent only after the digest has been checked.
     pub fn expecting(first_bytes: Bytes) -> Trickle {
         Trickle { expected: first_bytes, ..Trickle::default() }
     }

@@ -24,7 +24,8 @@ use crate::pieces::{Arriving, Checksum};
 
 /// How long a peer may be silent within a handshake or a transfer.
 pub const STALL: Duration = Duration::from_secs(10);
-/// This ends before the mirror cancels a stalled pull, so a firewall that drops packets shows in the log.
+/// This timeout expires before the mirror cancels a stalled pull, so a firewall that drops packets shows in
+/// the log.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const ANYONE: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 const READ_BYTES: usize = 64 << 10;
@@ -63,13 +64,13 @@ impl Pull {
 }
 
 impl PeerPort {
-    /// Drops the message if the socket is full.
+    /// Sends a message to a peer as a datagram, or drops it if the socket's send buffer is full.
     pub fn send(&self, to: SocketAddr, message: &Message) {
         let (sender, receiver) = if is_for_seed(message) { (ANYONE, ANYONE) } else { (self.address, to) };
         _ = self.socket.try_send_to(&self.keys.seal(sender, receiver, &Writer::whole(message)), to);
     }
 
-    /// Returns the message in a datagram, if a member has sent it from there to this node.
+    /// Authenticates a datagram as sent by a member at `from` to this node, and returns its message.
     pub fn open(&self, from: SocketAddr, datagram: &[u8]) -> Option<Message> {
         let open = |from, to| Reader::whole(self.keys.open(from, to, datagram)?.to_vec().into()).ok();
         open(from, self.address).or_else(|| open(ANYONE, ANYONE).filter(is_for_seed))
@@ -131,7 +132,8 @@ impl PeerPort {
     }
 }
 
-/// A seed may be a load balancer, which rewrites both addresses. So this message names its sender itself.
+/// Returns true for a message whose HMAC does not cover the addresses of sender and receiver. A seed may be a
+/// load balancer, which rewrites both, so the message itself names its sender.
 fn is_for_seed(message: &Message) -> bool {
     matches!(message, Message::Ring(overlay::Message::Hello { .. }))
 }

@@ -72,7 +72,7 @@ fn covered(from: SocketAddr, to: SocketAddr, message: &[u8]) -> Vec<u8> {
     [&[DATAGRAM_VERSION][..], &address_bytes(from), &address_bytes(to), message].concat()
 }
 
-/// Returns the 16 bytes of the address as one of IPv6, and the two of the port.
+/// Encodes an address as 18 bytes: the IPv6 or IPv4-mapped address, and the port in little-endian order.
 pub fn address_bytes(address: SocketAddr) -> Vec<u8> {
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),

@@ -10,7 +10,7 @@ pub struct SeedNames(Vec<Seed>);
 struct Seed {
     host: String,
     port: u16,
-    /// The last addresses that the name has had. They outlast a failure of DNS.
+    /// The addresses to which the seed's name last resolved. They are kept if a later DNS lookup fails.
     addresses: Vec<SocketAddr>,
     is_failing: bool,
 }
@@ -40,8 +40,9 @@ impl SeedNames {
         all
     }
 
-    /// Returns the address of this machine that leads to the seeds. Loopback comes last, since a seed's own
-    /// name often means that. IPv4 comes first, so that all machines choose the same family.
+    /// Returns the local address from which this machine reaches the seeds. Loopback is the last choice,
+    /// since on a seed its own name often resolves to loopback. IPv4 is preferred, so that all machines
+    /// choose the same family.
     pub async fn own_address(&mut self) -> Option<SocketAddr> {
         let route = |seed: SocketAddr| {
             let any: IpAddr =

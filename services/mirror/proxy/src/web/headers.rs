@@ -12,7 +12,8 @@ pub const CONDITIONS: [&str; 5] =
 const HOP_BY_HOP: &str = "connection keep-alive proxy-connection proxy-authenticate proxy-authorization te \
     trailer transfer-encoding upgrade alt-svc";
 
-/// These describe a body that is not sent, or could make the origin assume another host, path or method.
+/// Request headers that are not forwarded to an origin. They describe a body, which is not sent, or could
+/// make the origin assume another host, path or method.
 const NOT_FOR_ORIGINS: &str = "host content-length expect forwarded x-real-ip x-original-url x-rewrite-url \
     x-http-method x-http-method-override x-method-override";
 
@@ -50,7 +51,8 @@ pub fn strong_etag(headers: &HeaderMap) -> Option<&str> {
     text(headers, "etag").filter(|etag| !etag.starts_with("W/") && !etag.trim_matches('"').is_empty())
 }
 
-/// Returns whether the origin should have answered with 412. Some ignore the condition.
+/// Returns true if the answer's ETag fails the request's `If-Match`. The origin should then have answered
+/// with 412, but some ignore that header.
 pub fn fails_if_match(request: &HeaderMap, answer: &HeaderMap) -> bool {
     let etag = strong_etag(answer).map(|etag| etag.trim_matches('"'));
     let mut tags = request.get_all("if-match").iter().flat_map(|tags| tags.to_str().unwrap_or("").split(','));
@@ -78,19 +80,22 @@ pub fn for_origin(request: &HeaderMap) -> HeaderMap {
     })
 }
 
-/// Keeps only what is known to be harmless, since any other header may carry a token.
+/// Returns the request headers to send when a redirect leads to another host. Only those known to be harmless
+/// are kept, since any other may carry a token.
 pub fn for_other_host(request: &HeaderMap) -> HeaderMap {
     filtered(request, &|name| {
         CONDITIONS.contains(&name) || ["accept", "accept-encoding", "range", "user-agent"].contains(&name)
     })
 }
 
-/// Returns whether an origin's redirect may describe the file with this header. Only the origin is believed.
+/// Returns whether this header describes the file, even if it comes with a redirect. Such headers are trusted
+/// only from the origin.
 pub fn describes_file(name: &str) -> bool {
     name.starts_with("x-linked-") || ["x-repo-commit", "docker-content-digest"].contains(&name)
 }
 
-/// An answer takes the place of the redirects before it, so it may be shared no more widely than they may.
+/// Copies a redirect's `Vary` and `Cache-Control: private` to the final answer. The client gets that answer
+/// in place of the redirects, so caches must not share it more widely than the redirects allow.
 pub fn inherit_audience(answer: &mut HeaderMap, redirect: &HeaderMap) {
     for names in redirect.get_all("vary") {
         answer.append("vary", names.clone());

@@ -1,8 +1,9 @@
 //! Decides from a probe whether a file may be cached, and which other requests share its pieces.
 //!
-//! Sharing is a matter of access: a request with an identity reads its pieces, and may supply them. So two
-//! paths share a file only if the origin has named the digest in a header. A digest in a path may be any
-//! uploader's choice: the bytes are checked against it, but the path stays a part of the identity.
+//! Sharing grants access: a request can read the pieces that are cached under its file's identity, and may
+//! supply them to other requests. So two paths share a file only if the origin has named the digest in a
+//! header. A digest in a path may have been chosen by any uploader: the bytes are checked against it, but the
+//! path stays a part of the identity.
 
 use http::HeaderMap;
 use percent_encoding::percent_decode;
@@ -16,11 +17,12 @@ use super::url::Url;
 pub struct Probe<'a> {
     pub origin: &'a Url,
     pub asked: &'a Url,
-    /// Where the redirects have ended.
+    /// The final URL, after all redirects.
     pub reached: &'a Url,
     pub request: &'a HeaderMap,
     pub answer: &'a HeaderMap,
-    /// These tell apart most files whose ETags collide, as those made of time and size can.
+    /// The file's first bytes. They tell apart most files whose ETags collide, as ETags made of time and size
+    /// can.
     pub first_bytes: &'a [u8],
     pub size: u64,
 }
@@ -50,19 +52,21 @@ pub fn named_digest(answer: &HeaderMap) -> Option<Digest> {
     from_hex(of_registry.or(text(answer, "x-linked-etag"))?.trim_matches('"')).map(Digest)
 }
 
-/// Returns whether a signature covers `Range`. Then the probe does not show that the rest may be read.
+/// Returns true if the request's signature covers the `Range` header. A successful probe then does not prove
+/// that the client may read the rest of the file.
 fn signs_range(probe: Probe) -> bool {
     let authorizations = probe.request.get_all("authorization").iter().map(|value| value.as_bytes());
     authorizations.chain([probe.asked, probe.reached].map(|url| url.target.as_bytes())).any(|credentials| {
         let credentials = percent_decode(credentials).decode_utf8_lossy().to_ascii_lowercase();
         let mut lists = credentials.split("signedheaders=").skip(1);
-        // Azure's shared keys always sign it.
+        // A signature with one of Azure's shared keys always covers `Range`.
         credentials.starts_with("sharedkey ")
             || lists.any(|list| list.split([';', '&', ',', ' ']).any(|name| name == "range"))
     })
 }
 
-/// Returns `None` if the file must be relayed.
+/// Derives from a probe the identity under which the file is cached. Returns `None` if the file cannot be
+/// cached, and must be relayed.
 pub fn identify(probe: Probe) -> Option<File> {
     let Probe { request, answer, size, .. } = probe;
     let directives = items(answer, "cache-control");

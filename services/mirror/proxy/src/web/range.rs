@@ -14,7 +14,8 @@ pub enum Selection {
     Unsatisfiable,
 }
 
-/// Decides what a request gets of a file with these headers. Several ranges, or a malformed one, get it all.
+/// Decides which bytes of a file to send, given the request's `Range` and `If-Range`. `file` has the file's
+/// response headers. A request with several ranges, or a malformed one, gets the whole file.
 pub fn select(request: &HeaderMap, file: &HeaderMap, size: u64) -> Selection {
     let is_current = request.get("if-range").is_none_or(|known| {
         strong_etag(file).is_some_and(|etag| known == etag) || file.get("last-modified") == Some(known)

@@ -1,13 +1,14 @@
-//! The target of a request: which ones are refused, and what is passed on of the others.
+//! The target (path and query) of a request: which targets are refused, and what is passed on to the origin.
 
 use std::net::IpAddr;
 
 use percent_encoding::percent_decode;
 
-/// How often the servers in front of an origin are assumed to decode a path at most.
+/// The maximum number of times that the servers in front of an origin are assumed to percent-decode a path.
 const DECODINGS: usize = 4;
 
-/// The parameters of the presigned URLs of S3, Google, CloudFront and Azure that select no content.
+/// The query parameters in presigned URLs of S3, Google, CloudFront and Azure that only authorize the
+/// request, and do not affect which content is returned.
 const SIGNATURE_PARAMETERS: &str = "algorithm credential date expires signedheaders signature security-token \
     awsaccesskeyid googleaccessid policy key-pair-id jwt \
     sig se st sp sv sr spr sip si ss srt skoid sktid skt ske sks skv";
@@ -33,7 +34,8 @@ pub fn climbs(path: &str) -> bool {
     true
 }
 
-/// Returns whether a host is this machine whatever DNS says. A web page can point any other name at loopback.
+/// Returns whether a host name means this machine regardless of DNS. A web page can point any other name at
+/// loopback (DNS rebinding).
 pub fn is_local(host: &str) -> bool {
     let is_own = |address: IpAddr| address.to_canonical().is_loopback() || address.is_unspecified();
     host == "localhost" || host.ends_with(".localhost") || host.parse().is_ok_and(is_own)
@@ -44,7 +46,7 @@ pub fn for_origin(target: &str) -> String {
     without_parameters(target, &|name| name == "ns" && target.starts_with("/v2/"))
 }
 
-/// Drops what differs between two presigned URLs of one file.
+/// Removes the signature parameters from a presigned URL, so that two such URLs of one file are equal.
 pub fn unsigned(target: &str) -> String {
     let is_among = |names: &str, name: &str| {
         let name = name.to_ascii_lowercase();

@@ -33,7 +33,8 @@ pub struct HostPattern {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Redirect {
     Follow,
-    /// The client must see the redirect, since the relative links of a folder's index depend on its URL.
+    /// A redirect to a path that ends with `/`. The client must follow it itself, since the relative links in
+    /// a folder's index page depend on the page's URL.
     ToFolder,
     Unlisted,
     ToPlainText,
@@ -84,7 +85,7 @@ impl Url {
         self.target.split_once('?').map_or(&self.target, |(path, _)| path)
     }
 
-    /// Returns the URL that a `Location` or a link in the answer for this URL means.
+    /// Resolves `reference`, a possibly relative URL from a `Location` header or a link, against this URL.
     pub fn resolve(&self, reference: &str) -> Option<Url> {
         let mut reference = reference.split('#').next()?;
         let server = &self.server;
@@ -105,7 +106,8 @@ impl Url {
         })
     }
 
-    /// Returns the target with which a client asks the mirror of `origin` for this URL.
+    /// Returns this URL's path and query relative to `origin`, which is what a client requests from the
+    /// mirror. Returns `None` if the URL is not below `origin`.
     pub fn below(&self, origin: &Url) -> Option<&str> {
         let rest = self.target.strip_prefix(&origin.target)?;
         (self.server == origin.server && rest.starts_with('/') && !target::climbs(self.path()))

@@ -6,7 +6,8 @@ use super::natural::Natural;
 const MAX_BINARY_EXPONENT: i32 = 100_000;
 const MAX_DECIMAL_EXPONENT: i32 = 11_000;
 
-/// A quotient has at least this many bits, which is enough to round it to any format.
+/// The minimum precision kept when dividing a decimal literal's digits. It suffices for rounding to any
+/// format.
 const QUOTIENT_BITS: u32 = 70;
 
 pub(super) struct Literal<'a> {

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Digits of 32 bits, beginning with the lowest. The highest is never zero.
+/// An unsigned integer of any size, as 32-bit digits, lowest first. The highest digit is never zero.
 pub(super) struct Natural(Vec<u32>);
 
 impl From<u64> for Natural {
@@ -13,7 +13,7 @@ impl From<u64> for Natural {
     }
 }
 
-/// Splits a power into factors of 32 bits.
+/// Returns factors that each fit into a `u32`, and whose product is `base^exponent`.
 fn factors(base: u32, exponent: u32) -> impl Iterator<Item = u32> {
     let step = u32::MAX.ilog(base);
     (0..exponent).step_by(step as usize).map(move |done| base.pow(step.min(exponent - done)))
@@ -31,7 +31,7 @@ impl Natural {
         factors(base, exponent).for_each(|factor| self.multiply_and_add(factor, 0));
     }
 
-    /// Returns the remainder.
+    /// Divides the number by `divisor` in place, and returns the remainder.
     fn divide(&mut self, divisor: u32) -> u64 {
         let mut remainder = 0;
         for digit in self.0.iter_mut().rev() {
@@ -43,7 +43,7 @@ impl Natural {
         remainder
     }
 
-    /// Returns true if there is a remainder.
+    /// Divides the number by `base^exponent` in place. Returns true if there is a remainder.
     pub fn divide_by_power(&mut self, base: u32, exponent: u32) -> bool {
         factors(base, exponent).map(|factor| self.divide(factor)).sum::<u64>() != 0
     }

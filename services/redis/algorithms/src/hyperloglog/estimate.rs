@@ -35,7 +35,7 @@ fn sigma(mut x: f64) -> f64 {
     }
 }
 
-/// Returns the correction for saturated registers, given the share of the others.
+/// Returns the correction for saturated registers. `x` is the share of registers that are not saturated.
 fn tau(mut x: f64) -> f64 {
     if x == 0.0 {
         return 0.0;

@@ -10,8 +10,8 @@ use super::{HEADER_BYTES, Invalid};
 const MAX_BYTES: usize = 3000;
 const MAX_VALUE: u8 = 32;
 const MAX_VALUE_RUN: usize = 4;
-/// After a change, this many pairs of runs are tried for joining. Any other number gives other bytes than
-/// Redis has.
+/// How many pairs of adjacent runs to try to join after a change. With any other number, the encoded bytes
+/// would differ from Redis's.
 const JOIN_ATTEMPTS: usize = 5;
 
 struct Run {
@@ -57,7 +57,7 @@ pub(super) enum Outcome {
     DoesNotFit,
 }
 
-/// Raises a register to at least a value, by splitting its run.
+/// Sets register `index` to `value` if it is lower, by splitting the run of equal registers that contains it.
 pub(super) fn raise(bytes: &mut Vec<u8>, mut index: usize, value: u8) -> Result<Outcome, Invalid> {
     if value > MAX_VALUE {
         return Ok(Outcome::DoesNotFit);

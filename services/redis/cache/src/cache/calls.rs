@@ -26,7 +26,8 @@ impl Waiting {
 /// The calls that have not been executed, by what they wait for. A connection has at most one.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// These wait for the epoch to begin, for a lease, for the time, or for room for responses.
+    /// Calls that wait for the epoch to begin, for a lease, for the cluster's time to be known, or for room
+    /// for their responses.
     pub unconfirmed: VecDeque<Waiting>,
     pub throttled: VecDeque<Waiting>,
     pub slow: VecDeque<Waiting>,
@@ -39,7 +40,7 @@ impl Queues {
         }
     }
 
-    /// Empties the queues, and sends the calls that have not been attached to the next leader.
+    /// Empties the queues. Calls whose clients are not attached yet are redirected to the next leader.
     pub fn clear(&mut self, out: &mut Vec<Output>) {
         for waiting in core::mem::take(self).unconfirmed {
             if waiting.call.session.is_some() {
@@ -55,7 +56,8 @@ impl<R: Rules> Cache<R> {
         match self.role {
             Role::Leader(_) => {
                 if self.attach(&mut waiting, out) {
-                    // A call that arrives between a confirmation and the next flush must not overtake.
+                    // A call that arrives between a lease's confirmation and the next flush must not overtake
+                    // the queued calls.
                     match self.queues.unconfirmed.is_empty() {
                         true => self.execute(waiting, false, out),
                         false => self.queues.unconfirmed.push_back(waiting),
@@ -63,7 +65,8 @@ impl<R: Rules> Cache<R> {
                     self.renew_lease(out);
                 }
             }
-            // The client is detached once the outcome of its held responses is known.
+            // A client from when this replica led. It is detached once the outcome of its held responses is
+            // known.
             _ if self.clients.address(address.client) == Some(address) => {}
             Role::Elected { .. } if waiting.call.session.is_some() => {
                 self.queues.unconfirmed.push_back(waiting)
@@ -72,7 +75,8 @@ impl<R: Rules> Cache<R> {
         }
     }
 
-    /// Takes the session that a call presents. Returns true if the call belongs to the current attachment.
+    /// Attaches the client if its call carries a session. Returns false, after sending a refusal, if the
+    /// session cannot be attached or the call is not from the client's current attachment.
     fn attach(&mut self, waiting: &mut Waiting, out: &mut Vec<Output>) -> bool {
         let address = waiting.address;
         let known = self.clients.address(address.client);
@@ -94,9 +98,9 @@ impl<R: Rules> Cache<R> {
 
     /// Attaches all waiting clients before any call is executed, so that no subscriber misses a message.
     ///
-    /// The calls that have waited longest, also at earlier leaders, will run first. So blocked clients keep
-    /// their order, and block again before newer writes. All count as having arrived now, because
-    /// `resume_calls` needs the queue in the order of arrival.
+    /// The calls that have waited longest, including their time at earlier leaders, run first. So blocked
+    /// clients keep their order, and block again before newer writes run. All calls count as having arrived
+    /// now, because `resume_calls` needs the queue in the order of arrival.
     pub(super) fn attach_waiting(&mut self, out: &mut Vec<Output>) {
         for mut waiting in core::mem::take(&mut self.queues.unconfirmed) {
             if self.attach(&mut waiting, out) {
@@ -191,7 +195,8 @@ impl<R: Rules> Cache<R> {
         }
     }
 
-    /// A leader that only lacks a lease lets calls wait: it either gets one, or steps down.
+    /// Returns true if a call has waited too long for the epoch to begin or for the cluster's time. Waiting
+    /// for a lease has no timeout, because the leader either gets one or steps down.
     fn has_timed_out(&self, waiting: &Waiting) -> bool {
         (!self.is_serving() || self.unix.is_none()) && self.now_ms >= waiting.arrived_ms + LEADER_TIMEOUT_MS
     }

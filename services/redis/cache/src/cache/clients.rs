@@ -10,7 +10,8 @@ use crate::contract::{Address, Output};
 #[derive(Debug)]
 struct Client {
     address: Address,
-    /// Responses in the order in which they must arrive, each with the position that it waits for.
+    /// The responses that are held back, in sending order, each with the table position that must commit
+    /// first.
     held: VecDeque<(u64, Response)>,
 }
 
@@ -85,7 +86,7 @@ impl Clients {
         });
     }
 
-    /// Sends the clients that wait for no commit to the next leader.
+    /// Detaches the clients that have no held responses, so that they turn to the next leader.
     pub fn detach_settled(&mut self, out: &mut Vec<Output>) {
         for (_, client) in self.all.extract_if(.., |_, client| client.held.is_empty()) {
             out.push(Output::Respond(client.address, Response::Detached(Reason::SteppedDown)));
@@ -93,7 +94,7 @@ impl Clients {
     }
 
     /// Sends all clients to the next leader, once it is certain that nothing more will be committed. A client
-    /// is closed instead if a response of something that did happen is queued behind one that is void.
+    /// is closed instead if a valid response is queued behind a response whose mutations were lost.
     pub fn detach_all(&mut self, out: &mut Vec<Output>) {
         for client in self.all.values_mut() {
             if client.held.iter().all(|(needs, _)| *needs > self.committed) {

@@ -9,7 +9,7 @@ pub(super) const LEASE_MS: u64 = 250;
 /// A lease is renewed when it has less than this left.
 const RENEWAL_MS: u64 = 170;
 
-/// The pause after a confirmation has failed.
+/// How long to wait before retrying a failed lease renewal.
 const RETRY_MS: u64 = 20;
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(super) struct Lease {
     ends_ms: u64,
     confirmed_ms: u64,
     retry_ms: u64,
-    /// The id and the time of the confirmation in progress.
+    /// The id and the start time of the pending request to confirm leadership, which renews the lease.
     requested: Option<(u64, u64)>,
 }
 
@@ -29,7 +29,7 @@ impl Lease {
         arrived_ms < self.ends_ms && now_ms < self.confirmed_ms + LEASE_MS
     }
 
-    /// Returns true if the host must request a confirmation with this id.
+    /// Starts a renewal if one is due, and then returns true: the caller must emit `Output::Confirm(id)`.
     pub fn renew(&mut self, id: u64, now_ms: u64) -> bool {
         let is_due =
             self.requested.is_none() && now_ms + RENEWAL_MS >= self.ends_ms && now_ms >= self.retry_ms;

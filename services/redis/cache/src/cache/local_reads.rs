@@ -11,12 +11,13 @@ use super::{Cache, Role};
 use crate::contract::{Clock, Mark, Output};
 use crate::rules::Rules;
 
-/// The shortest interval between two confirmations.
+/// The shortest interval between two requests for a new `Mark`, which shows how current the table is.
 const MIN_RENEWAL_MS: u64 = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct LocalReads {
-    /// The older mark serves until the table has reached the newer.
+    /// The last two `Mark`s, oldest first. The older is used until the table has reached the newer one's
+    /// offset.
     marks: [Option<Mark>; 2],
     requested_ms: Option<u64>,
     is_requesting: bool,
@@ -35,7 +36,7 @@ impl LocalReads {
         self.marks.iter().flatten().any(|mark| mark.end <= offset && is_recent(mark))
     }
 
-    /// Returns true if the host must request a confirmation.
+    /// Returns true if a new `Mark` is due. The caller must then request it with `Output::Confirm`.
     fn renew(&mut self, bound_ms: u64, now_ms: u64) -> bool {
         let interval_ms = MIN_RENEWAL_MS.max(bound_ms / 2);
         let is_due = !self.is_requesting && self.requested_ms.is_none_or(|ms| now_ms - ms >= interval_ms);
@@ -48,8 +49,9 @@ impl LocalReads {
 }
 
 impl<R: Rules> Cache<R> {
-    /// Answers the first requests of a call from a follower's table, or returns `None` if the call is for the
-    /// leader. So is a read that would take long, or for which the table is not known to be recent enough.
+    /// Answers the first requests of a call from a follower's table. Returns `None` if the call must go to
+    /// the leader, as even a read must if it would take long or if the table is not known to be recent
+    /// enough.
     pub fn read_locally(&mut self, call: LocalCall, clock: Clock, out: &mut Vec<Output>) -> Option<Answer> {
         self.begin_step(clock);
         if !matches!(self.role, Role::Follower) || !self.is_loaded() || self.engine.table().is_loading() {

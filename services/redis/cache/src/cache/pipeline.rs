@@ -53,7 +53,8 @@ impl Pipeline {
         self.queued.push_back(Pending { number, encoded, position });
     }
 
-    /// Makes a batch of the mutations that the table has logged.
+    /// Takes the mutations that `table` has logged, and queues them as one batch, cut into pieces of at most
+    /// `entry_bytes`.
     pub fn seal(&mut self, table: &mut Table, entry_bytes: usize) {
         if table.log_len() == 0 {
             return;

@@ -20,7 +20,7 @@ use crate::rules::Rules;
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     pub epoch: u64,
-    /// `None` until the first entry has been replayed.
+    /// The seed of the table's hash function. `None` until the first entry has been replayed.
     pub seed: Option<Seed>,
     /// The offsets of the last complete rewrite, of the newest rewrite, and of the next entry.
     start: u64,
@@ -48,7 +48,7 @@ impl Replay {
         self.offset - self.start
     }
 
-    /// Requests the next chunk, if one is needed.
+    /// Asks the host for the next chunk of the journal, if one is needed.
     pub fn read_on(&mut self, out: &mut Vec<Output>) {
         if !self.is_current() && self.reading.is_none() && !self.is_damaged {
             out.push(Output::Read(*self.reading.insert(self.offset + self.partial.len() as u64)));
@@ -69,7 +69,7 @@ impl Replay {
 }
 
 impl<R: Rules> Cache<R> {
-    /// Discards the table, in order to load it from this offset.
+    /// Discards the table, so that it is rebuilt from the journal, starting at `offset`.
     pub(super) fn reload(&mut self, offset: u64, out: &mut Vec<Output>) {
         self.change_role(self.role.round(), out);
         self.clients.close_unsettled(out);
@@ -157,7 +157,8 @@ impl<R: Rules> Cache<R> {
     fn replay_content(&mut self, content: Content) -> Result<(), Malformed> {
         let replay = &mut self.replay;
         match content {
-            // A leader keeps its own pieces, too, because it may step down before the last one.
+            // A leader also collects its own pieces: if it steps down before the last one, it must replay the
+            // whole batch.
             Content::Piece(piece) => replay.batch.extend_from_slice(&piece),
             Content::LastPiece(_) if matches!(self.role, Role::Leader(_)) => replay.batch = Vec::new(),
             Content::LastPiece(batch) if replay.batch.is_empty() => self.engine.table_mut().replay(&batch)?,
@@ -180,7 +181,8 @@ impl<R: Rules> Cache<R> {
         Ok(())
     }
 
-    /// Ends the last epoch. Its entries that the journal has not taken by now will never count.
+    /// Handles an `Entry::Begin`, which ends the previous epoch. Entries of that epoch that are not in the
+    /// journal by now never take effect.
     fn on_begin(&mut self, round: u64, nonce: u64, out: &mut Vec<Output>) {
         let is_own =
             matches!(self.role, Role::Elected { round: own, .. } if own == round && nonce == self.nonce);

@@ -12,14 +12,15 @@ use crate::contract::Limits;
 use crate::entry::Content;
 use crate::rules::Rules;
 
-/// The interval between steps while no client writes. A short one keeps the steps short.
+/// The interval between a rewrite's copying steps while no client writes. A short interval keeps each step
+/// small.
 const STEP_MS: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(super) enum Rewrite {
     #[default]
     Idle,
-    /// `debt` is the number of bytes that should have been copied by now.
+    /// Keys are being copied into the journal. `debt` is the number of bytes by which the copying is behind.
     Copying { debt: usize, stepped_ms: u64 },
     /// The last entry of the rewrite is not committed yet.
     Ending,

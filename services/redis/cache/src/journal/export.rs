@@ -19,8 +19,8 @@ impl Export {
         Ok(Export { offset: head.start, end: head.end, unfinished })
     }
 
-    /// Takes the store's records in order, and returns their part of the journal. Those that a rewrite has
-    /// deleted, and that still await compaction, have none.
+    /// Returns the part of the journal that a record holds. The store's records must be passed in order. The
+    /// part is empty for a record that a rewrite has deleted but that still awaits compaction.
     pub fn part_of<'a>(&mut self, record: &'a Record) -> &'a [u8] {
         let part = match record {
             Record::Put(put) if put.key == record_key(self.offset) => self.rest_of(&put.value),

@@ -164,7 +164,7 @@ fn a_deposed_leader_answers_bounded_reads_once_its_table_has_reached_a_recent_ma
     let session = new_session(Origin::default());
     let requests = b"*1\r\n$6\r\nDBSIZE\r\n";
     let call = LocalCall { client: 3, session: &session, requests, has_leader: true };
-    // Returns the replies, and the number of confirmations that were requested.
+    // Tries a local read. Returns its replies, if any, and how many confirmations the replica requested.
     let read = |replica: &mut Leader, monotonic_ms| {
         let mut out = Vec::new();
         let clock = Clock { monotonic_ms, unix: Some(UnixTime::default()) };

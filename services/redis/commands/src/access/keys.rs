@@ -5,7 +5,8 @@ use crate::command::flags::READ;
 use crate::command::{Args, Command, Handler};
 use crate::users::selector::{BOTH, READS, WRITES};
 
-/// Returns the access that a request needs to the key at a position. An unlisted write needs all access.
+/// Returns the access (`READS`, `WRITES`) that a request needs to the key `args[at]`. A write command that is
+/// not listed below needs both.
 pub(super) fn needed_access(command: &Command, args: Args, at: usize) -> u8 {
     let first_or_other = |first, other| if at == 1 { first } else { other };
     match command.name.split('|').next().unwrap_or_default() {
@@ -33,7 +34,7 @@ pub(super) fn needed_access(command: &Command, args: Args, at: usize) -> u8 {
     }
 }
 
-/// Returns true if the absence of the key at a position is a `keymiss` event.
+/// Returns true if the command raises a `keymiss` event when the key `args[at]` does not exist.
 pub(crate) fn reports_miss(command: &Command, args: Args, at: usize) -> bool {
     match command.name {
         _ if !matches!(command.handler, Handler::Data(_)) => false,

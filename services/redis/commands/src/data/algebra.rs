@@ -22,7 +22,7 @@ const ALL: Keys = Keys::Range(1, -1, 1);
 const COUNTED: Keys = Keys::Counted { at: 1, has_target: false };
 const STORING: Keys = Keys::Counted { at: 2, has_target: true };
 
-/// Searching for a member, and sorting it into a result, counts as much as reading this many.
+/// The cost of looking up one member and sorting it into the result. Reading one member costs 1.
 const SEARCH_WORK: usize = 4;
 
 pub(super) static SET_COMMANDS: &[Command] = &[
@@ -64,7 +64,7 @@ struct Query<'a> {
     /// At least one set, each with its weight.
     sources: Vec<(Collection<'a>, f64)>,
     aggregate: fn(f64, f64) -> f64,
-    /// An intersection ends with this many members, unless it is 0.
+    /// An intersection stops once it has found this many members. 0 means no limit.
     limit: usize,
 }
 
@@ -77,8 +77,8 @@ fn sum(total: f64, score: f64) -> f64 {
 }
 
 impl<'a> Query<'a> {
-    /// Each key must be of this type, or a set. Repeated keys matter only if scores are combined, except
-    /// that a difference may subtract its first key.
+    /// Each key must have the type `kind`, or be a set. Repeated keys are dropped unless scores are combined.
+    /// One repetition of the first key is kept, because a difference may subtract that key from itself.
     fn new(db: &'a Database, keys: Args, kind: Type, combines_scores: bool) -> Result<Self> {
         let mut seen = BTreeSet::new();
         let others = keys.iter().skip(1).filter(|key| combines_scores || seen.insert(**key));
@@ -138,7 +138,8 @@ impl<'a> Query<'a> {
         Ok(totals)
     }
 
-    /// Each subtraction walks the smaller side, so that neither many sets nor large ones multiply the work.
+    /// Returns the first set minus all the others. Each subtraction iterates over its smaller operand, so
+    /// that neither many sets nor large ones multiply the work.
     fn difference(&self) -> Result<BTreeMap<&'a [u8], f64>> {
         let mut kept = self.union(&self.sources[..1])?;
         for (set, _) in &self.sources[1..] {

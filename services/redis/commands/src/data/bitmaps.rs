@@ -84,7 +84,7 @@ impl Field {
         bytes_of(&(self.offset..self.offset + self.width))
     }
 
-    /// Returns the bytes that contain the field, at the high end of a number.
+    /// Returns the bytes of `text` that contain this field, as the most significant bytes of an `i128`.
     fn window(self, text: Option<Text>) -> i128 {
         let stored = text.map(|text| text.range(self.bytes())).unwrap_or_default();
         let mut bytes = [0; 16];
@@ -92,7 +92,7 @@ impl Field {
         i128::from_be_bytes(bytes)
     }
 
-    /// Returns the number of bits after the field in its window.
+    /// Returns the number of bits to the right of this field in the result of `window`.
     fn shift(self) -> u64 {
         128 - self.offset % 8 - self.width
     }
@@ -118,7 +118,8 @@ impl Field {
     }
 }
 
-/// Replies once for each operation. The string first grows to hold all fields that are to be written.
+/// Applies bit field operations to the string at `key`, and writes one reply for each. The string first grows
+/// to hold all fields that are to be written.
 fn operate(db: &mut Database, key: &[u8], operations: &[Operation], reply: &mut Reply) -> Result {
     db.spend(operations.len() * WRITE_WORK)?;
     db.spend_lookups(key, operations.len())?;
@@ -200,7 +201,7 @@ fn bitfield(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     operate(db, args[1], &operations, reply)
 }
 
-/// Returns the number of bits in the unit of a range.
+/// Parses the optional `BYTE` or `BIT` after a range, and returns that unit's size in bits. The default is 8.
 fn unit_bits(words: Args) -> Result<u64> {
     match words {
         [] => Ok(8),
@@ -210,14 +211,16 @@ fn unit_bits(words: Args) -> Result<u64> {
     }
 }
 
-/// Unlike in a list, an end before the beginning of the string still includes the first unit.
+/// Converts an inclusive range in units of `unit` bits to a range of bits. Unlike in a list, a `last` that
+/// lies before the start of the string still includes the first unit.
 fn bit_range(text: Text, first: i64, last: i64, unit: u64) -> Range<u64> {
     let len = text.len() as u64 * 8 / unit;
     let position = |index: i64| if index < 0 { len } else { 0 }.saturating_add_signed(index).min(len);
     position(first) * unit..(position(last) + 1).min(len) * unit
 }
 
-/// Returns a range in pieces, each with its first bit's offset. Just the range's bits of this value are set.
+/// Returns a mask in which a bit is set if the string's bit lies in `bits` and equals `value`. The mask comes
+/// in pieces, each with the offset of its first bit.
 fn matching_bits(text: Text, bits: Range<u64>, value: bool) -> impl Iterator<Item = (u64, Vec<u8>)> {
     let bytes = if bits.is_empty() { 0..0 } else { bytes_of(&bits) };
     bytes.clone().step_by(PIECE_BYTES).map(move |start| {
@@ -274,7 +277,7 @@ fn bitpos(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         }
         _ => return Err(SYNTAX),
     };
-    // If the range has no end, zeros follow the string.
+    // If the request gives no end for the range, the string counts as followed by zeros.
     let mut found = (bit == 0 && args.len() < 5 && !bits.is_empty()).then_some(bits.end);
     for (offset, piece) in matching_bits(text, bits, bit == 1) {
         db.spend_bytes(piece.len())?;

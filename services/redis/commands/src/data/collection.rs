@@ -11,7 +11,7 @@ use crate::command::Args;
 use crate::database::{Class, Database};
 use crate::error::{Result, WRONG_TYPE};
 
-/// Writing an element counts as much as reading this many.
+/// The cost of writing one element, for `Database::spend`. Reading one costs 1.
 pub(super) const WRITE_WORK: usize = 8;
 
 /// An estimate of the memory that a member takes in one tree, besides its name.
@@ -41,7 +41,7 @@ impl<'a> Element<'a> {
 
 pub(super) type Elements<'a> = Box<dyn ExactSizeIterator<Item = Element<'a>> + 'a>;
 
-/// A hash, a set or a sorted set. That of an absent key is empty.
+/// A view of a hash, a set or a sorted set. A key that does not exist gives an empty collection.
 #[derive(Clone, Copy)]
 pub(super) struct Collection<'a>(Option<Value<'a>>);
 
@@ -103,7 +103,7 @@ impl<'a> Collection<'a> {
     }
 }
 
-/// The form in which a reply has its elements.
+/// How the elements of a collection are laid out in a reply.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Shape {
     Names,
@@ -111,11 +111,11 @@ pub(super) enum Shape {
     Scores,
     Set,
     Map,
-    /// Pairs, each of which is an array only in RESP3.
+    /// Field-value pairs: one nested array per pair in RESP3, a flat array in RESP2.
     WithValues,
-    /// Like `WithValues`.
+    /// Member-score pairs: one nested array per pair in RESP3, a flat array in RESP2.
     WithScores,
-    /// Pairs, each of which is an array in both protocols.
+    /// Member-score pairs: one nested array per pair in both RESP2 and RESP3.
     NestedScores,
 }
 
@@ -142,7 +142,8 @@ impl Shape {
         Ok(())
     }
 
-    /// Replies with the parts of an element, without a header, or with null.
+    /// Writes the name, value or score of `element` as this shape requires, without an array header. Writes
+    /// null for `None`.
     pub fn reply_with_one(self, db: &Database, element: Option<Element>, reply: &mut Reply) -> Result {
         let Some(Element { name, value, score }) = element else {
             reply.null();
@@ -253,7 +254,8 @@ impl NewSet {
         Ok(NewSet { kind, members: elements.iter().map(|it| (it.name.to_vec(), it.score)).collect() })
     }
 
-    /// Replaces a key, or deletes it if there are no members, and replies with their number.
+    /// Stores the set under a key, or deletes the key if the set is empty. Replies with the number of
+    /// members.
     pub fn store(self, db: &mut Database, key: &[u8], event: &str, reply: &mut Reply) -> Result {
         db.spend_lookups(key, self.members.len())?;
         reply.count(self.members.len());

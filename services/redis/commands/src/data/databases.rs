@@ -14,7 +14,7 @@ use crate::command::{Args, Command, Keys, data};
 use crate::database::Database;
 use crate::error::{Result, SYNTAX};
 
-/// A search deletes at most this many of the expired keys that it meets. It skips the others.
+/// A command that searches for keys deletes at most this many expired keys on its way, and skips the others.
 const MAX_EXPIRED: usize = 100;
 
 const REPLACE: u32 = WRITE | ANY_KEY | DANGEROUS;

@@ -60,7 +60,8 @@ impl TimeUnit {
         self.deadline(db, time).filter(|_| time > 0).ok_or_else(|| invalid_time(command))
     }
 
-    /// A clock that may be ahead does not decide this for an absolute time.
+    /// Returns true if the deadline has been reached. An absolute time is compared with `expiry_ms`, because
+    /// `now_ms` may be ahead while the members' clocks disagree.
     pub fn has_come(self, db: &Database, deadline_ms: u64) -> bool {
         deadline_ms <= if self.is_relative { db.now_ms() } else { db.conditions.time.expiry_ms }
     }

@@ -19,7 +19,7 @@ use crate::error::{Error, Result, SYNTAX};
 
 const STORE: u32 = WRITE | DENY_OOM;
 
-/// The work of decoding a place, and of measuring or printing it.
+/// The cost of decoding one member's coordinates, and of computing its distance or printing it.
 const PLACE_WORK: usize = 4;
 
 pub(super) static COMMANDS: &[Command] = &[
@@ -127,7 +127,8 @@ fn describe(db: &Database, args: Args, reply: &mut Reply, as_hash: bool) -> Resu
     Ok(())
 }
 
-/// The older commands have at fixed positions what `GEOSEARCH` takes as options.
+/// The syntax of a search. `GEORADIUS` and `GEORADIUSBYMEMBER` take the centre and the radius as positional
+/// arguments, `GEOSEARCH` as named options.
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     Radius,
@@ -156,7 +157,7 @@ struct Query<'a> {
 type Match<'a> = (Element<'a>, f64);
 
 impl<'a> Query<'a> {
-    /// Reads one option. Each of those that name a centre or an area excludes its alternative.
+    /// Reads one option. `FROMMEMBER` and `FROMLONLAT` exclude each other, as do `BYRADIUS` and `BYBOX`.
     fn read(&mut self, name: &[u8], words: &mut Options<'a>, set: Option<SortedSet>, form: Form) -> Result {
         match name {
             b"withdist" => self.with_distance = true,
@@ -276,7 +277,7 @@ fn search(db: &mut Database, args: Args, reply: &mut Reply, form: Form, may_stor
     let set = db.sorted_set(words.value()?)?;
     match form {
         Search => {}
-        // Without a key, Redis checks neither the member nor the radius.
+        // If the key does not exist, Redis checks neither the member nor the radius.
         ByMember if set.is_none() => words = Options(&args[5..]),
         Radius | ByMember => {
             query.read(

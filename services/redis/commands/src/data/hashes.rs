@@ -34,7 +34,7 @@ pub(super) static COMMANDS: &[Command] = &[
     data("hscan", -3, READ, ONE_KEY, |db, args, reply| scan(db, args, reply, Hash)),
 ];
 
-/// Returns the value of the field that follows the key.
+/// Returns the value of the field `args[2]` in the hash at the key `args[1]`.
 fn read_field<'a>(db: &'a Database, args: Args) -> Result<Option<&'a [u8]>> {
     Ok(db.hash(args[1])?.and_then(|hash| hash.get(args[2])))
 }
@@ -45,7 +45,7 @@ fn write_field(db: &mut Database, args: Args, value: &[u8], event: &str) {
     db.notify(Class::Hash, event, args[1]);
 }
 
-/// Returns the number of new fields.
+/// Stores the field-value pairs of `args[2..]` in the hash `args[1]`. Returns how many fields are new.
 fn set(db: &mut Database, args: Args, command: &str) -> Result<usize> {
     let (pairs, []) = args[2..].as_chunks() else { return Err(Error::arity(command)) };
     let old_len = Collection::of(db, args[1], Hash)?.len();

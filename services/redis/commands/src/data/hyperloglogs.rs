@@ -47,7 +47,7 @@ fn union(db: &Database, keys: Args) -> Result<Union> {
     keys.iter().try_fold(Union::default(), |union, key| Ok(union.with(&load(db, key)?)?))
 }
 
-/// Returns ranges that cover all bytes of `new` that `old` does not have.
+/// Returns byte ranges that cover every position at which `new` differs from `old`, or extends beyond it.
 fn differences(old: &[u8], new: &[u8]) -> Vec<Range<usize>> {
     let mut ranges: Vec<Range<usize>> = Vec::new();
     let blocks = (0..new.len()).step_by(COMPARED_BYTES).map(|at| at..new.len().min(at + COMPARED_BYTES));
@@ -61,7 +61,8 @@ fn differences(old: &[u8], new: &[u8]) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Always writes something, so that `WATCH` notices even a merge that changes nothing.
+/// Stores the HyperLogLog at `key`. It always writes something, so that `WATCH` notices even a merge that
+/// changes nothing.
 fn store(db: &mut Database, key: &[u8], log: &HyperLogLog) -> Result {
     let value = log.bytes();
     let Some(old) = db.string(key)?.map(Text::bytes).filter(|old| old.len() <= value.len()) else {
@@ -92,7 +93,8 @@ fn pfadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     Ok(())
 }
 
-/// The count of one key is cached in its value, unless this is a follower or writes are held back.
+/// Returns the estimated cardinality of the HyperLogLog at `key`, and caches it in the value, unless this is
+/// a follower or writes are held back.
 fn cached_count(db: &mut Database, key: &[u8]) -> Result<i64> {
     let mut log = load(db, key)?;
     if let Some(count) = log.cached_count().or(db.entry(key).is_none().then_some(0)) {

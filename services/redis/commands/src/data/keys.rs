@@ -106,7 +106,8 @@ fn type_of(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     Ok(())
 }
 
-/// Returns true if the key has got a new name.
+/// Renames the key `args[1]` to `args[2]`, overwriting an existing key only if `replaces` is set. Returns
+/// true if it was renamed.
 fn rename(db: &mut Database, args: Args, replaces: bool) -> Result<bool> {
     db.entry(args[1]).ok_or("ERR no such key")?;
     let is_allowed = args[1] != args[2] && (replaces || db.entry(args[2]).is_none());
@@ -188,7 +189,7 @@ fn refcount(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     Ok(())
 }
 
-/// Every value knows its size, so the number of samples makes no difference.
+/// Serves `MEMORY USAGE`. The option `SAMPLES` has no effect, because every value tracks its size.
 fn memory_usage(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let mut options = Options(&args[3..]);
     while let Some(option) = options.keyword() {

@@ -12,7 +12,8 @@ use crate::command::{Args, Command, Keys, data};
 use crate::database::Database;
 use crate::error::{Error, Result, SYNTAX};
 
-/// Redis's limit for the product of the lengths. It keeps the length of a subsequence within 16 bits.
+/// Redis's limit on the product of the two strings' lengths. It keeps the length of a common subsequence
+/// within 16 bits.
 const MAX_CELLS: usize = MAX_BULK_BYTES / 4;
 const CELLS_PER_WORK: usize = 32;
 
@@ -20,9 +21,11 @@ const NOT_STRING: Error = Error::text("ERR The specified keys must contain strin
 
 pub(super) static COMMANDS: &[Command] = &[data("lcs", -3, READ, Keys::Range(1, 2, 1), lcs)];
 
-/// Returns the positions of each common byte in both strings, beginning with the last.
+/// Finds a longest common subsequence. Returns each of its bytes' positions in `first` and `second`, last
+/// byte first.
 fn common_positions(first: &[u8], second: &[u8]) -> Vec<[usize; 2]> {
-    // One bit for each pair of prefixes says whether it is better to shorten the first.
+    // For backtracking, one bit per pair of prefixes: set if dropping the last byte of `first`, rather than
+    // of `second`, leaves the longer subsequence.
     let mut shortens_first = vec![0u8; (first.len() * second.len()).div_ceil(8)];
     let mut lengths = vec![0u16; second.len()];
     for (row, byte) in first.iter().enumerate() {

@@ -72,7 +72,7 @@ impl End {
         if number < 0 { Right } else { Left }
     }
 
-    /// Returns the index at which the outermost `count` of `len` elements begin.
+    /// Returns the lowest index of the `count` elements at this end of a list of length `len`.
     fn start(self, count: usize, len: usize) -> usize {
         if self == Left { 0 } else { len - count }
     }
@@ -90,7 +90,7 @@ fn length(db: &Database, key: &[u8]) -> Result<usize> {
     Ok(db.list(key)?.map_or(0, List::len))
 }
 
-/// Converts a limit for which 0 means that there is none.
+/// Converts a client's limit to a `usize`. 0 means no limit, and becomes `usize::MAX`.
 fn limit(number: u64) -> usize {
     if number == 0 { usize::MAX } else { number as usize }
 }
@@ -99,7 +99,7 @@ fn write_element(db: &Database, element: &[u8], reply: &mut Reply) -> Result {
     db.spend_bytes(element.len()).map(|()| reply.bulk(element))
 }
 
-/// Blocks if the command has a timeout and is allowed to.
+/// Returns `Error::Block` to wait for `keys`, unless `timeout_ms` is `None` or blocking is not allowed here.
 fn wait(db: &Database, keys: Range<usize>, timeout_ms: Option<u64>) -> Result {
     let Some(timeout_ms) = timeout_ms.filter(|_| db.can_block) else { return Ok(()) };
     let block = Block { kind: Type::List, timeout_ms, keys, rewritten: None, wakes_on_delete: false };
@@ -148,7 +148,7 @@ fn take(db: &mut Database, key: &[u8], end: End, wanted: Option<u64>, reply: &mu
     Ok(())
 }
 
-/// Pops from the first list that exists, and names it. Returns false if there is none.
+/// Pops from the first list that exists, and puts its key in the reply. Returns false if none exists.
 fn take_any(db: &mut Database, keys: Args, end: End, count: Option<u64>, reply: &mut Reply) -> Result<bool> {
     let Some(key) = keys.iter().find(|key| db.get(key).is_some()) else {
         reply.null_array();
@@ -253,7 +253,7 @@ fn trim(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     Ok(())
 }
 
-/// Returns the indexes of at most `count` elements that equal `wanted`, among the outermost `depth`.
+/// Searches the first `depth` elements from `end` for `wanted`. Returns the indexes of up to `count` matches.
 fn find(
     db: &Database,
     key: &[u8],

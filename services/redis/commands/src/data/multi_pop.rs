@@ -7,7 +7,7 @@ use crate::command::Args;
 use crate::error::{Result, SYNTAX};
 
 pub(super) struct MultiPop {
-    /// The positions of the keys.
+    /// The positions of the keys among the request's arguments.
     pub keys: Range<usize>,
     pub is_from_back: bool,
     pub count: u64,
@@ -15,7 +15,8 @@ pub(super) struct MultiPop {
 }
 
 impl MultiPop {
-    /// `ends` has the keywords for the front and the back.
+    /// Parses a request such as `LMPOP` or `BZMPOP`. `ends` has its keywords for popping from the front and
+    /// from the back, such as `LEFT` and `RIGHT`.
     pub fn parse(args: Args, blocks: bool, ends: [&str; 2]) -> Result<Self> {
         let first = 2 + usize::from(blocks);
         let key_count = at_least(args[first - 1], 1, "ERR numkeys should be greater than 0")?;

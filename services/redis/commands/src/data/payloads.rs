@@ -33,7 +33,8 @@ fn restore(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let mut options = Options(&args[4..]);
     let mut replaces = false;
     let mut unit = PX;
-    // These are hints for eviction. They have no effect, as in Redis under a policy that does not use them.
+    // `IDLETIME` and `FREQ` are hints for eviction. They have no effect, as in Redis under a policy that does
+    // not use them.
     let mut idle_time = None;
     let mut frequency = None;
     while let Some(option) = options.keyword() {
@@ -78,7 +79,8 @@ fn restore(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     Ok(())
 }
 
-/// The size of a value is known only once it is decoded, so a call that must be quick has a low limit.
+/// Decodes a `DUMP` payload. The value's size is not known in advance, so a call on a shared thread decodes
+/// with a low size limit.
 fn decode(db: &Database, payload: &[u8]) -> Result<Decoded> {
     db.spend(payload.len() / BYTES_PER_WORK)?;
     let memory = usize::try_from(db.conditions.memory_limit).unwrap_or(usize::MAX);

@@ -13,10 +13,11 @@ use crate::command::Args;
 use crate::database::Database;
 use crate::error::{Result, SYNTAX};
 
-/// A negative count allows repetitions, so the size of the collection does not bound its work.
+/// The lowest count that `SRANDMEMBER` and similar commands accept. A negative count allows repetitions, so
+/// the collection's size does not bound the work.
 const MIN_COUNT: i64 = -1_000_000;
 
-/// Finding an element by its index counts as much as reading this many in sequence.
+/// The cost of finding one element by its index. Reading one in sequence costs 1.
 const PICK_WORK: usize = 4;
 
 fn one<'a>(db: &Database, collection: Collection<'a>) -> Option<Element<'a>> {

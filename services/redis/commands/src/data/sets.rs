@@ -27,7 +27,7 @@ pub(super) static COMMANDS: &[Command] = &[
     data("sscan", -3, READ, ONE_KEY, |db, args, reply| scan(db, args, reply, Set)),
 ];
 
-/// Returns the number of new members.
+/// Adds `members` to the set at `key`, which is created if needed. Returns how many of them are new.
 fn add(db: &mut Database, key: &[u8], members: Args) -> Result<usize> {
     db.create_if_absent(key, Set);
     let mut added = 0;

@@ -44,7 +44,8 @@ enum By {
     Lex,
 }
 
-/// The older commands have in their names what `ZRANGE` and `ZRANGESTORE` take as options.
+/// The syntax of a range command. `ZRANGE` and `ZRANGESTORE` take the direction and the kind of bounds as
+/// options; older commands, such as `ZREVRANGEBYSCORE`, fix both by their name.
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     General,
@@ -53,7 +54,7 @@ enum Form {
     Descending(By),
 }
 
-/// Returns the rank at which a range of scores or of members starts or ends.
+/// Converts the bound `word`, such as `(1.5` or `[abc`, into the rank at which the range starts or ends.
 fn boundary(set: Option<SortedSet>, by: By, word: &[u8], is_end: bool) -> Result<usize> {
     let passes_equal = word.starts_with(b"(") != is_end;
     let find =
@@ -156,7 +157,7 @@ fn remove(db: &mut Database, args: Args, reply: &mut Reply, by: By) -> Result {
     remove_ranks(db, args[1], ranks, ["zremrangebyrank", "zremrangebyscore", "zremrangebylex"][by as usize])
 }
 
-/// Spends the work, and removes ranks that exist.
+/// Removes a range of ranks, all of which must exist, and charges the work to the call.
 pub(super) fn remove_ranks(db: &mut Database, key: &[u8], ranks: Range<usize>, event: &str) -> Result {
     match db.sorted_set(key)? {
         Some(set) if ranks.len() == set.len() => db.write(key, Edit::Delete),

@@ -47,7 +47,7 @@ pub(super) struct AddOptions {
     pub only_greater: bool,
     pub only_less: bool,
     pub counts_changed: bool,
-    /// This allows only one member, because a sum can fail.
+    /// The option `INCR`. It allows only one member, because adding to a score can fail with NaN.
     pub increments: bool,
 }
 
@@ -147,7 +147,8 @@ fn rank(db: &Database, args: Args, reply: &mut Reply, is_reversed: bool) -> Resu
     Ok(())
 }
 
-/// Pops up to a number of members in a shape, or else one member with its score and without a header.
+/// If `many` is set, pops up to that number of members, and replies in that shape. Otherwise pops one member,
+/// and replies with it and its score, without an array header.
 fn pop(
     db: &mut Database,
     key: &[u8],
@@ -173,7 +174,8 @@ fn zpop(db: &mut Database, args: Args, reply: &mut Reply, is_max: bool) -> Resul
     pop(db, args[1], is_max, Some((count.unwrap_or(0), Shape::WithScores)), reply)
 }
 
-/// Pops from the first key that exists, and names it. If there is none, the command may wait.
+/// Pops from the first key that exists, and puts that key in the reply. If none exists, the command may
+/// block.
 fn pop_any(db: &mut Database, args: Args, request: MultiPop, is_nested: bool, reply: &mut Reply) -> Result {
     let MultiPop { keys, is_from_back, count, timeout_ms } = request;
     if let Some(key) = args[keys.clone()].iter().find(|key| db.entry(key).is_some()) {

@@ -22,7 +22,7 @@ use crate::registry::help;
 const KEY_OF_SUBCOMMAND: Keys = Keys::Range(2, 2, 1);
 const NO_KEY: Error = Error::text("ERR no such key");
 
-/// The number of entries in a full node of Redis. An approximate trim removes only whole nodes.
+/// Redis stores a stream in nodes of this many entries. An approximate trim removes only whole nodes.
 const NODE_ENTRIES: usize = 100;
 
 const MAX_QUOTED_BYTES: usize = 1 << 10;
@@ -95,7 +95,7 @@ fn subcommand_syntax(args: Args) -> Error {
     Error::joined(&[text, args[1], b"'. Try ", &args[0].to_ascii_uppercase(), b" HELP."])
 }
 
-/// Converts a count for which anything below one means no limit.
+/// Converts a client's count to a limit. Zero or less means no limit, and becomes `usize::MAX`.
 fn limit(count: i64) -> usize {
     if count > 0 { count as usize } else { usize::MAX }
 }

@@ -57,7 +57,7 @@ fn get(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 #[derive(Clone, Copy, PartialEq)]
 enum Lifetime<'a> {
     Default,
-    /// `KEEPTTL` for `SET`, and `PERSIST` for `GETEX`.
+    /// The opposite of the command's default: `KEEPTTL` for `SET`, and `PERSIST` for `GETEX`.
     Opposite,
     Given(TimeUnit, &'a [u8]),
 }

@@ -23,7 +23,7 @@ pub(crate) enum Class {
     Expired,
     Evicted,
     Stream,
-    /// The database reports this by itself, like `Expired` and `Evicted`.
+    /// A key was created. `Database` raises this event by itself, like `Expired` and `Evicted`.
     New = 10,
     Keyspace,
     Keyevent,
@@ -67,7 +67,8 @@ pub(crate) struct Event {
     pub payload: Vec<u8>,
 }
 
-/// All events of an epoch, for the subscribers that are still on their way, until there are too many.
+/// All events of an epoch, kept for subscribers that have not yet attached to the new leader. The backlog is
+/// discarded once it grows too large.
 #[derive(Default)]
 pub(crate) struct Backlog {
     events: Vec<Event>,
@@ -112,7 +113,7 @@ impl Database {
         }
     }
 
-    /// Reports an event that has removed elements, and the deletion of a collection that has none left.
+    /// Raises `event` for a removal of elements from `key`, followed by `del` if the key no longer exists.
     pub fn notify_removal(&mut self, class: Class, event: &str, key: &[u8]) {
         self.notify(class, event, key);
         if self.events.has(Class::Generic) && self.get(key).is_none() {

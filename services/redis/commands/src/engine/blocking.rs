@@ -23,10 +23,11 @@ use crate::waits::{Lane, Rivals, Wait};
 
 const WORK_PER_CLIENT: usize = 16;
 
-/// How long a recalled client may hold up those behind it.
+/// How long a blocked client that was asked to resubmit its request may hold up the clients queued behind it.
 const RECALL_MS: u64 = 1_000;
 
-/// Longer names of consumer groups are too costly to compare for each key.
+/// The longest name of a consumer group that waits are grouped by. A longer name would be too costly to
+/// compare for each key.
 const MAX_GROUP_BYTES: usize = 1024;
 
 fn lane(id: ClientId, block: &Block, args: Args) -> Lane {
@@ -68,7 +69,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Repeats the requests that wait for ready keys. Each may work as long as a call of its own.
+    /// Repeats the requests that wait for ready keys. Each request gets the work budget of a whole call.
     pub(super) fn serve_ready_keys(&mut self) {
         if !self.db.waits.has_ready_key() || self.db.conditions.is_throttled {
             return;
@@ -87,7 +88,7 @@ impl Engine {
         _ = self.db.spend(callers_work.saturating_add(work));
     }
 
-    /// Returns true if the client has got its reply.
+    /// Retries the request of the blocked client `id`. Returns true if the client has got its reply.
     pub(super) fn serve(&mut self, id: ClientId) -> bool {
         let Some(mut client) = self.take_client(id) else { return false };
         if client.is_blocked() && self.repeat(&mut client).is_err() {
@@ -108,7 +109,7 @@ impl Engine {
         }
     }
 
-    /// Executes the request of a blocked or recalled client, with all checks.
+    /// Executes the request in `client.wait` again, with all checks.
     pub(super) fn repeat(&mut self, client: &mut Client) -> core::result::Result<(), Postponed> {
         let Some(request) = client.wait.as_ref().map(|wait| wait.request.clone()) else { return Ok(()) };
         let mut args = Vec::new();
@@ -133,7 +134,8 @@ impl Engine {
         }
     }
 
-    /// Writes the reply of a request that waits in vain: an error, or else that of a timeout.
+    /// Replies to a request that stops waiting unserved: with the error in `outcome`, or else as on a
+    /// timeout.
     pub(super) fn give_up(&mut self, client: &mut Client, outcome: Result, reply: &mut Reply) {
         // The keys may be empty only because of mutations that are not committed yet.
         self.db.needs = self.db.table.position();
@@ -166,7 +168,8 @@ impl Engine {
         is_blocked
     }
 
-    /// Answers the clients whose time is up, and takes recalled ones that are late out of the queues.
+    /// Answers the blocked clients that have timed out. Also dequeues those that were asked to resubmit their
+    /// request, and have not done so in time.
     pub(super) fn fire_timeouts(&mut self) {
         while !self.db.has_worked_long()
             && let Some((alarm_ms, id)) = self.db.waits.first_alarm()

@@ -32,9 +32,10 @@ impl Engine {
         }
     }
 
-    /// An unknown fate is reported until the client writes again, so that asking twice does not change it.
+    /// Returns whether the client's writes are committed. `Fate::Unknown` persists until the client writes
+    /// again, so that asking twice gives the same result.
     pub(crate) fn report_fate(&self, client: &mut Client) -> Fate {
-        // A script that was rolled back has left a position that does not exist.
+        // After a script was rolled back, `written_at` may be beyond the table's position.
         client.written_at = client.written_at.min(self.db.table.position());
         match client.bookmark.unconfirmed_epoch {
             Some(epoch) if epoch != self.epoch => {

@@ -24,7 +24,8 @@ use crate::settings::Durability;
 /// No request or transaction may be larger, however much memory the cache has.
 const MAX_REQUEST_BYTES: u64 = 1 << 30;
 
-/// A client may always pin this much, so that a greedy one does not stop the small transactions of others.
+/// A client may always keep this much memory in use between calls, so that one greedy client does not stop
+/// the small transactions of all others.
 const OWN_PINNED_BYTES: usize = 16 << 10;
 
 const TOO_MUCH_PINNED: Error = Error::text(
@@ -32,7 +33,7 @@ const TOO_MUCH_PINNED: Error = Error::text(
      1 GiB",
 );
 
-/// In RESP2 a subscriber could not tell most replies from messages.
+/// Refuses most commands from a RESP2 subscriber, which could not tell their replies from published messages.
 fn check_subscribed_mode(client: &Client, command: &'static Command) -> Result<&'static Command> {
     let is_restricted = client.is_in_subscribed_mode() && !command.has(CONFIRMS);
     if is_restricted && !matches!(command.name, "ping" | "quit" | "reset") {
@@ -43,8 +44,8 @@ fn check_subscribed_mode(client: &Client, command: &'static Command) -> Result<&
     Ok(command)
 }
 
-/// Returns true if a command takes many elements and returns them. Only these are worth a savepoint, which
-/// costs a further before-image of each key.
+/// Returns true if a command consumes many elements and replies with them. It is rolled back if the reply is
+/// too large. Only such commands are worth a savepoint, which costs a further before-image of each key.
 fn consumes_many(command: &Command, args: Args) -> bool {
     match command.name {
         "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" => args.len() > 2,
@@ -53,7 +54,8 @@ fn consumes_many(command: &Command, args: Args) -> bool {
     }
 }
 
-/// Each edit looks its key up, so a write of many elements to a long key is not quick.
+/// Charges the call for a request's arguments. Writing many elements to a long key costs extra, since each
+/// edit looks the key up.
 fn spend_on_arguments(db: &Database, command: &Command, args: Args) -> Result {
     db.spend(args.len())?;
     if !command.has(WRITE) || args.iter().all(|arg| arg.len() <= LONG_KEY_BYTES) {
@@ -212,7 +214,8 @@ impl Engine {
         outcome
     }
 
-    /// A script is tracked by the keys that it reads, and not by those that it declares.
+    /// Records the keys that a command reads, for `CLIENT TRACKING`. For a script, the keys that it actually
+    /// reads count, not those that it declares.
     fn track_keys(&mut self, client: &Client, command: &Command, args: Args) {
         let is_read = command.has(READ) && !matches!(command.name, "eval_ro" | "evalsha_ro" | "fcall_ro");
         if is_read && client.tracking.as_ref().is_some_and(|it| it.tracks_reads()) {
@@ -220,7 +223,7 @@ impl Engine {
         }
     }
 
-    /// Replaces the reply since `mark` by the command's error, if it has one. Fails if it must be repeated.
+    /// Replaces the reply since `mark` by the command's error, if any. Fails if the command must be repeated.
     pub(crate) fn finish_reply(&mut self, outcome: Result, mark: usize, reply: &mut Reply) -> Result {
         let Err(error) = outcome else { return Ok(()) };
         reply.truncate(mark);

@@ -22,8 +22,9 @@ impl Engine {
         self.carry_out_effects_of(None, true);
     }
 
-    /// `woken` is the client whose request has been repeated. A request that is not complete adds nothing
-    /// that others wait for, so only its deletions make keys ready. Otherwise it could wake itself forever.
+    /// `woken` is the blocked client whose request has just been repeated. An incomplete request adds nothing
+    /// that other clients wait for, so only its deletions make keys ready. If all its changes did, the
+    /// request could wake itself forever.
     pub(super) fn carry_out_effects_of(&mut self, woken: Option<&Client>, is_complete: bool) {
         if self.db.effects.is_empty() {
             return;
@@ -73,7 +74,7 @@ impl Engine {
         }
     }
 
-    /// Returns `None` for a client that is not attached.
+    /// Returns whether client `id` speaks RESP3, or `None` if it is not attached.
     fn is_resp3(&self, id: ClientId, woken: Option<&Client>) -> Option<bool> {
         let client = self.clients.get(&id)?.as_deref().or(woken.filter(|client| client.id == id));
         Some(client.map_or(self.is_caller_resp3, |client| client.profile.is_resp3))
@@ -86,7 +87,8 @@ impl Engine {
         }
     }
 
-    /// Returns false if there is no room or time for the messages. It is too late to postpone the command.
+    /// Publishes an event. Returns false if there is no room or time for its messages. The limit on a quick
+    /// call's work is lifted meanwhile, because it is too late to postpone the command.
     fn announce(&mut self, event: Event, woken: Option<&Client>) -> bool {
         let may_take_long = replace(&mut self.db.conditions.may_take_long, true);
         let messages = self.db.messages(Topic::Channel, &event.channel, &event.payload, true);

@@ -35,7 +35,8 @@ const HANDSHAKE: &[&str] = &[
     "client|getname",
 ];
 
-/// Only the leader's record of the use of keys counts for eviction.
+/// The commands that record or report the use of keys. They go to the leader, because only its record counts
+/// for eviction.
 const ABOUT_USE: &[&str] = &["touch", "object|freq", "object|idletime"];
 
 fn is_plain_read(command: &Command) -> bool {
@@ -111,7 +112,7 @@ impl Engine {
             (Ok(command), Reads::Bounded(ms)) if is_plain_read(command) => is_within(ms),
             _ if has_leader => false,
             (Ok(command), _) if command.name == "readonly" => true,
-            // Clients also probe for commands that only other servers have.
+            // Unknown commands are answered here too, since clients probe for those of other servers.
             (command, Reads::Any) => command.ok().is_none_or(|command| HANDSHAKE.contains(&command.name)),
             _ => false,
         }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use quorate_resp::split_request;
 use quorate_table::{Db, PREFETCHED_KEYS, Table};
 
-/// A longer argument is hardly a key, and would be costly to hash.
+/// Longer arguments are not prefetched: they are unlikely to be keys, and costly to hash.
 const MAX_KEY_BYTES: usize = 256;
 
 /// Prefetches the first argument of each of the next requests, which is usually a key. Returns the length of

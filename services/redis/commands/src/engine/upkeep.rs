@@ -7,7 +7,8 @@ use crate::contract::Conditions;
 use crate::error::{OUT_OF_MEMORY, Result};
 use crate::settings::Durability;
 
-/// The most keys that one round deletes, and the pauses after a round that has finished or has not.
+/// The most keys that one round of expiry or eviction deletes. `BUSY_PAUSE_MS` follows a round that has left
+/// work undone, `IDLE_PAUSE_MS` any other.
 const ROUND_KEYS: usize = 1_000;
 const IDLE_PAUSE_MS: u64 = 50;
 const BUSY_PAUSE_MS: u64 = 2;
@@ -53,7 +54,7 @@ impl Engine {
         victim.map(|(db, key)| self.db.evict(db, &key)).is_some()
     }
 
-    /// Does the work that no request causes.
+    /// Does the background work: serves blocked clients, fires their timeouts, and expires and evicts keys.
     pub fn tick(&mut self, conditions: Conditions) {
         let position = self.db.table.position();
         self.db.begin_call(conditions);

@@ -17,7 +17,7 @@ use crate::interpreter::{Abort, Caller, Flags};
 use crate::registry::{by_name, look_up, resolve};
 use crate::session::Client;
 
-/// The time of a script on a shared thread, and that of all scripts of a call on the cache's own thread.
+/// The time limits: for one script on a shared thread, and for all scripts of a call on the cache's thread.
 const QUICK_US: u64 = 1_000;
 const LONG_US: u64 = 5_000_000;
 
@@ -153,7 +153,8 @@ impl Engine {
         *client = caller.client;
         (client.profile.db, client.profile.is_resp3, client.profile.is_read_only) = choices;
 
-        // The time counts against the call's later requests. This script need not be repeated for it.
+        // Charge the call for the script's time. That may postpone its later requests, but never reruns this
+        // script.
         let elapsed_us = self.environment.stopwatch_us().saturating_sub(began_us);
         _ = self.db.spend((elapsed_us.min(LONG_US) * QUICK_WORK as u64 / QUICK_US) as usize);
         let Some(abort) = caller.abort else { return Ok(()) };

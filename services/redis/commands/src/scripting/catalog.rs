@@ -9,10 +9,11 @@ use crate::database::{Database, system_hash};
 use crate::error::{Error, Result};
 use crate::interpreter::{Function, ScriptId};
 
-/// A hash from the names of libraries to their texts.
+/// The key, in the hidden database, of the hash that maps each library's name to its source code.
 const TEXTS: &[u8] = b"functions";
 
-/// A hash from the names of functions, in lower case, to the fields of a [`Record`] as an array of RESP.
+/// The key, in the hidden database, of the hash that maps each function's lower-case name to its [`Record`],
+/// encoded as a RESP array.
 const RECORDS: &[u8] = b"registered";
 
 pub(super) struct Record<'a> {
@@ -63,7 +64,7 @@ fn fields<'a>(db: &'a Database, key: &[u8]) -> Result<Vec<(&'a [u8], &'a [u8])>>
     Ok(hash.iter().collect())
 }
 
-/// The caller must roll back after a failure.
+/// Stores a library's source and a record for each of its functions. On failure, the caller must roll back.
 pub(super) fn add(db: &mut Database, library: &[u8], id: &ScriptId, text: &[u8], all: &[Function]) -> Result {
     db.set_system_field(TEXTS, library, text);
     for Function { name, flags, description } in all {

@@ -8,7 +8,7 @@ impl Flags {
         Flags { are_declared: true, is_read_only: bits & 1 != 0, allows_oom: bits & 2 != 0 }
     }
 
-    /// Returns the flags under a command that may be read-only.
+    /// Returns the script's effective flags. `is_read_only` is true if a command such as `EVAL_RO` runs it.
     pub fn restricted(self, is_read_only: bool) -> Result<Flags> {
         if is_read_only && self.are_declared && !self.is_read_only {
             return Err("ERR Can not execute a script with write flag using *_ro command.".into());
@@ -17,7 +17,7 @@ impl Flags {
     }
 }
 
-/// Returns the flags and the source, whose lines keep their numbers.
+/// Splits a script into the flags of its `#!` line, if any, and the Lua source. Line numbers are preserved.
 pub(super) fn split(text: &[u8]) -> Result<(Flags, &[u8])> {
     let mut flags = Flags { are_declared: text.starts_with(b"#!"), ..Flags::default() };
     if !flags.are_declared {
@@ -35,7 +35,7 @@ pub(super) fn split(text: &[u8]) -> Result<(Flags, &[u8])> {
             match name {
                 b"no-writes" => flags.is_read_only = true,
                 b"allow-oom" => flags.allows_oom = true,
-                // Scripts run on the leader, and a cache has no slots.
+                // These flags have no effect: scripts run on the leader, and a cache has no cluster slots.
                 b"allow-stale" | b"no-cluster" | b"allow-cross-slot-keys" => {}
                 _ => return Err(Error::quoting("ERR Unexpected flag in script shebang: ", name, "")),
             }

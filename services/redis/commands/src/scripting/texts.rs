@@ -6,15 +6,16 @@ use crate::database::{Database, system_hash};
 use crate::error::Result;
 use crate::interpreter::ScriptId;
 
-/// A hash from ids to texts.
+/// The key, in the hidden database, of the hash that maps each script's id to its source code.
 const TEXTS: &[u8] = b"scripts";
 
-/// A list of the ids that only `EVAL` has added, oldest first. Ordering by use would make each use a write.
+/// The key of the list of scripts that were added only by `EVAL`, as ids, oldest first. Ordering it by use
+/// would make each use a write.
 const EVALUATED: &[u8] = b"evaluated";
 const MAX_EVALUATED: usize = 500;
 
-/// Texts may take a quarter of the memory, or this much. That holds in a full cache too, which a script may
-/// be about to empty.
+/// Texts may take a quarter of the cache's memory, or this much if that is more. They get this room even in a
+/// full cache, because the script may be about to empty it.
 const MIN_ROOM_BYTES: u64 = 1 << 20;
 
 pub(super) fn get<'a>(db: &'a Database, id: &ScriptId) -> Option<&'a [u8]> {
@@ -41,7 +42,7 @@ fn add(db: &mut Database, id: &ScriptId, text: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Stores a text until newer ones displace it, if there is room.
+/// Stores a script's source, if there is room, until newer scripts displace it.
 pub(super) fn remember(db: &mut Database, id: &ScriptId, text: &[u8]) {
     if get(db, id).is_some() || add(db, id, text).is_none() {
         return;
@@ -56,7 +57,7 @@ pub(super) fn remember(db: &mut Database, id: &ScriptId, text: &[u8]) {
     }
 }
 
-/// Stores a text until `SCRIPT FLUSH`.
+/// Stores a script's source until `SCRIPT FLUSH`.
 pub(super) fn keep(db: &mut Database, id: &ScriptId, text: &[u8]) -> Result {
     if get(db, id).is_none() {
         add(db, id, text).ok_or("OOM scripts may take only a quarter of this cache's memory")?;

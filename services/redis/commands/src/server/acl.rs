@@ -47,7 +47,8 @@ static SUBCOMMANDS: &[Command] = &[
     help("acl|help"),
 ];
 
-/// Rules may also name what is refused, so that those written for Redis can be used.
+/// Validates the command name in an ACL rule. Commands that a cache refuses are accepted, so that rules
+/// written for Redis can be used.
 fn check_name(name: &[u8], is_allowed: bool) -> Applied {
     let parts: Vec<&[u8]> = name.split(|byte| *byte == b'|').collect();
     let command = by_name(parts[0]).ok_or(UNKNOWN_NAME)?;
@@ -63,7 +64,8 @@ fn check_name(name: &[u8], is_allowed: bool) -> Applied {
     }
 }
 
-/// Makes one rule of a selector that is spread over several words.
+/// Returns the ACL rules in `words`. A selector that spans several words, such as `(+get ~a*)`, becomes one
+/// rule.
 fn join_selectors(mut words: Args) -> Result<Vec<Vec<u8>>> {
     let mut rules = Vec::new();
     while let [first, ..] = words {
@@ -92,7 +94,7 @@ fn set_user(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Re
     if args[3..].iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RULE_BYTES {
         return Err(TOO_MANY_RULES);
     }
-    // All subscriptions of the user's clients are matched against its new rules.
+    // This is always a slow call: all subscriptions of the user's clients are matched against the new rules.
     engine.db.spend(usize::MAX)?;
     let mut user = old.cloned().unwrap_or_else(|| User::new(&engine.db));
     for rule in join_selectors(&args[3..])? {

@@ -162,7 +162,7 @@ fn info(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
     Ok(())
 }
 
-/// Returns the test for a type of clients.
+/// Returns a predicate that matches the clients of the type `name`, such as `normal` or `pubsub`.
 fn type_filter(name: &[u8]) -> Result<fn(&Client) -> bool> {
     match &*keyword(name) {
         b"normal" => Ok(|client| !client.is_subscribed()),
@@ -194,7 +194,7 @@ fn list(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     Ok(())
 }
 
-/// The clients that `CLIENT KILL` means.
+/// The criteria by which `CLIENT KILL` selects clients.
 #[derive(Default)]
 struct Filter<'a> {
     id: Option<ClientId>,

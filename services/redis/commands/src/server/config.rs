@@ -90,7 +90,8 @@ fn assignments<'a>(words: Args<'a>) -> Result<Vec<(&'static Parameter, &'a [u8])
     Ok(assignments)
 }
 
-/// Checks the rules that depend on more than a parameter's new value.
+/// Checks that `client` may change the parameter `name` in the cache's current state, giving the settings
+/// `new`.
 fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) -> Result {
     let is_volatile = |settings: &Settings| settings.durability == Durability::None;
     let is_in_use =

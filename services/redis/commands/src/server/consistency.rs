@@ -26,8 +26,8 @@ fn choose(client: &mut Client, is_read_only: bool, reply: &mut Reply) -> Result 
     Ok(())
 }
 
-/// Returns the number of replicas that certainly have the client's writes on disk: a majority, or 0. More
-/// never becomes known, so the wait ends with the commit, however many the client wants.
+/// Returns the number of replicas that certainly have the client's writes on disk: a majority, or 0. The
+/// engine never learns of more, so the wait ends with the commit, however many replicas the client asks for.
 fn await_copies(engine: &mut Engine, client: &mut Client, wants_any: bool, timeout: &[u8]) -> Result<usize> {
     let timeout_ms = timeout_millis(timeout, engine.db.now_ms())?;
     match engine.report_fate(client) {

@@ -16,10 +16,11 @@ use crate::registry::help;
 use crate::session::Client;
 use crate::slow_log::{SlowCommand, excerpt, shortened};
 
-/// The work of a quick call is bounded well below this time, so a higher threshold needs no clock there.
+/// A call on a shared thread takes far less than this, so it is timed only if the slow log's threshold is
+/// lower.
 const QUICK_CALL_US: u64 = 10_000;
 
-/// Monitors see no further command of a script or a transaction that has this many effects.
+/// Once a script or a transaction has this many effects, monitors see no more of its commands.
 const MAX_EFFECTS: usize = 4096;
 
 const WORK_PER_ENTRY: usize = 32;
@@ -107,7 +108,7 @@ impl Engine {
                 .into();
         excerpt(args).iter().for_each(|word| quote(word, &mut line));
         line.extend(b"\r\n");
-        // The command has been executed, so this work can only postpone later ones.
+        // The command has already run, so exceeding the work budget can only postpone later commands.
         _ = self.db.spend(WORK_PER_ENTRY + monitors.len());
         self.db
             .effects

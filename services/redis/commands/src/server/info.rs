@@ -48,7 +48,7 @@ impl Report {
         _ = write!(self.0, "{name}:{value}\r\n");
     }
 
-    /// Adds a size twice: in bytes, and with a unit.
+    /// Adds two fields for a size: `name` in bytes, and `<name>_human` with a unit, such as `1.50K`.
     fn size(&mut self, name: &str, bytes: u64) {
         let power = bytes.max(1).ilog(1024) as usize;
         let scaled = bytes as f64 / (1u64 << (10 * power)) as f64;
@@ -134,8 +134,8 @@ fn statistics(engine: &Engine, _: &Facts, report: &mut Report) {
     report.field("total_error_replies", &counters.errors);
 }
 
-/// The other replicas are not listed as Redis's are, because a client that connects to one finds a master.
-/// Their number is the most that `WAIT` returns, since clients derive its argument from it.
+/// Unlike Redis, this does not list the other replicas, because a client that connects to one finds a master.
+/// `connected_slaves` is the most that `WAIT` returns, since clients derive the argument of `WAIT` from it.
 fn replication(engine: &Engine, facts: &Facts, report: &mut Report) {
     let leads = !engine.db.is_read_only;
     let replicates = leads && engine.settings.durability != Durability::None;

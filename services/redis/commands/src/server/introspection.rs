@@ -63,7 +63,7 @@ fn describe(command: &Command, reply: &mut Reply) {
     positions.into_iter().for_each(|position| reply.integer(position));
     reply.set(categories(command).count());
     categories(command).for_each(|name| reply.status(format!("@{name}").as_bytes()));
-    // Tips and key specifications only help the clients of a sharded cluster.
+    // Tips and key specifications are left empty: they only help the clients of a sharded cluster.
     reply.set(0);
     reply.set(0);
     reply.array(command.served_subcommands().count());

@@ -34,7 +34,7 @@ pub(super) static COMMANDS: &[Command] = &[
     refused("migrate", "a cache opens no connections; let a client copy the keys"),
 ];
 
-/// Clients recognize a standalone server by this text.
+/// Fails with the error text by which clients recognize a standalone Redis.
 fn no_cluster(_: &mut Database, _: Args, _: &mut Reply) -> Result {
     Err("ERR This instance has cluster support disabled".into())
 }

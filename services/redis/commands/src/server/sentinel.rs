@@ -41,7 +41,7 @@ static SUBCOMMANDS: &[Command] = &[
 
 type Address = (String, u16);
 
-/// Returns the facts, unless the request names another master.
+/// Returns the host's `Facts` about this cache. Fails if the request's master name is not the cache's name.
 fn facts(engine: &Engine, args: Args) -> Result<Facts> {
     engine.db.spend(WORK)?;
     let facts = engine.environment.facts();
@@ -117,7 +117,7 @@ fn own_id(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Re
     Ok(())
 }
 
-/// A leader executes commands only under a lease from a majority.
+/// Always reports a quorum, because a leader executes commands only under a lease from a majority.
 fn check_quorum(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
     facts(engine, args)?;
     reply.status(b"OK a majority of the replicas confirms the leader");

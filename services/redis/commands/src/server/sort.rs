@@ -76,10 +76,11 @@ impl<'a> Query<'a> {
 
 type Found<'a> = Option<Cow<'a, [u8]>>;
 
-/// An element after the number and the text by which it is sorted.
+/// A sort key, which consists of a number and a text, and its element.
 type Row<'a> = ((f64, Found<'a>), &'a [u8]);
 
-/// Reads within a budget of bytes, since patterns can multiply the size of the data.
+/// Reads the values for a `SORT` within a budget of bytes, since `BY` and `GET` patterns can multiply the
+/// data.
 struct Reader<'a> {
     db: &'a Database,
     budget: usize,
@@ -168,7 +169,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// As in Redis, a number ends at a zero byte, and an empty one is 0.
+/// Parses a numeric sort key. As in Redis, the text ends at a zero byte, and an empty text means 0.
 fn score(text: &[u8]) -> Result<f64> {
     let Some(text @ [_, ..]) = text.split(|byte| *byte == 0).next() else { return Ok(0.0) };
     double(text.trim_ascii_start())

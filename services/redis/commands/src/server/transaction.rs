@@ -122,7 +122,7 @@ fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
         reply.null_array();
         return Ok(());
     }
-    // A transaction that could not be rolled back must not run out of time halfway.
+    // A transaction that cannot be rolled back runs as a slow call, so it cannot run out of time halfway.
     let is_reversible =
         queued_commands(client).all(|it| it.has(REVERSIBLE) || matches!(it.handler, Handler::Data(_)));
     if !is_reversible {
@@ -158,10 +158,10 @@ fn watch(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }
     client.profile.is_watching = true;
-    // A client that has sent its transaction already must not have it executed without the watches.
+    // If the watch is refused, the transaction must fail: the client may have pipelined it already.
     let bytes = args[1..].iter().map(|key| watch_bytes(key)).sum();
     engine.check_pinning(client, bytes).inspect_err(|_| client.has_lost_watches = true)?;
-    // A key that has just been found expired was gone before it was watched.
+    // Process the deletions of keys just found expired first, so that they do not trigger the new watches.
     engine.carry_out_effects();
     for key in &args[1..] {
         if let Entry::Vacant(place) = client.watched.entry((client.profile.db, key.to_vec())) {

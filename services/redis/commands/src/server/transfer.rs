@@ -47,14 +47,16 @@ static SUBCOMMANDS: &[Command] = &[
     help("transfer|help"),
 ];
 
-/// The keys of the hidden database: a hash with the fields below, and a list.
+/// Keys in the hidden database. `PROGRESS` is a hash, with the fields below, that records how far a restore
+/// has got. `PIECES` is a list that collects the pieces of a batch until the last one arrives.
 const PROGRESS: &[u8] = b"restore";
 const PIECES: &[u8] = b"restore-pieces";
 
 const ORIGIN: &[u8] = b"origin";
 pub(super) const ATTEMPT: &[u8] = b"attempt";
 const STEP: &[u8] = b"step";
-/// The limit of memory and the memory in use when the restore finished. Absent until then.
+/// The field that records the memory limit and the memory in use when the restore finished. Absent until
+/// then.
 const FINISHED: &[u8] = b"finished";
 
 const MALFORMED: Error = Error::text("ERR the batch is malformed");
@@ -85,7 +87,8 @@ pub(crate) fn check_available(db: &Database, client: &Client, command: &Command,
 }
 
 impl Engine {
-    /// The same data can take more memory after a restore. That alone is not a reason to evict them.
+    /// Returns true if the memory limit is unchanged since a restore, and the data have not grown. The same
+    /// data can take more memory after a restore, which alone must not cause evictions.
     pub(crate) fn fits_as_restored(&self) -> bool {
         let Some(([limit, used], [])) = progress(&self.db, FINISHED).map(<[u8]>::as_chunks) else {
             return false;
@@ -101,7 +104,7 @@ fn check_operator(client: &Client) -> Result {
     client.profile.origin.is_operator.then_some(()).ok_or(refusal)
 }
 
-/// A write to the hidden database makes the reply wait for its commit, under every durability.
+/// Makes the reply wait for a commit under every durability, by a dummy write to the hidden database.
 fn await_commit(db: &mut Database) {
     db.write_in(SYSTEM, b"barrier", Edit::Create(Type::String));
     db.write_in(SYSTEM, b"barrier", Edit::Delete);
@@ -151,7 +154,7 @@ fn step(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     }
     db.set_system_field(PROGRESS, STEP, number);
     if is(action, "finish") && is_restoring(db) {
-        // The field counts towards the memory that it records.
+        // Write a placeholder first, because the field counts towards the memory that it records.
         db.set_system_field(PROGRESS, FINISHED, &[0; 16]);
         engine.read_system();
         let memory = [engine.memory_limit(), engine.db.table.memory() as u64].map(u64::to_le_bytes);
@@ -179,14 +182,14 @@ fn store_piece(db: &mut Database, element: &[u8]) {
 fn apply(db: &mut Database, last_piece: &[u8], is_hidden: bool) -> Result {
     let mut pieces = pieces(db);
     pieces.push(last_piece);
-    // Each few bytes can be an edit.
+    // Each byte counts as a unit of work, because an edit can be only a few bytes long.
     db.spend(pieces.iter().map(|piece| piece.len()).sum())?;
     let batch = pieces.concat();
     let mut reader = BatchReader::new(&batch);
     let mut edits = Vec::new();
     while let Some(mutation) = reader.read().map_err(|_| MALFORMED)? {
         match mutation {
-            // The saved cache may itself have been restored.
+            // If the saved cache was itself restored, skip the progress record of that earlier restore.
             Mutation::Edit { db: SYSTEM, key: PROGRESS, .. } => {}
             Mutation::Edit { db, key, edit } if (db == SYSTEM) == is_hidden => edits.push((db, key, edit)),
             _ => return Err(MALFORMED),

@@ -20,10 +20,10 @@ const AFTER_ALL_KEYS: &str = "Adding a pattern after the * pattern (or the 'allk
 const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not \
     valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels";
 
-/// The error says what is wrong with a rule.
+/// The result of applying an ACL rule. The error says what is wrong with the rule.
 pub(crate) type Applied = Result<(), &'static str>;
 
-/// Checks the command that a rule allows (true) or forbids.
+/// Validates the command name in an ACL rule. The `bool` is true if the rule allows the command.
 pub(crate) type NameCheck = fn(&[u8], bool) -> Applied;
 
 pub(crate) fn is_separator(byte: &u8) -> bool {
@@ -32,7 +32,7 @@ pub(crate) fn is_separator(byte: &u8) -> bool {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Selector {
-    /// This decides about a command that no rule names.
+    /// Whether a command is allowed if no rule matches it.
     pub allows_by_default: bool,
     /// Names such as `@read`, `get` or `config|get`, and whether they are allowed. The last match decides.
     pub commands: Vec<(Vec<u8>, bool)>,
@@ -99,7 +99,7 @@ impl Selector {
         });
         let access = access.filter(|access| *access != 0).ok_or(BAD_SYNTAX)?;
         match self.keys.iter_mut().find(|known| known.0 == pattern) {
-            // The text of this pattern becomes `~*`, which no other may follow.
+            // This pattern is written as `~*`, which no other pattern may follow, so it replaces them all.
             known if pattern == b"*" && access | known.as_ref().map_or(0, |known| known.1) == BOTH => {
                 self.keys = vec![(pattern.into(), BOTH)];
             }

@@ -75,7 +75,7 @@ impl Driver {
         Driver::with_stopwatch(0)
     }
 
-    /// Returns a cache without a password, in which this much time passes between two looks at the stopwatch.
+    /// Returns a cache without a password, whose stopwatch advances by `step_us` each time it is read.
     pub fn with_stopwatch(step_us: u64) -> Self {
         let mut driver = Driver::start(step_us);
         assert_eq!(driver.ask(OPERATOR, "CONFIG SET requirepass ''"), "OK");
@@ -130,7 +130,7 @@ impl Driver {
         self.change_leader_after(1, "PING");
     }
 
-    /// The same for a given epoch, in which a request is executed before the clients arrive.
+    /// Like `change_leader`, but begins `epoch`, and executes the request `line` before the clients reattach.
     pub fn change_leader_after(&mut self, epoch: u64, line: &str) {
         let now_ms = self.conditions.monotonic_ms;
         self.engine.follow();

@@ -16,7 +16,8 @@ fn commit(driver: &mut Driver) {
     driver.advance(0);
 }
 
-/// Offers requests of a new connection to a follower, and returns the words of its replies.
+/// Turns the engine into a follower, and offers it a new connection's requests, which `;` separates in
+/// `lines`. Returns the raw replies, with spaces for line breaks.
 fn offer(driver: &mut Driver, has_leader: bool, lines: &str) -> String {
     let mut requests = Vec::new();
     lines.split(';').for_each(|line| encode_request(&words(line), &mut requests));

@@ -2,7 +2,8 @@
 
 use crate::common::{Driver, OPERATOR, show};
 
-/// `shared` makes a small table that unfolds into 8^15 leaves. `long` has a length of 2^40.
+/// Evaluates a Lua `expression`, which may use two helpers: `shared(t)` makes a small table that unfolds into
+/// 8^15 leaves, and the table `long` has a length of 2^40.
 fn run(driver: &mut Driver, expression: &str) -> String {
     let powers: String = (0..=40).map(|exponent| format!("[2^{exponent}] = 1,")).collect();
     let script = format!(

@@ -6,7 +6,8 @@ use quorate_commands::commands;
 
 const REFERENCE: &str = include_str!("../../../../../docs/redis/reference.md");
 
-/// These have functions, which answer with the error of a Redis outside cluster mode.
+/// Commands that count as refused although they have handlers, which only return the error of a Redis outside
+/// cluster mode.
 const CLUSTER_COMMANDS: [&str; 2] = ["cluster", "asking"];
 
 #[test]

@@ -40,7 +40,7 @@ fn a_late_subscriber_gets_the_events_of_the_new_epoch_or_is_closed() {
 fn an_invalidation_follows_the_reply_and_waits_for_the_commit() {
     let (mut driver, [a, ..]) = three_clients();
     ask_all(&mut driver, a, "HELLO 3; READONLY; CLIENT TRACKING ON OPTIN");
-    // `run` fails for a call that is postponed as slow.
+    // This also checks that the engine does not postpone the call as slow: `run` would panic if it did.
     let outgoing = run(&mut driver, a, "CLIENT CACHING YES; MULTI; PTTL k; GET k; EXEC; SET k v; GET k", 0);
     assert!(outgoing.iter().all(|it| it.needs == driver.engine.table().position()));
     let responses: Vec<_> = outgoing.iter().map(|it| &it.response).collect();

@@ -7,7 +7,7 @@ use quorate_table::Table;
 
 use crate::common::{Driver, OPERATOR, START_MS, words};
 
-/// Runs lines of the form `request => reply`. A reply that ends with `...` is a prefix.
+/// Runs lines of the form `request => reply`. An expected reply that ends with `...` is matched as a prefix.
 #[track_caller]
 fn expect(driver: &mut Driver, client: ClientId, script: &str) {
     for line in script.lines() {

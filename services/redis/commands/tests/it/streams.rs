@@ -168,7 +168,7 @@ fn a_reader_of_new_entries_keeps_its_position_at_the_next_leader() {
 
 #[test]
 fn a_payload_must_have_a_possible_number_of_added_entries() {
-    // `XADD` can count beyond what a payload may have, so `DUMP` lowers such a number.
+    // `XADD` can raise `entries_added` beyond what a payload may hold, so `DUMP` caps it.
     for (entries_added, expected) in [(1, "-ERR Bad data format"), (2, "OK"), (1 << 63, "OK")] {
         let mut driver = with_entries(2);
         let edit =

@@ -35,7 +35,8 @@ pub enum Message {
         attachment: u32,
         response: Response,
     },
-    /// A part of the encoding of a large message. A whole message of the same client cancels that one.
+    /// A part of the encoding of a large message. If a whole message of the same client arrives before the
+    /// last piece, the large message is dropped.
     Piece {
         client: ClientId,
         bytes: Bytes,
@@ -47,7 +48,7 @@ pub enum Message {
         payload: u64,
         bytes: Bytes,
     },
-    /// A response that pushes a complete payload.
+    /// Pushes to `client` the bytes that earlier `Payload` messages have delivered under the id `payload`.
     Push {
         group: GroupId,
         client: ClientId,

@@ -16,10 +16,12 @@ use crate::transit::{Charge, Transit};
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A frame takes about this much of small messages, and as much from the lanes.
+/// A frame holds about this many bytes of small messages, and as many again from the per-client queues
+/// (lanes).
 const SHARE_BYTES: usize = 128 << 10;
 
-/// A lane of this size takes no pushed message. Other messages come one at a time.
+/// A client's queue (lane) refuses pushed messages beyond this size. Other messages are exempt, since they
+/// come one at a time.
 const MAX_LANE_BYTES: usize = 32 << 20;
 
 const MAX_MESSAGE_BYTES: usize = 2 << 30;
@@ -39,7 +41,7 @@ pub struct Outbox {
     frame: Writer,
     payloads: Payloads,
     lanes: BTreeMap<ClientId, Lane>,
-    /// The lowest id whose lane has not had its turn.
+    /// The round-robin position: the lowest client id whose lane has not been served in this pass.
     turn: ClientId,
 }
 
@@ -75,7 +77,7 @@ impl Outbox {
             return true;
         }
         if matches!(message, Message::Request { request: Request::Detach, .. }) {
-            // No session pays for a large call any more, and none waits for its answer.
+            // Drop the pieces of a large call: no session is charged for it or awaits its answer any more.
             lane.messages.retain(|(message, _)| !matches!(message, Message::Piece { .. }));
             lane.bytes = lane.messages.iter().map(|(message, _)| message.size()).sum();
         }
@@ -91,7 +93,7 @@ impl Outbox {
         true
     }
 
-    /// Removes the payload of the next frame.
+    /// Dequeues the messages for the next frame, and returns them encoded.
     pub fn next_frame(&mut self) -> Writer {
         let mut frame = std::mem::take(&mut self.frame);
         let full = frame.len() + SHARE_BYTES;
@@ -129,7 +131,8 @@ fn cut(client: ClientId, message: &Message, add: &mut dyn FnMut(Message)) {
     }
 }
 
-/// The pieces that have arrived of each client's unfinished message, and the payloads.
+/// Reassembles what arrives on a link in parts: each client's large message, and the payloads that pushes
+/// share.
 #[derive(Default)]
 pub struct Assembly {
     pieces: BTreeMap<ClientId, Vec<u8>>,
@@ -138,7 +141,7 @@ pub struct Assembly {
 }
 
 impl Assembly {
-    /// Returns the message itself, or the one that it completes.
+    /// Takes a received message. Returns it if it is whole, or else the message that it completes, if any.
     pub fn add(&mut self, message: Message) -> Result<Option<Message>, Malformed> {
         let mut begun = message.client().and_then(|client| self.pieces.remove(&client)).unwrap_or_default();
         let Message::Piece { client, bytes, is_last } = message else { return self.resolve(message) };

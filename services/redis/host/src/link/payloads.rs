@@ -51,7 +51,8 @@ impl Payloads {
         }
     }
 
-    /// Writes a message and returns true, or else writes the next part of its payload.
+    /// Writes `message` to `frame` and returns true. If its shared payload is not fully sent yet, writes up
+    /// to `part_bytes` of that instead, and returns false.
     pub fn write(&mut self, message: &Message, part_bytes: usize, frame: &mut Writer) -> bool {
         let payload = payload_of(message).and_then(|bytes| self.queued.get_mut(&identity(bytes)));
         match (payload, message) {

@@ -19,16 +19,18 @@ use crate::threads::yield_to_ready;
 
 const READ_BYTES: usize = 64 << 10;
 
-/// Bounds how much a small message finds ahead of it in the kernel.
+/// Bounds the bytes that are queued in the kernel ahead of a small message.
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECKS_PER_HEARTBEAT: u32 = 2;
 
-/// A link ends after this many checks without input, if the member's own connection to the peer has none.
+/// A link ends after this many checks without input, if the member's main connection to the peer is silent
+/// too.
 const SILENT_CHECKS: u32 = 4;
 
-/// Otherwise the link gets this many, because the peer's threads for caches may just lack processor time.
+/// A link ends after this many checks without input, even if the peer's main connection is alive. The limit
+/// is high because the peer's cache threads may just lack CPU time.
 const MAX_SILENT_CHECKS: u32 = 50;
 
 type Receive<'a> = &'a mut (dyn FnMut(Message) -> Result<(), Malformed> + Send);
@@ -108,7 +110,8 @@ async fn write(mut output: WriteHalf<Socket>, link: &Link) -> io::Result<Infalli
     }
 }
 
-/// Counts checks rather than time, so that a pause of this member is not held against the peer.
+/// Sends heartbeats, and fails once the peer has been silent for too long. It counts checks rather than time,
+/// so that a pause of this member is not held against the peer.
 async fn watch(node: &NodeContext, link: &Link, liveness: &Liveness) -> io::Result<Infallible> {
     loop {
         link.send(Message::Heartbeat { member: node.identity.member });

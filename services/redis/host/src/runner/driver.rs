@@ -30,7 +30,7 @@ use succession::Succession;
 const MAX_PROPOSED_BYTES: usize = 4 << 20;
 const MIN_WINDOW_BYTES: usize = 16 << 10;
 
-/// How long a turn loads, before other inputs are served.
+/// How long the cache's task loads the table at a stretch, before it handles other inputs.
 const LOADING_TURN_MS: u64 = 10;
 
 /// A replica that has resigned serves again if it still leads the group after this time.
@@ -48,7 +48,7 @@ pub fn is_running_cache() -> bool {
 #[derive(Clone, Copy)]
 pub enum Next {
     LongTurn,
-    /// `is_following` means that no client waits for this replica.
+    /// Wait for an input, or until `until_ms`. `is_following` means that no client waits for this replica.
     Wait {
         until_ms: Option<u64>,
         is_following: bool,
@@ -67,7 +67,7 @@ pub struct Driver {
     /// The offset of the journal that the cache wants to read.
     reading: Option<u64>,
     confirmation: Option<AbortHandle>,
-    /// The time by which the next turn is certain to come.
+    /// The time by which the cache's task is certain to run again.
     turn_ms: u64,
     /// This cache's part of [`Shared::proposed_bytes`].
     proposed_bytes: usize,
@@ -76,7 +76,8 @@ pub struct Driver {
     wants_table: bool,
     is_table_reported: bool,
     succession: Succession,
-    /// The last round in which the cache has resigned, and the time at which it takes that back.
+    /// The last round in which the cache has resigned, and the time at which it serves again if it still
+    /// leads.
     resigned: Option<u64>,
     resume_ms: Option<u64>,
 }
@@ -114,7 +115,7 @@ impl Driver {
         }
     }
 
-    /// Executes a call, and asks for a turn unless the call has left nothing to do.
+    /// Executes a call, and wakes the cache's task if the call has left work for it.
     pub fn call(&mut self, address: Address, request: Request) {
         let position = self.cache.engine().table().position();
         self.step(Input::Request(address, request));
@@ -265,7 +266,8 @@ impl Driver {
         let inbox = Arc::clone(&self.journal.inbox);
         let round = self.round;
         let task = tokio::spawn(async move {
-            // A follower's reads are confirmed, too, and the news of a lost leadership may still be queued.
+            // Check the role too: `confirm_read` also succeeds on a follower, and the event that reports a
+            // lost leadership may still be queued.
             let is_confirmed = replica.confirm_read().await.is_ok()
                 && replica.leadership.is_leader()
                 && Some(replica.leadership.round()) == round;
@@ -359,7 +361,8 @@ impl Driver {
         self.shared.broadcast(&Message::Reset { group: self.route.group });
     }
 
-    /// Starts anew after a panic. One that has occurred during loading would only occur again.
+    /// Replaces the cache after a panic. A panic during loading would only recur, so it marks the replica as
+    /// damaged.
     fn replace_cache(&mut self, was_loaded: bool) {
         let broken = std::mem::replace(&mut self.cache, new_cache(&self.shared, &self.route));
         spawn_blocking(move || drop(broken));

@@ -52,7 +52,8 @@ impl Decoder<'_> {
         if self.input.number()? == 0 { Ok(()) } else { Err(Error::Unsupported(reason)) }
     }
 
-    /// Appends the entries that are not deleted, raises `top` to the last of them, and returns their number.
+    /// Decodes one listpack of a stream: appends its live entries, raises `top` to the last one's id, and
+    /// returns their count.
     fn node(&mut self, base: StreamId, mut node: Listpack, top: &mut StreamId) -> Result<u64> {
         let claimed = [node.number()?, node.number()?];
         let shared_count = node.number()?;

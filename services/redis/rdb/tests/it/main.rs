@@ -8,7 +8,7 @@ const ZIPLIST: &[u8] = b"\x18\x18\0\0\0\x12\0\0\0\x04\0\0\x01a\x03\xf3\x02\xfe\x
 const LISTPACK: &[u8] = b"\x0d\x0d\0\0\0\x02\0\x81a\x02\xdf\xff\x02\xff";
 const COMPRESSED: &[u8] = b"\0\xc3\x06\x0c\x01ab\xe0\x01\x01";
 
-/// Returns a stream of Redis 5 with two nodes, whose first entry is pending.
+/// Returns a stream in Redis 5's RDB encoding, with one node for each of `ids`. Its first entry is pending.
 fn stream(ids: [u8; 2]) -> Vec<u8> {
     let node =
         b"\x1d\x1d\0\0\0\x0a\0\x01\x01\0\x01\x01\x01\x81f\x02\0\x01\x02\x01\0\x01\0\x01\x81v\x02\x04\x01\xff";

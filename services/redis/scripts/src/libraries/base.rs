@@ -29,9 +29,10 @@ fn error(state: &mut LuaState) -> LuaResult<u32> {
     }
 }
 
-/// Throws the start of a text, after the source and the line of the caller at this level.
+/// Throws the first `len` bytes of `text`, prefixed with the source name and line of the caller `level`
+/// frames up.
 fn throw_with_place(state: &mut LuaState, text: StringRef, len: usize, level: i64) -> LuaResult<u32> {
-    // For an empty text, the interpreter's `error` throws just the place.
+    // Given an empty message, the interpreter's `error` throws just the `source:line:` prefix.
     let empty = string(state, b"");
     state.top = state.base;
     results(state, &[empty, Val::Num(level as f64)])?;
@@ -75,7 +76,7 @@ fn tonumber(state: &mut LuaState) -> LuaResult<u32> {
     results(state, &[number.map_or(Val::Nil, |number| Val::Num(number as f64))])
 }
 
-/// Saturates, as `strtoul` does.
+/// Parses an unsigned number in base `radix`. On overflow it saturates, as `strtoul` does.
 pub(super) fn parse_digits(digits: &[u8], radix: u32) -> Option<u64> {
     digits.first()?;
     digits.iter().try_fold(0_u64, |number, &digit| {

@@ -33,7 +33,7 @@ const MAX_DEPTH: usize = 1000;
 /// Pairs of a byte and the letter that stands for it after a backslash.
 const ESCAPES: [&[u8; 2]; 8] = [b"\"\"", b"\\\\", b"//", b"\x08b", b"\x0cf", b"\nn", b"\rr", b"\tt"];
 
-/// In Redis, a setting changes what later scripts see.
+/// Refuses a function that configures `cjson`. In Redis, such a setting changes what later scripts see.
 fn refuse(name: &str) -> LuaResult<u32> {
     Err(runtime_error(format!("cjson.{name} is not supported: the settings of cjson are fixed")))
 }
@@ -168,7 +168,8 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn value(&mut self) -> LuaResult<Val> {
-        // Each unfinished table has the key of its next value, which is a number in an array.
+        // The unfinished tables, each with the key under which its next value goes. For an array, that is an
+        // index.
         let mut open: Vec<(TableRef, Val)> = Vec::new();
         loop {
             let mut value = match self.token {

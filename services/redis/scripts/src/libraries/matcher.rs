@@ -26,7 +26,7 @@ pub(super) enum Progress {
 
 #[derive(Clone, Copy, Default)]
 struct Cursor {
-    /// The offset in the subject.
+    /// The offset in the subject, which is the string being searched.
     at: usize,
     /// The offset in the pattern.
     item: usize,
@@ -38,9 +38,9 @@ struct Cursor {
 
 /// How to go on if the pattern after a repetition does not match.
 enum Choice {
-    /// Give back a byte, down to this offset.
+    /// A greedy repetition: match one byte fewer, but end no earlier than this offset in the subject.
     Shorter(usize),
-    /// Take another byte of the class at this offset in the pattern.
+    /// A lazy repetition (`-`): match one more byte of the character class at this offset in the pattern.
     Longer(usize),
 }
 
@@ -86,7 +86,7 @@ impl Matcher {
         self.cursor.captures
     }
 
-    /// Without any captures, the whole match counts as the first.
+    /// Returns capture `index`. If the pattern has no captures, index 0 is the whole match.
     pub(super) fn capture(&self, index: usize) -> LuaResult<Capture> {
         match self.cursor.captures {
             0 if index == 0 => Ok(Capture::Text(self.start..self.cursor.at)),

@@ -110,7 +110,8 @@ fn write(state: &mut LuaState, value: Val, depth: usize, out: &mut Buffer) -> Lu
     }
 }
 
-/// With a limit or an offset, the first result is the offset at which to go on, or -1 at the end.
+/// Decodes the MessagePack values in the first Lua argument. If `limit` or `offset` is not 0, the first
+/// result is the offset at which to continue, or -1 at the end.
 fn unpack(state: &mut LuaState, limit: i64, offset: i64) -> LuaResult<u32> {
     let input = string_arg(state, 1)?;
     let len = bytes(state, input).len();

@@ -32,7 +32,7 @@ pub(super) const MATH: Functions = &[
 ];
 
 fn word_arg(state: &mut LuaState, n: usize) -> LuaResult<u32> {
-    // The sum is rounded to an integer, whose low bits are those of the mantissa.
+    // Adding 1.5 * 2^52 rounds the number to an integer, and puts that in the low bits of the mantissa.
     Ok((number_arg(state, n)? + (3_u64 << 51) as f64).to_bits() as u32)
 }
 
@@ -67,7 +67,8 @@ fn extreme(state: &mut LuaState, is_beyond: fn(&f64, &f64) -> bool) -> LuaResult
     results(state, &[Val::Num(best)])
 }
 
-/// The interpreter's function takes time by the exponent. Beyond this range, the result no longer changes.
+/// Clamps the exponent, because the time of the interpreter's `ldexp` grows with it. Exponents beyond the
+/// clamped range give the same result.
 fn ldexp(state: &mut LuaState) -> LuaResult<u32> {
     let exponent = integer_arg(state, 2)?.clamp(-4096, 4096);
     state.stack_set(state.base + 1, Val::Num(exponent as f64));

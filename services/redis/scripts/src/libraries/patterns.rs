@@ -99,7 +99,7 @@ impl Search {
         Ok(count as u32)
     }
 
-    /// Appends what the third argument of `gsub` makes of a match.
+    /// Appends the replacement for the match `found`, as the third argument of `gsub` specifies it.
     fn replace(&self, state: &mut LuaState, found: Range<usize>, out: &mut Buffer) -> LuaResult<()> {
         let value = match arg(state, 3) {
             Val::Str(template) => return self.expand(state, template, found, out),

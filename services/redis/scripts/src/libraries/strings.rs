@@ -23,7 +23,7 @@ pub(super) const FUNCTIONS: Functions = &[
     ("upper", |state| transform(state, <[u8]>::make_ascii_uppercase)),
 ];
 
-/// Reads the first and the last position from the second and the third argument.
+/// Converts the Lua arguments `i` and `j`, as in `string.sub(s, i, j)`, into a byte range of `text`.
 fn range_args(state: &mut LuaState, text: StringRef, default_last: i64) -> LuaResult<Range<usize>> {
     let len = bytes(state, text).len();
     let start = position_or(state, 2, 1, len)?.saturating_sub(1);

@@ -179,7 +179,7 @@ impl Sorter<'_> {
         })
     }
 
-    /// Returns whether the two elements had to be swapped.
+    /// Swaps the elements at `left` and `right` if they are out of order. Returns true if it did.
     fn order_pair(&mut self, left: i64, right: i64) -> LuaResult<bool> {
         let is_reversed = self.is_less(self.get(right), self.get(left))?;
         if is_reversed {
@@ -191,7 +191,8 @@ impl Sorter<'_> {
     fn partition(&mut self, low: i64, middle: i64, high: i64) -> LuaResult<i64> {
         let invalid = || Err(runtime_error("invalid order function for sorting"));
         let pivot = self.get(middle);
-        // The order function may remove the pivot from the table and then cause a collection.
+        // Keep the pivot on the stack: the comparison function may remove it from the table, and then trigger
+        // a garbage collection.
         self.state.push(pivot);
         self.swap(middle, high - 1)?;
         let mut left = low + 1;

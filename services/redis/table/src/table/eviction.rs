@@ -14,7 +14,7 @@ use crate::record::Record;
 use crate::{DATABASES, Db, Table};
 
 const FULL: u8 = 3;
-/// After this many keys, the hand settles for the one with the lowest counter.
+/// After examining this many keys, the eviction clock settles for the one with the lowest use counter.
 const MAX_STEPS: usize = 64;
 const RANDOM_TRIES: usize = 8;
 
@@ -132,7 +132,8 @@ impl Table {
         })
     }
 
-    /// Where few keys expire, sampling finds none, and the key after a random time is taken instead.
+    /// Picks a random key that has a time of expiry. If few keys have one, sampling may find none. Then the
+    /// first key that expires after a random time is taken.
     fn random_expiring(&mut self, random: &mut Random) -> Option<(Db, Vec<u8>)> {
         let db = self.random_db(Table::expiring, random)?;
         let Database { slots, deadlines, .. } = self.db_mut(db);

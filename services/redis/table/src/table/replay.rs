@@ -6,7 +6,8 @@ use super::write::Role;
 use crate::{BatchReader, Mutation, PREFETCHED_KEYS, SYSTEM, Table};
 
 impl Table {
-    /// Returns an empty table that applies copies. Replay starts with the first batch of a rewrite.
+    /// Returns an empty table for loading, which applies a rewrite's `Mutation::Copies`. Replay must start
+    /// with the first batch of a rewrite.
     pub fn loading(seed: [u64; 2]) -> Self {
         Table { loading: true, ..Table::new(seed) }
     }
@@ -15,7 +16,8 @@ impl Table {
         self.loading
     }
 
-    /// Makes the table skip copies. Call it after the batch that completes the rewrite.
+    /// Makes the table ignore `Mutation::Copies` from now on. Call it after the batch that completes the
+    /// rewrite.
     pub fn finish_loading(&mut self) {
         self.loading = false;
         self.held = None;

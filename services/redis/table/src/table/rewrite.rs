@@ -1,9 +1,10 @@
 //! The rewrite: copies of all keys, mixed into the log, after which the earlier log is not needed.
 //!
-//! A loading table has each key either with its right value or not at all. The leader knows which keys it
-//! may lack: those ahead of their database's cursor, and those flagged `UNCOPIED`. The cursor flags a segment
-//! at a time. A rename passes the lack on to its target, which is revisited after the scan. By then the flags
-//! are the only lack, and renames move them without adding any, so they cannot keep the rewrite from ending.
+//! A loading table has each key either with its right value or not at all. The leader knows which keys such a
+//! table may lack: those ahead of their database's cursor, and those flagged `UNCOPIED`. The cursor flags a
+//! segment at a time. Renaming such a key flags the target, which is revisited after the scan. By then only
+//! flagged keys can be missing. Renames then move flags without adding any, so they cannot keep the rewrite
+//! from ending.
 //!
 //! A large value is copied in pieces from a snapshot. It counts as copied from the first piece on, since the
 //! loader holds all later mutations back until it has the last one.
@@ -15,8 +16,8 @@ use crate::hashing::{CURSOR_END, cursor_of};
 use crate::record::{Record, UNCOPIED};
 use crate::{BatchWriter, Db, Edit, Entry, Mutation, Table, Type};
 
-/// How far the rewrite has come in one database. Its lists have the hashes of flagged keys, and of some that
-/// have gone since.
+/// How far the rewrite has come in one database. The lists hold the hashes of the keys flagged `UNCOPIED`,
+/// some of which may no longer exist.
 pub(crate) struct Progress {
     cursor: u64,
     scanned: Vec<u64>,
@@ -26,7 +27,8 @@ pub(crate) struct Progress {
 impl Progress {
     pub const DONE: Progress = Progress { cursor: CURSOR_END, scanned: Vec::new(), renamed: Vec::new() };
 
-    /// Returns whether a loading table may lack a record.
+    /// Returns true if the rewrite may not have copied `record` yet, so that a table loaded from it may lack
+    /// the key.
     pub(super) fn lacks(&self, hash: u64, record: &Record) -> bool {
         // Flags that an abandoned rewrite has left behind mean nothing.
         cursor_of(hash) >= self.cursor
@@ -71,7 +73,7 @@ pub(super) struct Snapshot {
     db: Db,
     hash: u64,
     record: Record,
-    /// The number of edits that are logged.
+    /// How many of the edits that rebuild the value have been logged so far.
     copied: usize,
 }
 
@@ -94,7 +96,8 @@ impl Table {
             let room = end - self.log.len();
             let mut copies = BatchWriter::default();
             complete = self.snapshot.is_none() && self.copy_keys(&mut copies, room);
-            // No other copy may share a mutation with a last piece: what was held back comes between them.
+            // A value's last piece must end its `Copies` mutation: the loader has to replay the mutations
+            // that it has held back before it applies any further copy.
             let had_snapshot = self.snapshot.is_some();
             self.copy_piece(&mut copies, room);
             if had_snapshot || !copies.is_empty() {
@@ -108,7 +111,8 @@ impl Table {
         complete
     }
 
-    /// Copies keys until the room is used, or up to a large value. Returns true if none is left.
+    /// Copies keys until `copies` has `room` bytes, or a large value is reached. Returns true if no key is
+    /// left.
     fn copy_keys(&mut self, copies: &mut BatchWriter, room: usize) -> bool {
         while copies.len() < room && self.snapshot.is_none() {
             let Some((db, hash)) = self.next_uncopied() else { return true };

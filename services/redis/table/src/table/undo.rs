@@ -16,7 +16,7 @@ use crate::{Db, Table};
 const CHANGE_SLOTS: usize = 4096;
 /// The room for before-images that an idle table keeps.
 const IDLE_IMAGES: usize = 1024;
-/// What is smaller is freed at once.
+/// A value smaller than this is freed at once.
 const GARBAGE_BYTES: usize = 256 << 10;
 const GARBAGE_IMAGES: usize = 1024;
 
@@ -71,7 +71,8 @@ pub(super) struct History {
     committed: u64,
     undos: VecDeque<Undo>,
     memory: usize,
-    /// The number of the current interval. Unlike positions, these are never reused.
+    /// The number of the current interval, the span since the last position to which the table may roll back.
+    /// Unlike positions, these numbers are never reused.
     interval: u64,
     interval_start: u64,
     /// The position of the last change among the keys that hash to each slot.
@@ -138,7 +139,8 @@ impl History {
         self.undos.push_back(Undo { position: self.position, memory, image });
     }
 
-    /// Accounts for nodes that have left the table, and that the last before-image may still hold.
+    /// Charges the last before-image for `bytes` of tree nodes that have left the table, but that it may
+    /// still hold.
     pub fn charge(&mut self, bytes: usize) {
         if let Some(Undo { memory, image: Image::Record { record, .. }, .. }) = self.undos.back_mut() {
             let bytes = bytes.min(record.memory().saturating_sub(*memory));
@@ -159,7 +161,7 @@ impl Table {
         self.history.memory
     }
 
-    /// Savepoints can be nested, and need no release.
+    /// Marks the current state for `roll_back`. Savepoints can be nested, and need not be released.
     pub fn savepoint(&mut self) -> Savepoint {
         self.history.begin_interval();
         Savepoint { position: self.position(), log_len: self.log.len() }
@@ -188,7 +190,8 @@ impl Table {
         }
     }
 
-    /// Drops the before-images up to a position at which the log was taken, or up to the current one.
+    /// Drops the before-images up to `position`. It must be the current position, or one at which `take_log`
+    /// was called.
     pub fn commit(&mut self, position: u64) {
         let history = &mut self.history;
         history.committed = history.committed.max(position.min(history.position));
@@ -210,7 +213,7 @@ impl Table {
         self.abandon_rewrite();
     }
 
-    /// Leaders and followers both make garbage, which counts towards no figure of memory.
+    /// Takes the values to free. Both leaders and followers produce them, and no memory figure counts them.
     pub fn take_garbage(&mut self) -> Option<Garbage> {
         (!self.garbage.0.is_empty()).then(|| core::mem::take(&mut self.garbage))
     }

@@ -9,7 +9,8 @@ use crate::database::Database;
 use crate::record::{Record, UNCOPIED};
 use crate::{Db, Edit, Mutation, SYSTEM, Table, allocation, value};
 
-/// An estimate of the nodes that a before-image of a large value does not share with its successor.
+/// The estimated size of the tree nodes that a large value's before-image does not share with the edited
+/// value.
 const PATH_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -89,7 +90,7 @@ impl Table {
     }
 
     /// Returns `None` if the edit finds no key to change. Such an edit must not be logged: a loading table
-    /// takes the absent source of a rename for one that is not copied yet.
+    /// would mistake the absent source of a rename for a key that is not copied yet.
     pub(super) fn apply(&mut self, db: Db, name: &[u8], edit: Edit<'_>, role: Role) -> Option<()> {
         let key = self.key(db, name);
         match edit {
@@ -174,7 +175,7 @@ impl Table {
         Some(())
     }
 
-    /// Keeps what a key has held as its before-image, or disposes of it.
+    /// Keeps a key's `old` record as its before-image if one is needed, and otherwise disposes of it.
     fn retire(&mut self, key: Key<'_>, old: Option<Record>, memory: usize, role: Role) {
         let Key { db, hash, name } = key;
         let image = old.map(|record| Image::Record { db, hash, record });
@@ -196,7 +197,7 @@ fn unshared_memory(record: &Record) -> usize {
     if record.is_packed() { record.memory() } else { record.memory().min(PATH_BYTES) }
 }
 
-/// Returns how many bytes an edit may put in the place of others.
+/// Returns the number of new bytes with which an edit may overwrite existing data.
 fn written_bytes(edit: Edit<'_>) -> usize {
     match edit {
         Edit::SetRange { bytes, .. }
@@ -206,7 +207,7 @@ fn written_bytes(edit: Edit<'_>) -> usize {
     }
 }
 
-/// Returns whether an edit may free so many nodes that a follower should leave them to the garbage.
+/// Returns whether an edit may free so many tree nodes that a follower should drop them on another thread.
 fn removes_many(edit: Edit<'_>) -> bool {
     matches!(edit, Edit::RemoveElements { count: 4096.., .. } | Edit::TrimEntries(4096..))
 }

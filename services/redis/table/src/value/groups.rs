@@ -13,15 +13,15 @@ use crate::{Edit, Sequence, StreamId};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Groups {
-    /// By name: the number, `last_delivered` and `entries_read`.
+    /// Maps a group's name to its internal number, `last_delivered` and `entries_read`.
     groups: Tree,
-    /// By the group's number and the name: the number, `seen_ms` and `active_ms`.
+    /// Maps (group number, consumer name) to the consumer's internal number, `seen_ms` and `active_ms`.
     consumers: Tree,
-    /// By the group's number and the id: the consumer's number, `delivered_ms` and `count`.
+    /// Maps (group number, entry id) to the pending entry's consumer number, `delivered_ms` and `count`.
     pending: Tree,
-    /// The consumer's number and the id of each pending entry.
+    /// An index of the pending entries by (consumer number, entry id).
     owned: Tree,
-    /// By number: the name of a group or a consumer.
+    /// Maps the internal number of a group or a consumer to its name.
     names: Tree,
     last_number: u64,
 }
@@ -99,7 +99,7 @@ fn between(tree: &Tree, number: u64, ids: RangeInclusive<StreamId>) -> Iter<'_> 
     tree.items().range(start..end + usize::from(last.is_some()))
 }
 
-/// Returns the number with which the data of an item begins.
+/// Returns the internal number of the group or consumer that the item `(order, name)` of `tree` refers to.
 fn number_at(tree: &Tree, order: u64, name: &[u8]) -> Option<u64> {
     tree.search(order, name).1.map(|mut item| stored(&mut item.data))
 }
@@ -155,7 +155,8 @@ impl Groups {
         self.last_number
     }
 
-    /// Returns `None` if the edit is skipped.
+    /// Applies an edit of the consumer groups. Returns `None` if it is skipped, as when its group does not
+    /// exist.
     pub fn apply(&mut self, edit: Edit<'_>) -> Option<()> {
         match edit {
             Edit::SetGroup { group: name, last_delivered, entries_read } => {

@@ -31,7 +31,7 @@ impl<'a> List<'a> {
         self.range(0..self.len())
     }
 
-    /// Returns the part of a range that exists.
+    /// Returns the elements at the indexes in `range`, which is clamped to the list's length.
     pub fn range(self, range: Range<usize>) -> impl Sequence<Item = &'a [u8]> {
         self.0.range(range).map(|item| item.name)
     }

@@ -189,7 +189,7 @@ fn is_integer(bytes: &[u8]) -> bool {
         && str::from_utf8(bytes).is_ok_and(|text| text.parse::<i64>().is_ok())
 }
 
-/// Compares two such integers without parsing them.
+/// Returns whether `a < b`, without parsing them. Both must be decimal texts that pass `is_integer`.
 fn is_less(a: &[u8], b: &[u8]) -> bool {
     match (a[0] == b'-', b[0] == b'-') {
         (false, false) => (a.len(), a) < (b.len(), b),

@@ -12,7 +12,7 @@ use crate::tree::Tree;
 
 const SIGN: u64 = 1 << 63;
 
-/// Maps scores to integers of the same order. Both zeros have the same.
+/// Maps a score to an integer that sorts the same way. `0.0` and `-0.0` give the same integer.
 fn order_of(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
@@ -64,7 +64,7 @@ impl<'a> SortedSet<'a> {
         self.range(0..self.len())
     }
 
-    /// Returns the part of a range of ranks that exists.
+    /// Returns the members and scores at `ranks`, which is clamped to the set's length.
     pub fn range(self, ranks: Range<usize>) -> impl Sequence<Item = (&'a [u8], f64)> {
         self.ranks.range(ranks).map(|item| (item.name, score_of(item.order)))
     }

@@ -59,7 +59,7 @@ impl<'a> Text<'a> {
         self.range(0..usize::MAX)
     }
 
-    /// Returns the part of a range that exists.
+    /// Returns the bytes in `range`, which is clamped to the string's length.
     pub fn range(self, range: Range<usize>) -> Cow<'a, [u8]> {
         let range = clamp(range.start, range.len(), self.len());
         let tree = match self.0 {
@@ -129,7 +129,8 @@ pub(super) fn set_range(record: &mut Record, offset: usize, bytes: &[u8]) {
     }
 }
 
-/// Whole chunks of zeros share one allocation, so a short mutation cannot allocate what its offset claims.
+/// Appends `padding` zeros to a string of `len` bytes. Whole chunks of zeros share one allocation, so a short
+/// mutation with a huge offset does not allocate that many bytes.
 fn pad(tree: &mut Tree, len: usize, padding: usize) {
     const ZEROS: &[u8] = &[0; CHUNK];
     let head = padding.min(len.next_multiple_of(CHUNK) - len);

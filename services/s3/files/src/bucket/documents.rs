@@ -11,10 +11,10 @@ use super::keys;
 use crate::error::Error;
 use crate::system::is_system;
 
-/// The bucket's [`Lock`](crate::Lock).
+/// The name of the document that holds the bucket's object lock configuration, a [`Lock`](crate::Lock).
 pub const LOCK: &str = ":lock";
 
-/// The limit on the bucket's [count of bytes](super::usage).
+/// The name of the document that holds the bucket's quota: the limit on its [count of bytes](super::usage).
 pub const QUOTA: &str = ":quota";
 
 impl Change<'_> {

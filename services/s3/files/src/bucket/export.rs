@@ -104,7 +104,8 @@ impl View<'_> {
         Ok(Answer::Export { items, next })
     }
 
-    /// Adds records of these tables to a page until it is full. Returns the key of the next record, if any.
+    /// Adds the records of `tables` to `items`, starting at the store key `from`, until the backup's page is
+    /// full. Returns the key at which the next page begins, if there is one.
     fn fill_page(&self, tables: &[u8], from: &[u8], items: &mut Vec<Saved>) -> Result<Option<Bytes>, Error> {
         let mut bytes = 0;
         for &table in tables {

@@ -28,7 +28,8 @@ use crate::object::{Attributes, Content, Object, Summary, Versioning};
 /// How many mappings from a backup's blobs to their new copies one command removes when a restore finishes.
 const SECTION: usize = 1000;
 
-/// The documents that a bucket may have before a restore, and then keeps.
+/// The only documents that may already exist in a bucket that is to be restored. If they do, the restore
+/// keeps them instead of the backup's.
 const KEPT: [&str; 2] = [LOCATION_DOCUMENT, MASTER_KEY_DOCUMENT];
 
 struct Restore {

@@ -35,7 +35,8 @@ impl View<'_> {
         self.latest_records(list, |head| listed(head, true))
     }
 
-    /// Lists the latest versions. `R` is the beginning of a record; the rest is not decoded.
+    /// Lists the latest version of each object. Only the leading fields of each record are decoded, as an
+    /// `R`, which `convert` turns into an entry of the page.
     fn latest_records<R: Decode, T>(&self, list: &List, convert: fn(R) -> T) -> Result<Page<T>, Error> {
         let list = &List { after_version: None, ..list.clone() };
         self.page(

@@ -94,7 +94,7 @@ impl ObjectStore {
         match async { self.bucket(name).await?.info().await }.await {
             Ok(info) => {
                 if info.created_ms == 0 {
-                    // An earlier creation was interrupted.
+                    // An earlier attempt created the bucket but did not open it, so finish that now.
                     self.bucket(name).await?.open().await?;
                 }
                 return Err(Error::BucketExists);
@@ -144,7 +144,7 @@ impl Bucket {
         self.store.host().level()
     }
 
-    /// Gives a new bucket its creation time and its range of ids. A repetition changes nothing.
+    /// Sets a new bucket's creation time, and the range of its version and upload ids. This is idempotent.
     pub(super) async fn open(&mut self) -> Result<(), Error> {
         let command = if self.level() < 6 { Command::Open } else { Command::OpenAs { group: self.id } };
         self.execute(command).await.map(drop)
@@ -202,7 +202,7 @@ impl Bucket {
         ask!(self, Query::Versions(list), Answer::Versions(page) => page)
     }
 
-    /// Below cluster level 6, the entries have neither a storage class nor a checksum.
+    /// Lists objects with their storage class and checksum. Below cluster level 6, both are left out.
     pub async fn listed_objects(&mut self, list: List) -> Result<Page<Listed>, Error> {
         match self.level() {
             ..6 => Ok(self.objects(list).await?.map(|summary| Entry { summary, is_latest: true }.into())),
@@ -210,7 +210,7 @@ impl Bucket {
         }
     }
 
-    /// Below cluster level 6, the entries have neither a storage class nor a checksum.
+    /// Lists versions with their storage class and checksum. Below cluster level 6, both are left out.
     pub async fn listed_versions(&mut self, list: List) -> Result<Page<Listed>, Error> {
         match self.level() {
             ..6 => Ok(self.versions(list).await?.map(Listed::from)),
@@ -250,7 +250,8 @@ impl Bucket {
         decode(self.document(QUOTA).await?)
     }
 
-    /// Sets or removes the quota. A quota is in force when this returns, because the bytes have been counted.
+    /// Sets or removes the quota, and waits until the bucket's bytes have been counted, so that the quota is
+    /// enforced when this returns.
     pub async fn set_quota(&mut self, bytes: Option<u64>) -> Result<(), Error> {
         self.execute(Command::SetQuota(bytes)).await?;
         while self.execute(Command::BuildIndexes).await? == Outcome::Unfinished {}

@@ -118,7 +118,8 @@ impl ObjectStore {
         dates
     }
 
-    /// Returns the answer to [`Request::Dates`].
+    /// Answers [`Request::Dates`]: returns the creation times of `buckets`, as far as local replicas know
+    /// them.
     pub(super) fn own_dates(&self, buckets: Vec<u32>) -> Vec<(u32, u64)> {
         let date = |id| Some((id, self.replicas.local_info(id)?.created_ms));
         buckets.into_iter().filter_map(date).filter(|(_, created_ms)| *created_ms > 0).collect()

@@ -85,7 +85,7 @@ impl ObjectStore {
         self.host().level()
     }
 
-    /// See [`Volumes::on_directory`].
+    /// Notifies the background tasks that the directory has changed. See [`Volumes::on_directory`].
     pub fn on_directory(&self) {
         self.volumes.on_directory();
     }

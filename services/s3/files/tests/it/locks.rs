@@ -18,7 +18,8 @@ fn write() -> Command {
     Command::Change(vec![put("k", blob(1, 0), Condition::Always)])
 }
 
-/// Returns a bucket with a default retention of two days. The null version of `k` is retained as long.
+/// Returns a bucket with a default retention of two days. The null version of `k` is also retained for two
+/// days.
 fn locked(mode: RetentionMode) -> Bucket {
     let mut bucket = Bucket::new();
     for command in [write()].into_iter().chain(enable(mode, Period::Days(2))) {

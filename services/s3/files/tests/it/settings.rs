@@ -27,7 +27,7 @@ fn begin(name: &str) -> Command {
     Command::BeginUpload { key: "k".into(), attributes }
 }
 
-/// Uploads the parts 2 and 5 of `k`, which has a header or system attribute of this name.
+/// Creates the object `k` by a multipart upload of parts 2 and 5, with a header or system attribute `name`.
 fn upload(bucket: &mut Bucket, name: &str) -> Result<Object, Error> {
     let Outcome::Upload(upload) = bucket.apply(begin(name))? else { panic!("no upload") };
     for number in [2, 5] {

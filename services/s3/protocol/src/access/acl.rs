@@ -120,7 +120,7 @@ pub fn invalid_header(name: &str, value: &str) -> S3Error {
 /// A bucket's ownership controls and its own ACL. They share a document, since each restricts the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketAcls {
-    /// `None` once the controls have been deleted, which enables ACLs, as in S3.
+    /// The Object Ownership setting. It is `None` once it has been deleted, which enables ACLs, as in S3.
     pub ownership: Option<&'static str>,
     pub is_public: bool,
 }
@@ -171,8 +171,9 @@ impl BucketAcls {
 }
 
 impl Rights<'_> {
-    /// Decides on a request for `public-read`. Returns true if the ACL is to be stored, and false if the
-    /// policy gives the same right. Then nothing is stored, and the right ends with the policy.
+    /// Decides on a request for the ACL `public-read`. Returns true if ACLs are enabled, so the ACL is to be
+    /// stored. Returns false if they are disabled, but the policy already lets everybody read. In that case
+    /// nothing is stored, and public access lasts only as long as the policy allows it.
     pub async fn admit_public(&self, on: Resource<'_>) -> S3Result<bool> {
         let action = if on == Resource::Bucket { Action::ListBucket } else { Action::GetObject };
         let mut rules = self.gate.rules(self.bucket).await?;
@@ -183,7 +184,8 @@ impl Rights<'_> {
                 let question = Question { principal: None, action, is_alias: false, on, facts: &facts };
                 rules.policy.as_ref().is_some_and(|policy| policy.says(effect, &question))
             };
-            // A denial with conditions would limit the ACL just as it limits the allowance.
+            // Ignore a `Deny` with conditions: it would restrict the ACL just as it restricts the policy's
+            // `Allow`.
             let is_granted =
                 says(Effect::Allow, Fact::Unknown) && !says(Effect::Deny, Fact::CheckedElsewhere);
             if rules.acls.are_enabled() || is_granted {
@@ -215,8 +217,8 @@ impl Rights<'_> {
         rights.change_acls(Action::PutBucketAcl, &|old| BucketAcls { is_public, ..old }).await
     }
 
-    /// Applies what `CreateBucket` has asked for. A bucket that existed before is never changed: the request
-    /// fails unless the bucket is as it asks.
+    /// Applies the ACL settings that `CreateBucket` has asked for. A bucket that existed before is never
+    /// changed: the request fails unless the bucket already has these settings.
     pub async fn init_acls(&self, wanted: Option<BucketAcls>, is_new: bool) -> S3Result {
         let Some(wanted) = wanted else { return Ok(()) };
         if is_new {

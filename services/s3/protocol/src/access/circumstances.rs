@@ -67,7 +67,7 @@ pub(super) fn date_fact(time_ms: i64) -> Fact {
 }
 
 impl Signature {
-    /// A request with more than one signature has been refused by now.
+    /// Determines how a request is signed. A request with several signatures has already been refused.
     fn of(headers: &HeaderMap, target: &Target) -> Signature {
         let Some(authorization) = headers.get("authorization") else {
             let is_version_4 = target.parameter("X-Amz-Signature").is_some();
@@ -78,7 +78,8 @@ impl Signature {
         Signature { place: IN_HEADER, is_version_4, signed_ms: None, payload }
     }
 
-    /// A signature of version 2 does not cover a date, so its age is unknown.
+    /// Describes the signature of a presigned URL or a form. AWS Signature Version 2 does not cover a date,
+    /// so the age of such a signature is unknown.
     fn presigned(place: &'static str, is_version_4: bool, date: Option<&str>) -> Signature {
         Signature { place, is_version_4, signed_ms: signed_ms(date.filter(|_| is_version_4)), payload: None }
     }
@@ -106,7 +107,8 @@ impl Circumstances {
         self.signature = Signature::presigned("POST", is_version_4, header(fields, "x-amz-date"));
     }
 
-    /// Returns the fact for a key, or `None` if the key does not concern the circumstances.
+    /// Returns the request's value for a policy condition key such as `aws:SourceIp`, or `None` if the key is
+    /// not one of those that `Circumstances` records.
     pub(super) fn fact(&self, key: &Key, is_signed: bool) -> Option<Fact> {
         let text = |value: &HeaderValue| Fact::one(String::from_utf8_lossy(value.as_bytes()));
         let Signature { place, is_version_4, signed_ms, payload } = &self.signature;

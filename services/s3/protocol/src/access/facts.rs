@@ -1,8 +1,8 @@
-//! The facts that an operation tells about itself, for the conditions of a policy.
+//! The facts that an operation supplies about itself, for the conditions of a policy.
 //!
 //! They describe what the operation will do, and are not looked up in the request. So a header that the
-//! operation ignores gains no rights, and all ways to the same effect have the same facts. An operation that
-//! fails to tell about the object that it reads or writes is judged by the worst case.
+//! operation ignores gains no rights, and all requests with the same effect have the same facts. If an
+//! operation does not describe the object that it reads or writes, the worst case is assumed.
 
 use http::HeaderMap;
 use quorate_files::{Attributes, Condition, Object, VersionId, system};
@@ -35,7 +35,8 @@ pub(super) struct Facts {
     told: Vec<(Key, Fact)>,
     existing_tags: Option<Pairs>,
     request_tags: Option<Pairs>,
-    /// Whether all is told about the object that is written, so that any other key of a write is absent.
+    /// True once the operation has described the object that it writes. A condition key of a write that has
+    /// not been set then counts as absent, not as unknown.
     is_write_told: bool,
 }
 
@@ -50,7 +51,8 @@ impl Facts {
         }
     }
 
-    /// Returns a fact, or `None` if the operation has yet to tell it.
+    /// Returns the request's value for a policy condition key, or `None` if the operation has yet to supply
+    /// it.
     pub fn get(&self, key: &Key, action: Action, is_signed: bool) -> Option<Fact> {
         if let Some((_, fact)) = self.told.iter().rfind(|(told, _)| told == key) {
             return Some(fact.clone());
@@ -75,7 +77,7 @@ impl Facts {
         self.told.push((key, fact));
     }
 
-    /// Tells an ACL under both of its spellings, however the client has written it.
+    /// Records an ACL both as a canned ACL and as a read grant, whichever form the client has used.
     pub fn set_acl(&mut self, acl: Acl) {
         self.set(Key::Acl, Fact::one(acl.name()));
         self.set(Key::GrantRead, Fact::optional(acl.is_public().then(|| format!("uri={ALL_USERS}"))));
@@ -105,7 +107,7 @@ impl Facts {
         }
     }
 
-    /// Tells what all writes have. The arguments are as in [`Write`].
+    /// Records the facts that all writes have. The arguments are as in [`Write`].
     pub fn set_write(&mut self, condition: Option<&Condition>, source: Option<(&str, &str)>) {
         self.is_write_told = true;
         self.existing_tags = Some(Vec::new());
@@ -114,7 +116,7 @@ impl Facts {
         self.set(Key::CopySource, Fact::optional(source.map(|(bucket, key)| format!("{bucket}/{key}"))));
     }
 
-    /// Tells the attributes that a new object takes over from an upload, or from the source of a rename.
+    /// Records the attributes that a new object inherits from an upload, or from the source of a rename.
     pub fn set_inherited(&mut self, attributes: &Attributes) {
         self.request_tags = Some(attributes.tags.clone());
         self.set(Key::StorageClass, Fact::one(storage_class(attributes)));
@@ -127,7 +129,7 @@ impl Facts {
         }
     }
 
-    /// Tells that a new object takes over attributes that have not been read.
+    /// Marks the attributes that a new object inherits as unknown, because they have not been read.
     pub fn set_inherited_unknown(&mut self) {
         for key in [Key::StorageClass, Key::Acl, Key::GrantRead, Key::Encryption, Key::CustomerAlgorithm] {
             self.set(key, Fact::Unknown);
@@ -135,7 +137,7 @@ impl Facts {
     }
 }
 
-/// Each of these methods returns the same caller's rights with more facts.
+/// Each of these methods returns a copy of the rights that knows the values of more policy condition keys.
 impl Rights<'_> {
     pub(super) fn with(&self, tell: impl FnOnce(&mut Facts)) -> Self {
         let mut rights = self.clone();

@@ -1,6 +1,6 @@
-//! Decisions that depend on what the bucket holds: on an object's tags, its ACL, or its place among the
-//! versions. A read is decided on the very record that is served. A change gets checks for its command, which
-//! fail if the basis of the decision has changed.
+//! Access decisions that depend on what the bucket holds: on an object's tags, its ACL, or its place among
+//! the versions. A read is authorized against the same record that is then served. The command of a change
+//! includes checks, which fail if the state that permitted the change is no longer the same.
 
 use http::HeaderMap;
 use quorate_files::{
@@ -29,9 +29,9 @@ pub struct Found {
 /// The permission for a rename.
 pub struct Move {
     pub bucket: Bucket,
-    /// The operations that the rename's command must include.
+    /// The checks that must run in the same command as the rename.
     pub checks: Vec<Operation>,
-    /// The source, if the permission rests on its record.
+    /// The source object's summary, if the permission depends on that object's record.
     pub source: Option<Summary>,
 }
 
@@ -49,7 +49,7 @@ pub fn at_delete_marker(marker: &Summary, is_named: bool) -> S3Error {
 }
 
 impl Rights<'_> {
-    /// Checks a read of an object, and fetches its record.
+    /// Checks that the caller may read an object, and fetches its record.
     pub async fn find(&self, action: Action, key: &str, version: Option<&str>) -> S3Result<Found> {
         let version = parse_version(version)?;
         let on = Resource::Object(key);
@@ -78,7 +78,7 @@ impl Rights<'_> {
         })
     }
 
-    /// Fetches the record for an exact check, after a preliminary one.
+    /// Makes a preliminary check of the caller's rights, and fetches the record that the exact check needs.
     async fn fetch(
         &self,
         action: Action,
@@ -96,8 +96,8 @@ impl Rights<'_> {
             Err(error) => return Err(from_files(error)),
         };
         self.preliminary().check_current(action, key, version).await?;
-        // As in S3, only a caller who may list a key learns that it does not exist. Others get the same words
-        // as for an object that they may not read.
+        // As in S3, only a caller who may list a key learns that it does not exist. Other callers get the
+        // same error as for an object that they may not read.
         let listing = self.with(|facts| {
             facts.set(Key::Prefix, Fact::one(key));
             facts.set(Key::Delimiter, Fact::CheckedElsewhere);
@@ -109,7 +109,8 @@ impl Rights<'_> {
         }
     }
 
-    /// Checks a change of an object's tags, ACL or lock. Returns the checks that its command must include.
+    /// Checks that the caller may change an object's tags, ACL or lock. Returns the bucket, and the checks
+    /// that must run in the same command as the change.
     pub async fn check_change(
         &self,
         action: Action,
@@ -119,7 +120,7 @@ impl Rights<'_> {
         self.check_change_as(action, None, key, version).await
     }
 
-    /// Like `check_change`, for a change that also has the effect of `alias`.
+    /// Like `check_change`, but also fails if the policy denies `alias`, another action with the same effect.
     pub async fn check_change_as(
         &self,
         action: Action,
@@ -239,7 +240,8 @@ impl Rights<'_> {
         Ok(Move { bucket, checks, source: Some(object.summary) })
     }
 
-    /// Checks the read and the write of a rename, for an object with these attributes or for any.
+    /// Checks the read and the write of a rename, for an object with the attributes `moved`. If `moved` is
+    /// `None`, the rename must be allowed whatever the attributes are.
     fn check_move(
         &self,
         old: Resource,
@@ -278,9 +280,9 @@ impl Rights<'_> {
         self.open_if_may(Action::PutObject, Resource::Object(key)).await
     }
 
-    /// Checks a part of a multipart upload, or with a `condition` its completion. These requests lack
-    /// the headers that began the upload, so they are judged by its attributes. What those do not show
-    /// exactly was checked at the beginning.
+    /// Checks the rights to upload a part of a multipart upload or, if `condition` is set, to complete the
+    /// upload. These requests lack the headers that began the upload, so they are judged by the upload's
+    /// attributes. Facts that the attributes do not show exactly were checked when the upload began.
     pub fn check_upload(
         &self,
         key: &str,

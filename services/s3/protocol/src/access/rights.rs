@@ -21,11 +21,11 @@ pub struct Rights<'a> {
     key: Option<Arc<AccessKey>>,
     /// The bucket's rules; the default for the root access key, which no policy restricts.
     pub(super) rules: AccessRules,
-    /// Facts are collected only if the policy has conditions.
+    /// The request's values for condition keys. They are collected only if the policy has conditions.
     pub(super) facts: Option<Box<Facts>>,
     /// The ACL of the object in question, once its record has been read.
     pub(super) object_acl: Option<Acl>,
-    /// Whether what is not known yet counts for the caller, because the exact check follows.
+    /// If true, facts that are not known yet count in the caller's favour, because an exact check follows.
     is_preliminary: bool,
     /// The bucket's versioning state. It is read at most once, and only if a denial depends on it.
     pub(super) versioning: Arc<OnceLock<Versioning>>,
@@ -93,9 +93,9 @@ impl<'a> Rights<'a> {
         !self.policy_says(Effect::Deny, action, on, false) && self.is_allowed(action, on)
     }
 
-    /// Returns true if the caller can perform the action, or could if the object had the right attributes.
-    /// A read needs an allowance that holds whatever those are: the chance that an object is public gives
-    /// nobody the right to learn whether it exists.
+    /// Returns true if the caller can perform the action, or could if the object had the right attributes. A
+    /// read must be allowed regardless of the attributes: the chance that an object is public gives nobody
+    /// the right to learn whether it exists.
     pub fn may(&self, action: Action, on: Resource) -> bool {
         self.preliminary().can(action, on) && (action.access() > Access::Read || self.is_allowed(action, on))
     }
@@ -150,7 +150,8 @@ impl<'a> Rights<'a> {
         self.gate.files.bucket(self.bucket).await.or_s3()
     }
 
-    /// Returns the bucket if some object would allow the action. The exact check must follow.
+    /// Returns the bucket if the action would be allowed on an object with suitable attributes. The exact
+    /// check must follow.
     pub async fn open_if_may(&self, action: Action, on: Resource<'_>) -> S3Result<Bucket> {
         self.preliminary().open(action, on).await
     }

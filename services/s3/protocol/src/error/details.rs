@@ -94,7 +94,7 @@ pub fn of_library(response: &Response<Body>) -> Option<S3Error> {
     })
 }
 
-/// Adds the elements that follow from the error's code and the request.
+/// Adds XML elements such as `<Key>` to the error's body, depending on its code and on the request.
 pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
     let Exchange { target, headers, method, .. } = request;
     let key = Some(&target.key).filter(|key| !key.is_empty());
@@ -143,7 +143,8 @@ pub fn add_details(error: S3Error, request: &Exchange) -> S3Error {
     }
 }
 
-/// Adds the elements that follow from an object's key and headers, which a form has in its fields.
+/// Adds the XML elements to an error that come from the object's key and headers. For a form upload, both are
+/// taken from the form's fields.
 pub fn add_details_of_object(error: S3Error, key: &str, headers: &HeaderMap) -> S3Error {
     match error.code().as_str() {
         "NoSuchKey" if !key.is_empty() => error.with("Key", key),

@@ -13,11 +13,12 @@ use crate::request::Target;
 use crate::text::{DECLARATION, NAMESPACE};
 
 enum Absence {
-    /// The status 404 with this code.
+    /// Answer with the status 404 and this S3 error code.
     Error(&'static str),
-    /// A document with this root and content.
+    /// Answer with a fixed XML document, given as the name of its root element and that element's content.
     Document(&'static str, &'static str),
-    /// Configurations with ids: an empty list with this root, and 404 for each id.
+    /// For a setting that is a list of configurations with ids: answer a listing with this root element, left
+    /// empty, and a request for one id with 404.
     List(&'static str),
 }
 
@@ -45,7 +46,8 @@ fn absence(setting: &str) -> Option<(Action, Absence)> {
             Document("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
         ),
         "website" => (Action::GetBucketWebsite, Error("NoSuchWebsiteConfiguration")),
-        // Policies have no actions for these. Like the location, they reveal only that the bucket exists.
+        // These settings have no policy action. Like `GetBucketLocation`, they reveal only that the bucket
+        // exists.
         "abac" => (Action::GetBucketLocation, Document("AbacStatus", "<Status>Disabled</Status>")),
         "default-storage-class" => (
             Action::GetBucketLocation,

@@ -164,7 +164,8 @@ async fn put_object_acl(rights: &Rights<'_>, target: &Target, acl: Acl) -> S3Res
     let key = &target.key;
     let found = rights.find(Action::PutObjectAcl, key, target.parameter("versionId")).await?;
     let is_public = acl.is_public() && rights.admit_public(Resource::Object(key)).await?;
-    // Tools write an ACL back after each copy. That takes no command, and so works at any cluster level.
+    // Tools write the ACL back after each copy. An unchanged ACL needs no command, so this works at any
+    // cluster level.
     if is_public == Acl::of_object(&found.object.attributes).is_public() {
         return Ok(found.version_id);
     }

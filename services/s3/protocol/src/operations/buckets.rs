@@ -19,8 +19,8 @@ use crate::xml::schema::NewBucket;
 /// The maximum size of the CORS rules, as in S3.
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 
-/// Returns true if S3 would create a bucket with this name, which is valid in an address. Existing buckets
-/// are not held to these rules.
+/// Returns true if S3 would create a bucket with this name. The name must already be valid in a request's
+/// address. Existing buckets are not held to these stricter rules.
 fn is_name_for_new_bucket(name: &str) -> bool {
     let is_number = |label: &str| label.len() <= 3 && label.bytes().all(|byte| byte.is_ascii_digit());
     let is_address = name.split('.').count() == 4 && name.split('.').all(is_number);
@@ -29,9 +29,9 @@ fn is_name_for_new_bucket(name: &str) -> bool {
     !(is_address || is_reserved || name.contains(".-") || name.contains("-."))
 }
 
-/// Returns true if a new bucket records this `LocationConstraint`. Clients sign for the location that they
-/// read back, so a name that cannot be in a signature stands for [`REGION`]. `EU` is S3's old name of a
-/// region.
+/// Returns true if a new bucket records this `LocationConstraint`. Clients sign their requests for the
+/// location that they read back, so a name that is not valid in a signature is treated as [`REGION`]. The
+/// exception is `EU`, S3's old name of a region.
 fn is_other_region(name: &str) -> bool {
     let is_plain = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     name == "EU" || is_plain && (1..64).contains(&name.len()) && name != REGION
@@ -125,7 +125,7 @@ impl Call<'_> {
         Ok(Default::default())
     }
 
-    /// An empty location stands for [`REGION`].
+    /// Serves `GetBucketLocation`. An empty location in the answer means [`REGION`].
     pub async fn get_bucket_location(
         &self,
         input: GetBucketLocationInput,

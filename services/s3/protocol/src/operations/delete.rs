@@ -29,7 +29,8 @@ use crate::text::{parse_version, version_text};
 /// The maximum number of commands that a request runs at once. They share their writes to the log.
 const WINDOW: usize = 64;
 
-/// The time that a majority of the clocks has reached. It is read at most once for a request.
+/// Caches a time that a majority of the members' clocks have reached, to decide whether retentions have
+/// expired. It is read at most once per request.
 type Reached = OnceCell<Result<u64, Error>>;
 
 /// A delete that the caller may perform.

@@ -18,7 +18,7 @@ use crate::text::{NAMESPACE, http_date, timestamp};
 
 const WANTED: &str = "x-amz-object-attributes";
 
-/// The answer. Only in this operation does an ETag have no quotes, which `s3s` cannot express.
+/// The answer to `GetObjectAttributes`. Only there does an ETag have no quotes, which `s3s` cannot express.
 #[derive(Default)]
 struct Description {
     etag: Option<String>,
@@ -78,7 +78,8 @@ impl Call<'_> {
         let after = number("x-amz-part-number-marker")?.unwrap_or(0);
         let limit = page_size("x-amz-max-parts", number("x-amz-max-parts")?)?;
         let all = object.parts();
-        // S3 lists parts only if they have checksums. Clients of release 0.3 may expect them always.
+        // S3 lists parts only if they have checksums. Here they are always listed, because clients of release
+        // 0.3 may rely on that.
         if all.is_empty() {
             return Ok(None);
         }

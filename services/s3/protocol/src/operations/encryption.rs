@@ -54,7 +54,8 @@ impl Call<'_> {
         self.check_customer_key(attributes, OF_OBJECT)
     }
 
-    /// Returns an object's cipher. `customers` is the result of the check of the customer's key.
+    /// Returns the cipher of an encrypted object. That is `customers`, the result of `check_customer_key`, if
+    /// it is set (SSE-C). Otherwise the object's key is unwrapped with the bucket's.
     pub(super) async fn cipher(
         &self,
         customers: Option<Cipher>,

@@ -44,7 +44,7 @@ impl Operations {
     }
 }
 
-/// Returns the kind of answer that the form asks for. As in S3, a wish that is not valid leads to 204.
+/// Returns the kind of answer that the form asks for. As in S3, an invalid choice results in the status 204.
 fn answer(fields: &Fields, object @ [url, bucket, key, etag]: [&str; 4]) -> Response<Body> {
     let mut response = Response::<Body>::default();
     set_header(response.headers_mut(), "location", url);

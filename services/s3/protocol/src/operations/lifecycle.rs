@@ -22,8 +22,9 @@ const DAY_MS: u64 = 86_400_000;
 pub const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
 const MINIMUM_SIZES: [&str; 2] = ["all_storage_classes_128K", "varies_by_storage_class"];
 
-/// The bucket's document with the rules in the form in which they were written: a line with the value of
-/// [`MINIMUM_SIZE`], and the XML. Another command sets the rules, so it counts only while it means the same.
+/// The bucket's document with the rules as the client wrote them: a line with the value of [`MINIMUM_SIZE`],
+/// and the XML. The rules in force are set by a separate command, so the XML is used only if it parses to
+/// those same rules.
 const WRITTEN: &str = "lifecycle";
 
 impl Call<'_> {
@@ -51,7 +52,7 @@ impl Call<'_> {
         })
     }
 
-    /// Sets the rules, and returns the value of [`MINIMUM_SIZE`].
+    /// Sets a bucket's lifecycle rules, and returns the value for the response header [`MINIMUM_SIZE`].
     pub async fn put_bucket_lifecycle(
         &self,
         name: &str,
@@ -80,13 +81,15 @@ impl Call<'_> {
         self.gate.forget(name);
         result.or_s3()?;
         match bucket.execute(Command::SetDocument { name: WRITTEN.into(), text: written }).await {
-            // The rules are in force, and will be described in their normal form.
+            // This document only keeps the rules as the client wrote them. Without it they still apply, and
+            // are read back in normalized form.
             Err(Error::TooLarge | Error::Full) => Ok(()),
             result => result.map(drop).or_s3(),
         }
     }
 
-    /// Sets `x-amz-expiration` if a rule covers this current version. `modified_ms` is `None` for a new one.
+    /// Sets `x-amz-expiration` if a lifecycle rule will expire the current version of `key`. `modified_ms` is
+    /// `None` for an object that is just being written.
     pub async fn set_expiration(
         &self,
         headers: &mut HeaderMap,

@@ -27,7 +27,7 @@ use crate::text::{
     NAMESPACE, id_text, parse_id, parse_token, parse_version, percent_encode, timestamp, token, version_text,
 };
 
-/// Returns the size of a page, for which the request's parameter `name` asks.
+/// Returns a listing's page size: `wanted`, capped at `MAX_PAGE`. `name` names the query parameter in errors.
 pub fn page_size(name: &str, wanted: Option<i32>) -> S3Result<u32> {
     match wanted {
         Some(wanted @ ..0) => Err(invalid_argument(name, wanted, "the size of a page cannot be negative")),

@@ -46,7 +46,8 @@ impl Call<'_> {
         if policy.needs_level_6() {
             self.gate.require_level_6("this policy")?;
         }
-        // A denial for a mistaken user, such as a key's name instead of its id, would protect nothing.
+        // Each user must exist. A `Deny` that names a key by its name instead of its id, for example, would
+        // protect nothing.
         for id in policy.users() {
             self.gate.keys.find(id).await.map_err(|error| match error {
                 KeyError::Files(error) => from_files(error),

@@ -22,7 +22,7 @@ use crate::text::{http_date, set_header, timestamp};
 
 /// The bytes that a read asks for.
 struct Selection {
-    /// `None` for the whole object, with the status 200.
+    /// The byte range to send, or `None` to send the whole object with the status 200.
     range: Option<Range<u64>>,
     /// The checksum of exactly these bytes, if there is one.
     checksum: Option<Checksum>,
@@ -38,7 +38,7 @@ pub fn set_version_headers(headers: &mut HeaderMap, etag: &str, version_id: Opti
 fn set_stored_headers(headers: &mut HeaderMap, Object { summary, attributes, .. }: &Object) {
     set_header(headers, names::LAST_MODIFIED, http_date(&timestamp(summary.modified_ms)));
     headers.insert(names::CONTENT_TYPE, HeaderValue::from_static("binary/octet-stream"));
-    // Without this, a browser would run an upload of an unspecific type if it looks like HTML.
+    // Without this, a browser would run an object with a generic content type as HTML if it looks like HTML.
     headers.insert(names::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     for (name, value) in attributes.client_headers() {
         if let Ok(name) = HeaderName::try_from(name) {

@@ -36,7 +36,7 @@ pub const MAX_FORM_BYTES: u64 = MAX_PUT_BYTES + (MAX_FIELD_BYTES + MAX_TRAILING_
 /// The variable that stands for the file's name in any field.
 const FILE_NAME: &str = "${filename}";
 
-/// A form of which the fields have been read, and the file has not.
+/// A browser's form upload whose fields have been read, but whose file has not.
 pub struct Form {
     pub fields: Fields,
     reader: Reader,
@@ -161,7 +161,7 @@ impl Fields {
         Ok(Some(Credentials { access_key: id.into(), secret_key: secret.into() }))
     }
 
-    /// Returns the key's id and the scope of a signature of version 4.
+    /// Returns the access key id and the credential scope of a form signed with AWS Signature Version 4.
     fn credential(&self) -> S3Result<(&str, &str)> {
         if self.required("x-amz-algorithm")? != ALGORITHM {
             return Err(invalid_field("x-amz-algorithm", "can only be AWS4-HMAC-SHA256"));
@@ -184,7 +184,7 @@ impl Fields {
         }
     }
 
-    /// Returns the headers of the PUT that does the same, and the fields of the signature.
+    /// Converts the form's fields, including those of its signature, into the headers of an equivalent PUT.
     ///
     /// The request's own headers are not signed, and so have no effect. One that asks for encryption, a lock,
     /// an ACL or a storage class is refused, unless a field says the same.

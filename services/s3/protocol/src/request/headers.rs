@@ -41,7 +41,7 @@ pub fn misplaced(name: &str) -> S3Error {
     s3_error!(NotImplemented, "this operation does not support the header {name}").with("Header", name)
 }
 
-/// Returns false if the header `x-amz-NAME` asks a write for something that only other writes do.
+/// Returns false if the header `x-amz-NAME` asks for something that only other kinds of write support.
 fn has_place(name: &str, value: &str, kind: Kind) -> bool {
     let is_new_object = matches!(kind, Kind::Put | Kind::Copy | Kind::BeginUpload | Kind::Form);
     let is_new_bucket = kind == Kind::Xml(XmlOperation::CreateBucket);

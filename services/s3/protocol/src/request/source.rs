@@ -31,7 +31,8 @@ impl Source {
         let hops = || items(headers, "x-forwarded-proto").map(|scheme| scheme.eq_ignore_ascii_case("https"));
         let is_tls =
             hops().reduce(|all, hop| all && hop).filter(|_| is_proxy(address)).unwrap_or(connection.is_tls);
-        // Each proxy appends its peer. What stands before the last untrusted address is the client's claim.
+        // Each proxy appends its peer's address, so read backwards up to the first untrusted address. Any
+        // entries before that one are only claims of the client.
         let mut named = items(headers, "x-forwarded-for");
         while is_proxy(address)
             && let Some(text) = named.next_back()

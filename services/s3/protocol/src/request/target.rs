@@ -68,7 +68,7 @@ pub enum Kind {
     Transaction,
     ListVersions,
     Xml(XmlOperation),
-    /// Reads or deletes the setting of this name, which this server lacks.
+    /// Reads or deletes a bucket setting that this server does not support, such as `website`.
     Absent(&'static str),
     /// A browser's form upload.
     Form,

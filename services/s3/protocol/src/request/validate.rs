@@ -87,9 +87,9 @@ pub fn validate(request: &mut Parts, target: &Target) -> S3Result<Kind> {
     Ok(kind)
 }
 
-/// `s3s` takes every POST of the type `multipart/form-data` for a form, and would let a form's signature
-/// authorize it. An upload in parts may have that type, so it is hidden behind a leading space, which a
-/// signature of version 4 disregards.
+/// `s3s` treats every POST of the type `multipart/form-data` as a form, and would let a form's signature
+/// authorize it. The POSTs that begin and complete a multipart upload may have that type too. So their type
+/// is hidden from `s3s` behind a leading space, which a signature of version 4 disregards.
 fn check_type(headers: &mut HeaderMap, target: &Target, kind: Kind) -> S3Result {
     let media_type = header(headers, "content-type").unwrap_or_default();
     match (kind, media_type.to_ascii_lowercase().starts_with("multipart/form-data")) {

@@ -15,7 +15,7 @@ pub struct Element {
     pub content: Content,
 }
 
-/// Names that some SDKs give a root element, each after the right one.
+/// Pairs of a root element's correct name and another name that some SDKs use for it.
 const ALIASES: [(&str, &[u8]); 4] = [
     ("CompleteMultipartUpload", b"CompletedMultipartUpload"),
     ("LifecycleConfiguration", b"BucketLifecycleConfiguration"),
@@ -36,7 +36,7 @@ pub enum Content {
     /// A date, a boolean or a keyword. White space around a token or an integer is ignored.
     Token,
     Integer,
-    /// Text that asks for nothing, which clients copy from a listing. It is dropped.
+    /// Text that clients copy from a listing, and that has no effect on the request. It is dropped.
     Redundant,
     /// A feature of S3 that this server lacks. It is refused with `NotImplemented`.
     Unsupported,

@@ -155,7 +155,7 @@ fn every_element_of_the_schema_is_read() {
     assert!(new.is_directory_bucket && new.tags.len() == 1);
 }
 
-/// Generates a character, and one of the ways to write it.
+/// Generates a character, together with one of its spellings in XML, such as CDATA or `&#38;`.
 fn spelling() -> impl Strategy<Value = (char, String)> {
     let character = prop_oneof![any::<char>(), select(&['&', '<', '>', ']', '\r', '\n', ' ', '\0', ';'][..])];
     (character, 0..5).prop_map(|(it, way)| match way {

@@ -25,7 +25,8 @@ impl Session {
         Ok(self.call(&pb::CacheListRequest::default())?.caches.into_iter().find(|cache| cache.name == name))
     }
 
-    /// Runs idempotent requests in a cache.
+    /// Sends the RESP-encoded `requests` to the cache `id`, and returns the replies. The requests may be
+    /// retried, so they must be idempotent.
     pub(super) fn execute(&self, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
         self.retry(|connection| self.execute_once(connection, id, requests))
     }
@@ -40,7 +41,8 @@ impl Session {
         Ok(replies.into())
     }
 
-    /// Reads the journal as of one moment, with all writes that have been acknowledged.
+    /// Streams a point-in-time copy of the journal of cache `id` to `sink`. It includes all acknowledged
+    /// writes.
     pub(super) fn fetch_journal(&self, connection: &Connection, id: u32, sink: Sink) -> Result<()> {
         await_commit(&|requests| self.execute_once(connection, id, requests))?;
         let mut request = pb::CacheSaveRequest { id, from: Bytes::new() };

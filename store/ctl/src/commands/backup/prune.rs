@@ -107,7 +107,8 @@ impl Prune {
     }
 }
 
-/// Checks the files of a run. Returns the paths of its record files, which refer to the pool.
+/// Verifies the checksums of a backup run's files. Returns the paths of those for buckets and topics, whose
+/// records refer to files in the pool.
 fn checked_records(
     session: &Session,
     folder: &Folder,

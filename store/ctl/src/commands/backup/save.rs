@@ -278,7 +278,8 @@ impl Run<'_> {
         Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
     }
 
-    /// Returns `None` if an import into the cache is unfinished.
+    /// Saves the journal of the cache `name` to `path`, and returns its entry for the manifest. Returns
+    /// `None` if an import into the cache is unfinished.
     fn cache(&self, name: &str, path: &Path) -> Result<Option<pb::BackupEntry>> {
         let cache = self.session.find_cache(name)?.filter(|it| it.settings.unwrap_or_default().complete);
         let id = cache.ok_or_else(|| ClientError::Input("it was deleted during the run".into()))?.id;

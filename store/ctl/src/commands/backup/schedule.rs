@@ -8,7 +8,7 @@ use std::{mem, thread};
 
 use super::Result;
 
-/// The number of times that the cluster's status is read during the grace period.
+/// How many times the cluster's status is polled while a backup waits for groups to regain their majority.
 const CHECKS: u32 = 30;
 
 /// The operations that the schedule needs from a backup run. Groups are identified by their index.
@@ -18,7 +18,8 @@ pub(super) trait Saver {
 
     fn save(&mut self, group: usize) -> Result<()>;
 
-    /// Called when the grace period begins. `group` is the first group that has no majority.
+    /// Called when the backup starts waiting for groups to regain their majority. `group` is the first of
+    /// them.
     fn on_wait(&mut self, group: usize);
 }
 
@@ -53,7 +54,8 @@ mod tests {
 
     const GRACE: Duration = Duration::from_millis(30);
 
-    /// A cluster whose status depends on which groups have been saved. Each save outlasts the grace period.
+    /// A fake cluster whose status depends on which groups have been saved. Each save takes longer than the
+    /// time that groups get to regain their majority.
     struct Script<F> {
         status: F,
         saved: Vec<usize>,

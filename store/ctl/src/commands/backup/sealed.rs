@@ -16,7 +16,8 @@ use super::{Result, damaged, failed};
 
 pub const SUM_BYTES: u64 = 32;
 
-/// No member sends a larger page, so a greater length means that the file is damaged.
+/// The maximum size of a page of records in a backup file. No member sends a larger one, so a greater length
+/// means that the file is damaged.
 const MAX_PAGE_BYTES: usize = 16 << 20;
 
 const BUFFER_BYTES: usize = 256 << 10;

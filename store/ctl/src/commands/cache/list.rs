@@ -13,14 +13,14 @@ use crate::commands::names::Names;
 use crate::commands::output::with_commas;
 use crate::commands::{Context, incomplete, keyspace};
 
-/// How many caches are asked at a time.
+/// The number of caches whose `INFO` is requested concurrently.
 const WINDOW: usize = 32;
 
 /// How long the members may take to open a new port.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 const PORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The text of `INFO`. It is empty if the cache has not answered.
+/// A cache's reply to Redis's `INFO` command. It is empty if the cache has not answered.
 #[derive(Default)]
 pub(super) struct Info(String);
 

@@ -55,7 +55,7 @@ pub(super) async fn load(
     mut rdb: File,
 ) -> Result<(), ClientError> {
     let load = Load::begin(client, id).await?;
-    // An earlier attempt may have had less memory.
+    // Apply the settings before loading: an earlier attempt may have created the cache with less memory.
     client
         .write(&pb::CacheSetRequest { id, settings: Some(settings.over(pb::CacheSettings::default())) })
         .await?;

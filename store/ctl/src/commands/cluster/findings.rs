@@ -14,7 +14,7 @@ use crate::commands::output::size;
 /// The maximum number of groups that one sentence lists by name.
 const MAX_NAMED: usize = 20;
 
-/// The findings mention a disk whose usage reaches this percentage.
+/// `quorate status` reports a disk as nearly full once its usage reaches this percentage.
 const NEARLY_FULL_PERCENT: u64 = 80;
 
 pub(super) fn state_name(group: &pb::GroupHealth) -> String {

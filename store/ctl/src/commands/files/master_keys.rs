@@ -87,7 +87,8 @@ fn is_key_or_comment(line: &str) -> bool {
     STANDARD.decode(text).is_ok_and(|key| matches!(key.len(), 0 | KEY_BYTES))
 }
 
-/// Returns the current key and the keys of buckets, each with the buckets that need it.
+/// Returns the ids of the current master key and of the master keys that buckets use, each with the buckets
+/// that need it.
 fn needed(listed: &pb::BucketListResponse) -> BTreeMap<&str, Vec<&str>> {
     let mut needed = BTreeMap::from([(listed.master_key.as_str(), Vec::new())]);
     for bucket in &listed.buckets {
@@ -131,7 +132,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
     let needed = needed(&listed);
     let files =
         || status.members.iter().filter_map(|it| Some((&*it.name, &it.buckets.as_ref()?.master_keys)));
-    // The rows have the order of the lines in the file, which does not show the ids.
+    // List the master keys in the order of the key file. That file shows no ids, so the user can match a row
+    // to a line of the file only by its position.
     let ids = files().flat_map(|(_, ids)| ids).map(String::as_str).chain(needed.keys().copied());
     let mut seen = BTreeSet::new();
     let describe = |id: &str| {

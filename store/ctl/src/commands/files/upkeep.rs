@@ -125,7 +125,8 @@ impl Run {
         self.last = status;
     }
 
-    /// Returns the increase of a counter, summed over all members.
+    /// Returns how much `counter` has grown between the first and the latest progress report, summed over all
+    /// members.
     fn increase(&self, counter: fn(&pb::FilesReport) -> u64) -> u64 {
         let increases = self.last.members.iter().filter_map(|member| {
             let (before, now) = report_of(&self.first, member.id).zip(member.report.as_ref())?;

@@ -81,7 +81,7 @@ impl Operation {
     }
 }
 
-/// Returns the changes in the events of a watch, one for each revision.
+/// Groups the `events` of a watch by revision, and returns one `Change` for each revision.
 pub(super) fn changes(events: &[Event]) -> Vec<Change> {
     let revision = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
     let chunks = events.chunk_by(|one, next| revision(one) == revision(next));

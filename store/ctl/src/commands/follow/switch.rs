@@ -32,7 +32,8 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// needed because a hung member never confirms it.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long the source cluster's revision must stay unchanged to count as final.
+/// After the source cluster is closed to writes, its revision counts as final once it has not changed for
+/// this long.
 const QUIET_TIME: Duration = Duration::from_millis(50);
 
 async fn alarm(client: &Client, action: AlarmAction) -> Result<pb::AlarmResponse, ClientError> {

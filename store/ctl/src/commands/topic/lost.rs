@@ -136,7 +136,8 @@ impl LostRecords {
         self.ranges.iter().map(one).collect()
     }
 
-    /// Returns the rows for the lost records, after an empty line. The text is empty if none are lost.
+    /// Formats the ranges of lost records as rows, preceded by a blank line. Returns an empty string if there
+    /// are none.
     pub(in crate::commands) fn text(&self, context: &Context) -> String {
         let row = |(topic, it): &(String, pb::LostRecords)| {
             vec![

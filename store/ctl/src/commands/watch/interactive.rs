@@ -14,7 +14,7 @@ use super::Watch;
 use crate::commands::Context;
 use crate::commands::txn::script;
 
-/// The number of lines that are read ahead.
+/// The maximum number of input lines that are read but not yet handled.
 const LINES: usize = 16;
 
 #[derive(Debug, Parser)]

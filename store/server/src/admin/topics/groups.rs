@@ -15,7 +15,8 @@ use super::{Call, SHARD_TIMEOUT, invalid, status_of};
 /// The maximum number of consumer groups in one page.
 const PAGE_GROUPS: usize = 32;
 
-/// A consumer group with an empty `offsets` field, and the group's committed offsets as they are stored.
+/// A consumer group's description for the API, whose `offsets` field is not filled in yet, and the group's
+/// committed offsets as they are stored.
 type Described = (pb::ConsumerGroup, Vec<(PartitionId, Offset)>);
 
 /// Resolves `asked` to an offset within the partition's bounds: -2 means the start, and -1 the end.

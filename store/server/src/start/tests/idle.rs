@@ -1,4 +1,4 @@
-//! Tests what the client ports keep for a keyspace without calls.
+//! Tests that the client ports release the worker and the handler of an idle keyspace.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +20,8 @@ fn an_idle_keyspace_keeps_neither_a_worker_nor_a_handler() {
         let keyspace = node.first();
         let router = KeyspaceRouter::new(node.first());
         let workers = Workers::new(router.clone());
-        // Each of a handler's dozens of routes refers to the keyspace. A worker does so a few times.
+        // Detect a handler by the keyspace's reference count: a handler holds dozens of references, one per
+        // route, whereas a worker holds only a few.
         let references = Arc::strong_count(&keyspace);
         let has_handler = || Arc::strong_count(&keyspace) > references + 15;
 

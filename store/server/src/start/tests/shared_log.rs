@@ -22,7 +22,7 @@ use quorate_node::replica::checkpoint::checkpoint;
 /// the directory, and all ports.
 const NODE: &str = "QUORATE_TEST_NODE";
 
-/// The prefix of every answer, to tell it from the output of the test runner.
+/// The prefix with which a member's process prints each answer, to tell it from the test runner's output.
 const ANSWER: &str = "answer: ";
 
 const TEST: &str = "start::tests::shared_log::a_killed_node_recovers_both";

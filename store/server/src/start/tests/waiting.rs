@@ -58,7 +58,8 @@ fn a_failed_checkpoint_stops_the_member_and_the_next_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = single(&directory);
     let replica = Arc::clone(&node.first().replica);
-    // The file of a small state is closed after a checkpoint, so the next one notices the damage.
+    // For a small state, redb is closed after each checkpoint. So the next checkpoint must reopen it, and
+    // notices the damage that is done below.
     checkpoint(&replica).expect("a checkpoint");
     let files = replica.files_lock.lock();
     for file in std::fs::read_dir(&replica.files.directory).expect("a directory").flatten() {

@@ -75,7 +75,7 @@ struct Play<'a> {
     layouts: &'a Layouts,
     port: u16,
     is_recording: bool,
-    /// What `$` stands for in the names of topics and consumer groups.
+    /// The text that replaces `$` in the topic and consumer group names of the scripted requests.
     prefix: String,
     ids: BTreeMap<String, Yaml>,
 }

@@ -296,7 +296,7 @@ pub(super) fn any_op(depth: u32) -> BoxedStrategy<pb::RequestOp> {
     prop_oneof![3 => leaf, 1 => txn].prop_map(|request| pb::RequestOp { request }).boxed()
 }
 
-/// Returns the error of the first range with an invalid enum number, found by a plain search.
+/// Computes the expected error: that of the first range request with an unknown sort order or sort target.
 fn first_bad_sort(ops: &[pb::RequestOp]) -> Option<Error> {
     ops.iter().find_map(|op| match &op.request {
         Some(Request::RequestRange(range)) => {

@@ -12,7 +12,8 @@ use super::requests::any_op;
 use crate::convert::{lease, watch};
 use crate::proto::{etcdserverpb as pb, mvccpb};
 
-/// The expected bytes are written by hand from the field numbers: tag, length, content.
+/// Checks encoded messages against literal bytes, which follow from the protobuf field numbers. Each field is
+/// a tag, a length (unless it is a number) and the content.
 #[test]
 fn surprising_field_numbers() {
     let compare = pb::Compare { range_end: b("z"), ..Default::default() };

@@ -47,7 +47,7 @@ fn is_reserved(key: &str) -> bool {
         || ["content-type", "te", "host", "connection", "transfer-encoding"].contains(&key)
 }
 
-/// Returns true for a valid timeout: up to eight digits and a unit.
+/// Returns true for a valid value of `grpc-timeout`: up to eight digits and a unit, such as `5S`.
 fn is_timeout(text: &[u8]) -> bool {
     let Some((unit, digits)) = text.split_last() else { return false };
     b"HMSmun".contains(unit) && matches!(digits.len(), 1..=8) && digits.iter().all(u8::is_ascii_digit)

@@ -14,7 +14,8 @@ use tonic::Status;
 
 use crate::edge::batch::PREFIX_BYTES;
 
-/// The maximum number of raw (non-JSON) bytes in one gRPC message. It is below every message size limit.
+/// A request body that continues with raw bytes instead of JSON is cut into gRPC messages with at most this
+/// many of those bytes. This is below every message size limit.
 const RAW_BYTES: usize = 256 << 10;
 
 /// Converts a JSON object to a gRPC message.

@@ -21,7 +21,7 @@ use std::ops::Range;
 /// The value that replaces an invalid authority, as an HPACK string: the length 1 and one letter.
 pub const STAND_IN: &[u8] = b"\x01q";
 
-/// The static table's entry for `:authority` without a value.
+/// The index of `:authority` in HPACK's static table. That entry has a name, but no value.
 const AUTHORITY: usize = 1;
 
 /// The name `:authority` as an HPACK string, both plain and Huffman-coded (RFC 7541 appendix B).

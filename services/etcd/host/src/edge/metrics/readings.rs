@@ -38,7 +38,7 @@ impl Collector for Readings {
         for Family { name, help, kind, samples } in &self.0 {
             let mut metric = encoder.encode_descriptor(name, help, None, *kind)?;
             for (labels, value) in samples {
-                // Without labels there is a single sample.
+                // A metric without labels has only one sample.
                 if labels.is_empty() {
                     value.encode(*kind, metric)?;
                     break;

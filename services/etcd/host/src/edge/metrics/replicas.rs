@@ -12,7 +12,7 @@ use crate::keyspace::routes::Keyspaces;
 use crate::keyspace::{KeyspaceReplica, Scope};
 use quorate_node::metrics::family::{Family, Value};
 
-/// The maximum number of keyspaces with their own series.
+/// The maximum number of keyspaces that get their own time series. The remaining ones are added up.
 const LISTED: usize = 20;
 
 /// The label of the series that adds up all keyspaces without a series of their own. No keyspace can have

@@ -17,7 +17,7 @@ const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
 const DEFAULT_COST: u32 = 10;
 
-/// Counted once for all keyspaces, because counting reads several files.
+/// The number of processors. It is looked up once for all keyspaces, because the lookup reads several files.
 static PROCESSORS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
@@ -63,7 +63,7 @@ impl Passwords {
     /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that the response
     /// time does not reveal which users exist.
     pub async fn pretend(&self) {
-        // A comparison takes about 50 ms at the default cost of 10, and twice as long for each step above.
+        // Checking a password takes about 50 ms at bcrypt cost 10 (the default). Each step doubles that.
         let millis = 50.0 * 2f64.powi(self.cost as i32 - DEFAULT_COST as i32);
         tokio::time::sleep(Duration::from_secs_f64((millis / 1000.0).min(5.0))).await;
     }

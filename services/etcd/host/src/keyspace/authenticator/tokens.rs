@@ -19,7 +19,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::jwt::{Claims, Jwt};
 use quorate_node::groups::GroupId;
 
-/// The number of random letters in a simple token.
+/// The number of random letters in a simple (non-JWT) token, such as `GrTaVmPuiQzMyLuv.64`.
 const LETTERS: usize = 16;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
@@ -69,7 +69,8 @@ impl TokenTable {
         self.tokens.insert(token, known);
     }
 
-    /// Inserts a signed token. A full table is emptied first: its tokens can be verified again.
+    /// Caches a verified JWT. A full table is emptied first, which is safe because JWTs can be verified
+    /// again.
     fn cache(&mut self, token: Bytes, known: Token, now_ms: u64) {
         if self.tokens.len() >= MAX_SIGNED {
             *self = TokenTable::default();

@@ -89,7 +89,7 @@ impl Change {
         if !self.is_approximate {
             return excess;
         }
-        // The last node is removed even if it is not full.
+        // Remove only whole nodes of `NODE_ENTRIES` entries, unless the trim empties the stream.
         let allowed = excess.min(self.limit.map_or(DEFAULT_TRIM_LIMIT, limit));
         if allowed == len { len } else { allowed - allowed % NODE_ENTRIES }
     }

@@ -14,10 +14,11 @@ const NO_STREAM: Error = Error::text(
      Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.",
 );
 
-/// Polls that find nothing are recorded only this often, since each record costs a commit.
+/// While a consumer finds no entries, its last-seen time is updated only this often, since each update costs
+/// a commit.
 const SEEN_INTERVAL_MS: u64 = 1000;
 
-/// The mutation of each pending entry contains the names of its group and its consumer.
+/// The names of groups and consumers are limited, because the mutation of each pending entry repeats both.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// An estimate of the memory of a pending entry, or of a consumer without its name.
@@ -45,7 +46,8 @@ pub(super) fn admit_consumer(db: &Database, view: Group, name: &[u8], pending: u
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Attempt {
     FoundNothing,
-    /// It has got entries, but has not become their owner by that.
+    /// The read added nothing to the consumer's pending entries: it used `NOACK`, or read those entries
+    /// again.
     Read,
     Acquired,
 }

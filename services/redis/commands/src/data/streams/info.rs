@@ -14,10 +14,10 @@ use crate::command::Args;
 use crate::database::Database;
 use crate::error::Result;
 
-/// The length of the lists of entries in a full description without `COUNT`.
+/// The default `COUNT` of `XINFO STREAM ... FULL`: the maximum length of each list of entries.
 const DEFAULT_COUNT: usize = 10;
 
-/// Writes a key of a map, and returns the reply for its value.
+/// Writes `name` as a map key, and returns `reply` so that the caller can chain the value.
 fn field<'a>(name: &str, reply: &'a mut Reply) -> &'a mut Reply {
     reply.bulk(name.as_bytes());
     reply

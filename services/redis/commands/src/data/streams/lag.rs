@@ -8,7 +8,7 @@ pub(super) fn first_id(stream: &Stream) -> StreamId {
     stream.nth(0).map_or(StreamId::MIN, |(id, _)| id)
 }
 
-/// Returns true if an entry was deleted that is below neither this id nor the first entry.
+/// Returns true if some deleted entry had an id of at least `id`, and did not precede the first entry.
 fn has_gap_from(stream: &Stream, id: StreamId) -> bool {
     let deleted = stream.max_deleted_id();
     deleted >= id && deleted >= first_id(stream)

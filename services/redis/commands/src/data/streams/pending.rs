@@ -142,7 +142,7 @@ impl Claim {
         Ok(())
     }
 
-    /// Chooses an entry, and returns its new number of deliveries.
+    /// Adds entry `id`, delivered `count` times so far, to `claimed`. Returns its new delivery count.
     fn choose(&mut self, id: StreamId, count: u64) -> u64 {
         let count = self.retry_count.unwrap_or(count.saturating_add((!self.replies_only_ids).into()));
         self.claimed.push((id, count));
@@ -191,7 +191,7 @@ pub(super) fn xclaim(db: &mut Database, args: Args, reply: &mut Reply) -> Result
     let mut claim = Claim::new(db, args, "XCLAIM")?;
     let ids: Vec<_> = args[5..].iter().map_while(|word| ids::parse(word).ok()).collect();
     claim.parse_options(Options(&args[5 + ids.len()..]), db.now_ms() as i64)?;
-    // A repeated id meets the time and count that its earlier claim has left.
+    // If the request repeats an id, the later claim sees the time and count that the earlier one has set.
     let mut earlier = BTreeMap::new();
     for id in ids {
         let stored = group.pending_entry(id).map(|entry| (entry.delivered_ms, entry.count));

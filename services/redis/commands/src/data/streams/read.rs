@@ -33,7 +33,7 @@ const UNDELIVERED_WITHOUT_GROUP: Error = Error::text(
 struct Read<'a> {
     count: usize,
     timeout_ms: Option<u64>,
-    /// The group and the consumer.
+    /// The names of the group and the consumer, for `XREADGROUP`.
     reader: Option<[&'a [u8]; 2]>,
     skips_pending: bool,
     keys: Range<usize>,
@@ -154,7 +154,8 @@ impl<'a> Read<'a> {
         reply_entries(db, &mut entries, reply)
     }
 
-    /// Delivers new entries to a consumer, or else its pending ones again.
+    /// Delivers new entries to a consumer if `after` is `UNDELIVERED`. Otherwise redelivers its pending
+    /// entries.
     fn deliver(
         &self,
         db: &mut Database,

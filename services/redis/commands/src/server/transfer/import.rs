@@ -35,7 +35,7 @@ pub(super) fn open(engine: &mut Engine, client: &mut Client, args: Args, reply: 
             _ => return Err(SYNTAX),
         }
         engine.db.invalidate_all();
-        // An old library could have a function of the same name as one of the source's.
+        // Remove the existing libraries, whose function names could collide with imported ones.
         engine.flush_libraries();
         engine.db.write_in(SYSTEM, PIECES, Edit::Delete);
         for (name, value) in [(EPOCH, &engine.epoch.to_le_bytes()[..]), (STEP, b"0"), (IS_OPEN, b"1")] {

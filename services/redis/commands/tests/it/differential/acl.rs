@@ -49,7 +49,7 @@ fn rules_allow_what_they_allow_in_redis() {
     let allowed: std::collections::BTreeSet<_> = grammars.iter().map(|it| it.name.clone()).collect();
     let mut requests: Vec<_> = REQUESTS.split(',').map(Request::new).collect();
     let fixed = requests.len();
-    // These also reach the commands that are never drawn.
+    // Dummy requests for each served command also cover the commands that are never drawn.
     for name in &allowed {
         requests.extend((0..4).map(|words| Request::new(&(name.replace('|', " ") + &" 1".repeat(words)))));
     }

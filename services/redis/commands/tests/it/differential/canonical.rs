@@ -7,7 +7,7 @@ use quorate_resp::Frame;
 use super::frames::{blank, items_mut, text};
 use super::request::Request;
 
-/// Rewrites a reply, and moves its times to a list.
+/// Brings a reply into canonical form, and moves the times in it to the `Vec`, to be compared separately.
 type Rule = fn(&mut Frame, &mut Vec<i64>);
 
 fn rule(request: &Request) -> Option<Rule> {
@@ -48,14 +48,15 @@ pub fn agree(
     if are_close && ours == theirs { Ok(()) } else { Err(times) }
 }
 
-/// Negative numbers stay, since they are codes.
+/// Moves the time in `frame` to `times`, and leaves 0. A negative number is a status code, so it stays.
 fn take_time(frame: &mut Frame, times: &mut Vec<i64>) {
     if let Frame::Integer(time @ 0..) = frame {
         times.push(take(time));
     }
 }
 
-/// Each pending entry ends with a time and the number of its deliveries.
+/// Moves the time of each pending stream entry to `times`. It is the last field but one, before the delivery
+/// count.
 fn take_deliveries(entries: &mut Frame, times: &mut Vec<i64>) {
     for entry in items_mut(entries) {
         if let [.., time, _] = items_mut(entry) {

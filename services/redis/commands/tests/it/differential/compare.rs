@@ -14,7 +14,7 @@ use super::request::{Method, Request};
 use super::servers::Server;
 use crate::common::{show, show_all};
 
-/// A scan that takes more calls than this does not end.
+/// A scan that takes more calls than this is considered endless.
 const MAX_SCAN_CALLS: usize = 10_000;
 
 /// The client that subscribes to the keyspace events.
@@ -70,7 +70,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// Describes the first difference, if there is one. A panic counts as one.
+    /// Runs `sequence` on both servers, and describes the first difference, if any. A panic counts as one.
     pub fn difference(&mut self, sequence: &Sequence) -> Option<String> {
         self.began_ms = now_ms();
         self.subject.reset(self.began_ms);
@@ -93,7 +93,7 @@ impl<'a> Pair<'a> {
         self.events.clear();
         self.watches = Watches::default();
         self.client = LISTENER;
-        // The moment of `expired` is not determined. Valkey's events are not the goal.
+        // Leave out `expired`, whose timing varies. Events must match only Redis's, not Valkey's.
         if self.excuse.is_none() {
             self.both(&Request::new("CONFIG SET notify-keyspace-events Eg$lshztmn"));
             self.both(&Request::new("PSUBSCRIBE *"));
@@ -116,7 +116,7 @@ impl<'a> Pair<'a> {
         Ok(())
     }
 
-    /// Returns the number of requests that were compared.
+    /// Runs one step on both servers. Returns the number of requests whose replies were compared.
     fn step(&mut self, step: &Step) -> Outcome<usize> {
         self.client = step.client;
         let mut queued = Vec::new();
@@ -158,7 +158,8 @@ impl<'a> Pair<'a> {
         Ok(compared)
     }
 
-    /// Redis reports a miss for each lookup, also by a command that fails, and for the patterns of `SORT`.
+    /// Ignores repeated `keymiss` events, and those of failed commands and of `SORT`. Redis reports a miss
+    /// for each lookup, even in a command that fails, and for the patterns of `SORT`.
     fn compare_events(&mut self, step: &Step, has_failed: bool) -> Outcome {
         let skips_misses =
             has_failed || step.requests.iter().any(|it| it.unwrapped().name().starts_with("sort"));
@@ -229,7 +230,7 @@ impl<'a> Pair<'a> {
     }
 
     fn compare_data(&mut self) -> Outcome {
-        // These are all the databases that the pools of values name.
+        // Generated requests use no databases other than these.
         for db in ["0", "1", "15"] {
             self.read("SELECT _", db)?;
             for key in items(&self.read("KEYS _", "*")?).iter().map(text) {
@@ -273,7 +274,8 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// The last digits of a sine depend on the C library, so close distances are rounded on both sides.
+    /// Runs a geo search that stores distances, and then rounds the nearly equal ones on both servers,
+    /// because the last digits of a sine depend on the C library.
     fn store_distances(&mut self, request: &Request) -> [Frame; 2] {
         let replies = self.both(request);
         let key = match request.name().as_str() {
@@ -293,7 +295,8 @@ impl<'a> Pair<'a> {
         replies
     }
 
-    /// Checks that our random choice was possible, and returns the shapes of both replies.
+    /// Runs a command that picks random elements, and checks that the oracle could have picked ours. Returns
+    /// both replies, reduced to their shapes.
     fn sample(&mut self, request: &Request) -> Outcome<[Frame; 2]> {
         let name = request.name();
         let key = request.word(1);
@@ -322,7 +325,7 @@ impl<'a> Pair<'a> {
         }
         let mut request = request.clone();
         if name == "spop" && !chosen.is_empty() {
-            // The oracle loses our elements, and makes its own choice from a copy.
+            // Remove the elements that we popped from the oracle's set, and let the oracle pop from a copy.
             self.ask_oracle("COPY _ scratch", key);
             let mut removal = Request::on("SREM _", key);
             removal.0.extend(chosen.iter().map(text));

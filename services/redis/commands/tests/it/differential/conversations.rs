@@ -13,7 +13,8 @@ use super::servers::{Process, Quorate, Server};
 use super::values::{one_of, pick};
 use crate::common::show;
 
-/// `|` separates the choices for a word, and an empty choice leaves it out. `·` stands for a space.
+/// Templates for random requests. `|` separates the choices for a word, an empty choice leaves it out, and
+/// `·` stands for a space.
 const TEMPLATES: &[&str] = &[
     "SUBSCRIBE|SSUBSCRIBE|PSUBSCRIBE a|ab|a*|?| ||a|b",
     "UNSUBSCRIBE|SUNSUBSCRIBE|PUNSUBSCRIBE a|ab|a*|?|| ||a|b",
@@ -39,7 +40,8 @@ fn draw(random: &mut Random) -> Request {
     Request(words.filter(|word| !word.is_empty()).collect())
 }
 
-/// Returns what each client receives, without the order of channels and the description of the server.
+/// Sends `request` from client `actor`, and returns what it and the other client receive. The order of
+/// channels and the server details in `HELLO` are normalized away.
 fn play(server: &mut dyn Server, actor: usize, request: &Request) -> [Vec<String>; 2] {
     server.send(actor, request);
     let name = request.name();

@@ -37,7 +37,8 @@ pub struct Sequence {
 pub struct Generator {
     pub random: Random,
     pub grammars: Vec<Grammar>,
-    /// The commands that may be sent. They also fill keys and wrap others, even if they are not drawn.
+    /// The commands that may be sent. Even one that is not drawn for testing may be used to fill keys, or to
+    /// wrap other commands, as `EVAL` does.
     pub allowed: BTreeSet<String>,
 }
 
@@ -103,11 +104,11 @@ impl Draw<'_> {
         self.allowed.contains("exec").then_some(Step { client, requests })
     }
 
-    /// Sometimes lets a script execute the request.
+    /// Sometimes wraps the request in an `EVAL` whose script executes it.
     fn wrap(&mut self, mut request: Request) -> Request {
         let can_wrap =
             self.allowed.contains("eval") && request.method() == Method::Plain && is_exact(&request);
-        // A map loses its order in Lua.
+        // Requests that return a map are not wrapped, because a map loses its order in Lua.
         let returns_map = request.has("STREAMS") || request.has("XINFO");
         if can_wrap && !returns_map && self.random.percent(6) {
             request.0.splice(..0, ["EVAL".into(), one_of(self.random, SCRIPTS), "0".into()]);
@@ -123,7 +124,7 @@ impl Draw<'_> {
         loop {
             let mut request = Request(grammar.name.split('|').map(str::to_uppercase).collect());
             let name_words = request.0.len();
-            // One count for all lists gives each key its weight or its id.
+            // All lists of arguments have the same length, so that each key gets a weight or an id.
             let count = *pick(self.random, &[1, 1, 2, 2, 3]);
             grammar.arguments.iter().for_each(|it| self.argument(grammar, it, count, &mut request.0));
             while let Some(at) = request.position(BOUND) {

@@ -74,14 +74,15 @@ pub fn respell_scores(request: &Request, ours: &mut Frame, theirs: &mut Frame) -
     count
 }
 
-/// Returns true if a difference is known. It gets our reply and the oracle's, near where they first differ.
+/// Returns true if a difference is a known one. The strings are excerpts of our reply and the oracle's,
+/// around the first difference.
 pub type Excuse = fn(&Request, &str, &str) -> bool;
 
-/// Lists where Valkey 9.1 has moved on from Redis 7.2.
+/// Returns true if the replies differ in a way in which Valkey 9.1 is known to differ from Redis 7.2.
 pub fn valkey_has_changed(request: &Request, ours: &str, theirs: &str) -> bool {
     let is_error = |reply: &str| reply.starts_with("-ERR");
     match request.name().as_str() {
-        // Errors have other texts.
+        // Valkey words these errors differently.
         "eval" => {
             ours.contains("Redis")
                 || theirs.contains("script: on")
@@ -89,7 +90,8 @@ pub fn valkey_has_changed(request: &Request, ours: &str, theirs: &str) -> bool {
         }
         "multi" | "watch" => theirs.contains("not allowed inside a transaction"),
         _ if request.is_geo_search() => ours.contains("could not decode requested zset member"),
-        // Arguments are checked earlier or more strictly. `BITCOUNT` needs no end.
+        // Valkey checks these arguments earlier or more strictly, and its `BITCOUNT` accepts a start without
+        // an end.
         "bitcount" => is_error(theirs) || request.0.len() == 3,
         "bitpos" | "getex" => is_error(theirs),
         "lrem" => theirs.contains("value is out of range"),
@@ -122,7 +124,7 @@ impl Watches {
         let mut trip = |key: &str| self.0.iter_mut().for_each(|it| it.may_trip_alone |= it.key == key);
         let numbers = || items(reply).iter().filter(|it| matches!(it, Frame::Integer(_))).count();
         match (request.name().as_str(), reply) {
-            // All its writes have failed, but it may have lengthened the string.
+            // All writes of this `BITFIELD` have failed, but it may still have lengthened the string.
             ("bitfield", Frame::Array(_))
                 if request.has("FAIL") && numbers() <= request.after("GET").count() =>
             {

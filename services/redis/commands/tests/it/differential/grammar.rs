@@ -33,7 +33,7 @@ impl Grammar {
         all
     }
 
-    /// Returns true if this is the command's name, its container or its group.
+    /// Returns true if `name` is the name of this command, of its parent command, or of its group.
     pub fn is_in(&self, name: &str) -> bool {
         self.name == name || self.group == name || self.name.split('|').next() == Some(name)
     }

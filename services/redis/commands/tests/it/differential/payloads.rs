@@ -49,7 +49,7 @@ return 1";
 trait Peer {
     fn run(&mut self, request: &[&[u8]]) -> Frame;
 
-    /// Sends a line in which `_` stands for some bytes.
+    /// Sends the request `line`, with `bytes` in place of each word `_`.
     fn with(&mut self, line: &str, bytes: &[u8]) -> Frame {
         self.run(&Vec::from_iter(words(line).iter().map(|it| if *it == "_" { bytes } else { it.as_bytes() })))
     }
@@ -209,7 +209,7 @@ fn a_value_that_expands_needs_time_and_room() {
     assert_eq!(driver.value("k"), ["'old'"]);
 }
 
-/// Redis 7.2 and Valkey 9.1 store a string of this length differently in a listpack.
+/// Redis 7.2 and Valkey 9.1 store a string of 16,378 bytes differently in a listpack.
 #[test]
 fn both_forms_of_a_length_are_read_and_that_of_redis_is_written() {
     let [Some(mut redis), Some(mut valkey)] = ORACLES.map(Process::start) else { return };

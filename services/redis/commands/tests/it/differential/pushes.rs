@@ -17,7 +17,7 @@ fn play(server: &mut dyn Server, scenario: &str) -> Vec<String> {
         let mut frames = [vec![], vec![], vec![]];
         for client in [actor, 0, 1, 2] {
             frames[client].extend(server.receive(client).iter().map(show));
-            // The driver keeps messages apart from replies.
+            // Sort pushed messages last, because the driver keeps them apart from replies.
             frames[client].sort_by_key(|frame| frame.starts_with('>'));
         }
         let text = format!("{frames:?}");

@@ -19,7 +19,7 @@ pub enum Method {
     Scan,
     /// The server chooses a stream's next id, or how much of it to trim.
     StreamChoice,
-    /// The reply is specified, or cheap, only for some data.
+    /// The reply is compared only if the current data make it well defined and cheap to compute.
     Conditional,
 }
 
@@ -41,7 +41,7 @@ impl Request {
         }
     }
 
-    /// Returns the request that a drawn script executes, or else this one.
+    /// Returns the request inside a generated `EVAL` wrapper, or a copy of this request if it is not wrapped.
     pub fn unwrapped(&self) -> Request {
         Request(self.0[if self.word(0) == "EVAL" { 3 } else { 0 }..].to_vec())
     }
@@ -103,7 +103,8 @@ impl Request {
                 !is_short(self.word(4)) && !self.after("COUNT").any(|it| within(it, 1 << 20..1 << 60))
             }
             "xpending" => !self.after("IDLE").any(is_short),
-            // Redis's own check overflows, so it saturates these at the wrong end.
+            // Redis's overflow check itself overflows for such negative numbers, so it saturates at the wrong
+            // end.
             "bitfield" if self.has("SAT") && self.0.iter().any(|word| within(word, i64::MIN..-1 << 62)) => {
                 false
             }

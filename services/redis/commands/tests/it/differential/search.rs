@@ -36,7 +36,8 @@ impl Options {
     }
 }
 
-/// Returns one example for each command that differs. It is not sent again, so it hides no others.
+/// Returns one example for each command that differs. Such a command is not sent again, so that it hides no
+/// other differences.
 pub fn search(subject: &mut dyn Server, oracle: &mut dyn Server, options: &Options) -> Vec<String> {
     let mut grammars = Grammar::read_all(oracle);
     grammars.retain(|grammar| subject.serves(&grammar.name));
@@ -72,7 +73,8 @@ struct Example {
 }
 
 impl Example {
-    /// Keeps an edit if the servers still differ.
+    /// One step of shrinking: applies `edit` to the sequence, and keeps the result if the servers still
+    /// differ.
     fn attempt(&mut self, pair: &mut Pair, edit: &dyn Fn(&mut Sequence)) {
         let mut sequence = self.sequence.clone();
         edit(&mut sequence);

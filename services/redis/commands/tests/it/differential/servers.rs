@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub trait Server {
     fn serves(&self, name: &str) -> bool;
 
-    /// Forgets all data and sessions. A server without a clock stays at this time.
+    /// Forgets all data and sessions. A server without a clock of its own keeps its time fixed at `now_ms`.
     fn reset(&mut self, now_ms: u64);
 
     fn call(&mut self, client: usize, request: &Request) -> Frame;

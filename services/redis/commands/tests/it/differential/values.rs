@@ -7,7 +7,8 @@ use super::request::Request;
 
 pub const DAY_MS: i64 = 86_400_000;
 
-/// The groups of commands that have a type of value, with the keys that they prefer.
+/// For each command group that works on one type of value: the keys that its commands mostly get, separated
+/// by `|`.
 pub const KEYS: &[(&str, &str)] = &[
     ("string", "text|number"),
     ("bitmap", "text|bits"),

@@ -16,16 +16,18 @@ use super::Driver;
 use crate::link::is_alive;
 use crate::time::monotonic_ms;
 
-/// The time between two looks at the other replicas. It doubles with each offer, which pauses the group.
+/// The interval between checks of which other replicas have a table. It doubles with each attempt to transfer
+/// the leadership, since an attempt pauses the group.
 const INTERVAL_MS: u64 = 300;
 const MAX_DOUBLINGS: usize = 6;
 
 const OFFERS_BEFORE_LOADING: usize = 3;
 
-/// How long a witness makes no offer to its predecessor, which has probably handed over in order to stop.
+/// How long a witness avoids offering the leadership back to the previous leader, which has probably handed
+/// it over in order to stop.
 const PREDECESSOR_PAUSE_MS: u64 = 5_000;
 
-/// The state of the offers in one role.
+/// The state of the leadership offers since the replica's role last changed.
 #[derive(Default)]
 pub(super) struct Succession {
     pub due_ms: Option<u64>,
@@ -34,7 +36,8 @@ pub(super) struct Succession {
 }
 
 impl Driver {
-    /// Returns true if the table should be dropped, which needs a long turn.
+    /// Decides whether this replica should load its table, drop it, or hand over the leadership. Returns true
+    /// if the table should be dropped, but `may_take_long` is false.
     pub(super) fn manage_table(&mut self, may_take_long: bool) -> bool {
         let is_witness = self.route.is_witness(self.shared.cluster.member());
         let has_table = self.cache.is_loaded() && !self.is_damaged;
@@ -47,7 +50,7 @@ impl Driver {
             return false;
         }
         let now_ms = monotonic_ms();
-        // A replica that is loading may finish sooner than the leadership could move.
+        // A replica that is loading delays its first offer: it may finish before the leadership could move.
         let first_ms = if self.wants_table { now_ms + INTERVAL_MS } else { now_ms };
         if now_ms < *self.succession.due_ms.get_or_insert(first_ms) {
             return false;
@@ -82,14 +85,15 @@ impl Driver {
         let predecessor = self.route.predecessor().filter(|_| is_witness && is_new);
         let mut candidates = self.running_peers();
         candidates.retain(|peer| Some(*peer) != predecessor && !(has_table && self.route.is_witness(*peer)));
-        // Any replica is better than a damaged one, since it can load.
+        // Prefer peers with a table. Failing that, a damaged replica takes any peer, which can still load
+        // one.
         if !self.is_damaged || candidates.iter().any(|peer| self.has_table_at(*peer)) {
             candidates.retain(|peer| self.has_table_at(*peer));
         }
         self.wants_table |= candidates.is_empty() || self.succession.offers >= OFFERS_BEFORE_LOADING;
         if let Some(turn) = self.succession.offers.checked_rem(candidates.len()) {
             let successor = NodeId(candidates[turn]);
-            // A resignation resets the pauses between offers, so there is only one in each round.
+            // Resign at most once in each round, because resigning resets the pauses between offers.
             if self.cache.is_serving() && self.round > self.resigned {
                 return self.resign(successor);
             }
@@ -98,7 +102,8 @@ impl Driver {
         }
     }
 
-    /// A former leader keeps its table until it has told its clients the fate of their last calls.
+    /// Returns true if this witness can drop its table, because all running holders have theirs. A former
+    /// leader keeps it until it has told its clients the outcome of their last calls.
     fn is_table_spare(&self) -> bool {
         let mut holders = self.running_peers();
         holders.retain(|peer| !self.route.is_witness(*peer));

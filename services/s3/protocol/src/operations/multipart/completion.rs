@@ -21,7 +21,7 @@ use crate::text::version_text;
 /// S3's minimum size of every part but the last.
 const MIN_PART_BYTES: u64 = 5 << 20;
 
-/// This limit is Quorate's own. S3 allows 10,000 parts of 5 GiB.
+/// The maximum size of a multipart object. This limit is Quorate's own: S3 allows 10,000 parts of 5 GiB.
 const MAX_OBJECT_BYTES: u64 = 5 << 40;
 
 impl Call<'_> {
@@ -71,7 +71,7 @@ impl Call<'_> {
             Ok((upload, uploaded)) => {
                 check(&upload.attributes)?;
                 let (attributes, size) = assemble(upload, uploaded, named, input).await?;
-                // The request itself may have added a checksum.
+                // Check again, because the completion request itself may have added a checksum.
                 check(&attributes)?;
                 let completion = Completion {
                     key: key.clone(),
@@ -96,7 +96,7 @@ impl Call<'_> {
         };
         let mut response = self.describe_completion(target, etag, attributes.checksum.as_ref())?;
         response.headers.extend(self.headers_of_new(&target.bucket, key, size, &attributes).await);
-        // Unlike S3's other writes, a completion does not confirm a customer's key.
+        // Unlike S3's other writes, a completion does not echo the SSE-C headers in its response.
         for name in OF_OBJECT {
             response.headers.remove(name);
         }

@@ -41,8 +41,8 @@ pub fn fields_too_large() -> S3Error {
         .with("MaxPostPreDataLengthBytes", MAX_FIELD_BYTES)
 }
 
-/// Returns a parameter of a header such as `form-data; name="a"`. A backslash escapes only a quote, and not
-/// the last one: browsers send the backslashes of a path as they are.
+/// Returns a parameter of a header such as `form-data; name="a"`. Browsers do not escape the backslashes in a
+/// path. So a backslash escapes only a quote, and never the header's last quote.
 fn parameter(header: &str, wanted: &str) -> Option<String> {
     let mut rest = header;
     loop {
@@ -68,7 +68,7 @@ impl Reader {
             parameter(content_type, "boundary").filter(|it| (1..=MAX_BOUNDARY_BYTES).contains(&it.len()));
         let boundary = boundary.ok_or_else(|| malformed("Content-Type has no valid boundary"))?;
         let delimiter = Finder::new(&format!("\r\n--{boundary}")).into_owned();
-        // The line break lets the first boundary look like the others.
+        // Begin with a line break, so that `delimiter` matches the first boundary too.
         Ok(Reader { body, buffer: "\r\n".into(), delimiter, room: MAX_FIELD_BYTES })
     }
 

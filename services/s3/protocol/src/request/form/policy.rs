@@ -12,7 +12,7 @@ use super::{FILE_NAME, Fields};
 use crate::MAX_PUT_BYTES;
 use crate::text::parse_iso_date;
 
-/// The fields that need no condition, besides `x-ignore-*`.
+/// The form fields that are allowed without a condition in the form's policy, besides `x-ignore-*`.
 const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
 
 struct Policy {
@@ -31,12 +31,13 @@ fn invalid(why: impl std::fmt::Display) -> S3Error {
     s3_error!(InvalidPolicyDocument, "the form's policy is not valid: {why}")
 }
 
-/// Upload widgets match Amazon's wording of these messages, so it is kept.
+/// Returns the error for a form that violates its policy, in Amazon's wording, which upload widgets match on.
 fn denied(why: impl std::fmt::Display) -> S3Error {
     s3_error!(AccessDenied, "Invalid according to Policy: {why}")
 }
 
-/// Rewrites what Amazon's policies have beyond JSON: the escapes `\$` and `\v`, and trailing commas.
+/// Converts a form's policy to strict JSON. Amazon also allows the escapes `\$` and `\v`, and trailing
+/// commas.
 fn to_json(mut text: &[u8]) -> Vec<u8> {
     let mut json = Vec::new();
     let mut is_in_string = false;

@@ -80,7 +80,7 @@ impl Replay<'_> {
     }
 }
 
-/// Records only the header of a call's answer.
+/// Runs a call and records its answer under a label. Of a successful response, only the header is recorded.
 macro_rules! note {
     ($replay:ident, $label:literal, $call:expr) => {
         $replay.note($label, $call, |answer| at(answer.header))
@@ -209,7 +209,7 @@ fn as_nobody(replay: &mut Replay<'_>, nobody: &Client) {
     note!(replay, "authenticate nopw", nobody.call(login("nopw", "x")));
 }
 
-/// Returns the tokens of `root` and `u1`.
+/// Logs in as three users and records the answers. Returns the tokens of the users `root` and `u1`.
 fn log_in(replay: &mut Replay<'_>, nobody: &Client) -> (String, String) {
     let mut tokens = Vec::new();
     let who = [
@@ -264,7 +264,7 @@ fn as_user(replay: &mut Replay<'_>, nobody: &Client, root: &Client, u1: &str) {
     note!(replay, "u1 leases", u1.call(pb::LeaseLeasesRequest {}));
 }
 
-/// Records the first answer to each watch.
+/// Creates watches with the token `u1`, no token and a bad token, and records the first answer to each.
 fn watches(replay: &mut Replay<'_>, nobody: &Client, u1: &str) {
     for (label, token, key) in [
         ("u1 watch k/", u1, "k/"),

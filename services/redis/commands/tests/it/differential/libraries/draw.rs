@@ -5,7 +5,8 @@
 
 use quorate_protocol::Random;
 
-/// Each rule has alternatives between bars. `@X` expands the rule X once, and `~X` up to seven times.
+/// A grammar for random Lua code. `|` separates a rule's alternatives. `@X` expands rule X once, and `~X` up
+/// to seven times.
 const RULES: &[(char, &str)] = &[
     (
         'E',
