@@ -70,15 +70,15 @@ impl Cluster<'_> {
     }
 
     /// Returns, for each group, the member that should campaign at once when the group starts. Normally this
-    /// is the group's intended [leader](Self::leaders). If that member hangs, another member is chosen, so
-    /// that the group need not wait for an election timeout.
-    pub fn first_leaders(&self, hangs: impl Fn(NodeId) -> bool) -> BTreeMap<GroupId, NodeId> {
+    /// is the group's intended [leader](Self::leaders). If that member hangs or is stopping (`is_unfit`),
+    /// another member is chosen, so that the group need not wait for an election timeout.
+    pub fn first_leaders(&self, is_unfit: impl Fn(NodeId) -> bool) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = self.leaders();
-        let hung: BTreeSet<u64> = self.members.voters().filter(|member| hangs(NodeId(*member))).collect();
-        if leaders.values().any(|leader| hung.contains(&leader.0)) {
-            leaders.retain(|_, leader| !hung.contains(&leader.0));
-            let responds = |member| self.is_up(member) && !hung.contains(&member);
-            for (group, substitute) in placement::leaders(self.members, self.directory, responds) {
+        let unfit: BTreeSet<u64> = self.members.voters().filter(|member| is_unfit(NodeId(*member))).collect();
+        if leaders.values().any(|leader| unfit.contains(&leader.0)) {
+            leaders.retain(|_, leader| !unfit.contains(&leader.0));
+            let is_fit = |member| self.is_up(member) && !unfit.contains(&member);
+            for (group, substitute) in placement::leaders(self.members, self.directory, is_fit) {
                 leaders.entry(group).or_insert(substitute);
             }
         }

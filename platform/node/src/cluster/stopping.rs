@@ -62,17 +62,11 @@ impl Cluster {
         });
     }
 
-    /// Tells the responsive peers that this member is stopping, and withdraws its election priority.
+    /// Tells the responsive peers that this member is stopping.
     pub async fn announce_stop(self: &Arc<Self>) {
-        if self.node.level.get() >= LEVEL {
-            self.send_stop_notices().await;
+        if self.node.level.get() < LEVEL {
+            return;
         }
-        // Withdraw the priority last. Otherwise the consensus core could start a transfer of its own while
-        // this member waits for the acknowledgements.
-        self.first.orderer().withdraw_priority();
-    }
-
-    async fn send_stop_notices(self: &Arc<Self>) {
         let own = self.member();
         let notify = |peer| {
             let cluster = Arc::clone(self);
@@ -85,12 +79,12 @@ impl Cluster {
         _ = timeout(ACKNOWLEDGE_TIMEOUT, calls).await;
     }
 
-    /// Returns the peer to which this member transfers a group's leadership when it stops. Peers that are
-    /// stopping, too, are passed over, unless the group would have no quorum without them anyway.
+    /// Returns the peer to which this member transfers a group's leadership when it stops or leaves the
+    /// group. Peers that are stopping are passed over, unless the group cannot commit without them anyway.
     pub fn successor(&self, group: &Replica) -> Option<NodeId> {
         let own = NodeId(self.member());
         let stays = |peer| peer != own && self.node.peers.is_connected(peer) && !self.is_peer_stopping(peer);
-        match group.view.has_election_quorum(stays) {
+        match group.view.has_write_quorum(stays) {
             true => group.view.successor_among(stays),
             false => group.view.successor(),
         }

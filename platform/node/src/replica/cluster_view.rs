@@ -121,6 +121,11 @@ impl ClusterView {
         self.known.read().in_force.has_election_quorum(holds)
     }
 
+    /// Like [`has_election_quorum`](Self::has_election_quorum), but for a quorum that can commit entries.
+    pub fn has_write_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {
+        self.known.read().in_force.has_write_quorum(holds)
+    }
+
     /// Records the consensus core's status. Returns true if the membership that the core uses has changed.
     pub fn set_status(&self, status: &Status, caps: Caps, settled: Option<u64>) -> bool {
         self.repairing.store(status.repairing, Ordering::Relaxed);

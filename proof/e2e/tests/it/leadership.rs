@@ -185,10 +185,12 @@ async fn a_stopping_member_does_not_regain_the_leadership_by_its_priority(protoc
 
 #[test]
 fn a_stopping_member_does_not_hand_over_to_another_stopping_member() {
+    // A member leads at most three of this many keyspaces, so each of the five members leads at least one.
+    const GROUPS: usize = 13;
     let mut cluster = start(5);
-    (0..10)
+    (0..GROUPS)
         .for_each(|number| _ = cluster.ok(0, &["keyspace", "create", &format!("k{number}"), "--replicas=5"]));
-    cluster.shows(0, "quorate_replicas_quiescent 10");
+    cluster.shows(0, &format!("quorate_replicas_quiescent {GROUPS}"));
     // Among peers with equally long logs, a leader transfers its leadership to the one with the highest id.
     let preferred = (0..5).max_by_key(|at| format!("{:0>16}", cluster.id(*at, 0))).expect("five members");
     let _client = begin_slow_stop(&mut cluster, preferred);

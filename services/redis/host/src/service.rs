@@ -209,7 +209,7 @@ impl Service for RedisService {
             return;
         };
         await_handover(&mut || {
-            replica.view.successor().inspect(|successor| runner.resign(*successor));
+            self.shared.cluster.successor(&replica).inspect(|successor| runner.resign(*successor));
             !replica.leadership.is_leader() && runner.is_settled()
         });
     }

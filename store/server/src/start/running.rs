@@ -227,6 +227,9 @@ impl Node {
         if let Some(manager) = self.manager.take() {
             let _ = manager.join();
         }
+        // Withdraw the priority only now. Otherwise the consensus core could start a transfer of its own, to
+        // another successor, during the waits above.
+        self.cluster.first.orderer().withdraw_priority();
         let transferred = self.transfer_leadership();
         self.drain_clients();
         self.cluster.services().iter().for_each(|service| service.hand_over());

@@ -336,7 +336,7 @@ impl Driver {
             );
         } else if self.route.is_leaving.load(Ordering::Relaxed)
             && self.round > self.resigned
-            && let Some(successor) = self.journal.replica().view.successor()
+            && let Some(successor) = self.shared.cluster.successor(self.journal.replica())
         {
             self.resign(successor);
         }

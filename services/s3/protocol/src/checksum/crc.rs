@@ -2,7 +2,7 @@
 //!
 //! `crc_fast` uses the 512-bit registers for CRC-32 and CRC-64. After each such use, Intel's Skylake and
 //! Cascade Lake servers lower the core's clock for longer than a small request takes. So a stream of small
-//! uploads would slow down the whole member.
+//! uploads would slow down the whole member. CRC-32C needs no tables: processors have an instruction for it.
 
 use crc::Table;
 use crc_fast::{CrcAlgorithm, Digest};

@@ -114,12 +114,13 @@ impl Driver {
         self.shared.health.lock().get(&member).is_some_and(|health| health.tables.contains(&self.route.group))
     }
 
-    /// Returns the other members that answer, and that have the whole journal.
+    /// Returns the other members that answer, are not stopping, and have the whole journal.
     fn running_peers(&self) -> Vec<u64> {
         let cluster = &self.shared.cluster;
         let directory = cluster.directory();
         let cache = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.route.group);
         let serving = cache.into_iter().flat_map(|(_, entry)| entry.serving());
-        serving.filter(|peer| *peer != cluster.member() && is_alive(&cluster.node, NodeId(*peer))).collect()
+        let runs = |peer| is_alive(&cluster.node, peer) && !cluster.is_peer_stopping(peer);
+        serving.filter(|peer| *peer != cluster.member() && runs(NodeId(*peer))).collect()
     }
 }
