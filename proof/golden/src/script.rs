@@ -98,7 +98,9 @@ impl<D: CoreAdapter> Script<D> {
             Verb::Isolate(_) | Verb::Cut { .. } | Verb::Heal(_) | Verb::Reset(..) => links(cluster, verb),
             Verb::Status(_) | Verb::Log(_) | Verb::State(_) => looks(cluster, verb),
             Verb::Expect(words, pick) => expect::expect(cluster, words, pick),
-            Verb::Change { .. } | Verb::Transfer(..) | Verb::Damage(..) => operator(cluster, verb),
+            Verb::Change { .. } | Verb::Transfer(..) | Verb::Withdraw(_) | Verb::Damage(..) => {
+                operator(cluster, verb)
+            }
             _ => hosts(cluster, verb),
         }
     }
@@ -361,6 +363,10 @@ fn operator<D: CoreAdapter>(cluster: &mut Cluster<D>, verb: &Verb) -> Result<(),
             cluster.step(id, Event::Change(target));
         }
         Verb::Transfer(id, to) => cluster.step(node(cluster, *id)?, Event::Transfer(NodeId(*to))),
+        Verb::Withdraw(id) => {
+            let id = node(cluster, *id)?;
+            cluster.node(id).core.as_mut().ok_or("the node is down")?.withdraw_priority();
+        }
         Verb::Damage(id, keep) => cluster.damage(node(cluster, *id)?, *keep as usize),
         _ => {}
     }

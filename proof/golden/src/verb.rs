@@ -73,6 +73,8 @@ pub enum Verb {
     },
     /// Ask a node to transfer its leadership: `transfer 1 2` asks node 1 to hand over to node 2.
     Transfer(u64, u64),
+    /// Make a node withdraw its election priority, as it does before it stops.
+    Withdraw(u64),
     /// Damage a node's log and restart the node: `damage 1 3` leaves the first 3 entries of node 1 intact.
     Damage(u64, u64),
     Tick {
