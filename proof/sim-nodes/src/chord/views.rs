@@ -1,11 +1,11 @@
 //! Computes the states of the Chord nodes on which Zave's invariant is checked.
 //!
-//! A node changes its pointers (predecessor and successors) when it receives a reply, and reveals them to no
-//! other node while it waits for the reply. So the check can treat the change as if it had happened when the
-//! reply was sent. That is, while a reply or the farewell (`Leaving`) message of a leaving node is in flight,
-//! the receiver is checked in the state that it will have afterwards. A duplicated request has two replies,
-//! and either may arrive first. So there are several cases (`CASES`). The invariant must hold in at least one
-//! case, but a node may fail or leave only if its departure is safe in all cases.
+//! While a reply or a `Leaving` message is in flight, its receiver is checked as if the message had already
+//! arrived. This is sound for a reply, because a node that is waiting for one does not show its predecessor
+//! and successors to other nodes. So no other node can tell whether the reply has arrived yet.
+//!
+//! A duplicated request has two replies, and either may arrive first. So there are several cases (`CASES`).
+//! The invariant must hold in at least one case, but a node may fail or leave only if that is safe in all.
 
 use quorate_checker::Violation;
 use quorate_checker::chord_ring::{self, Node};

@@ -3,9 +3,9 @@
 //! Invariants:
 //! 1. A bucket's key never changes. Its document is written only by compare-and-set, and never removed.
 //! 2. Keys are wrapped only by the cluster's *current* master key, whose id is recorded at its first use. So
-//!    a member with a different file refuses to encrypt, instead of writing what no other member can read.
-//! 3. A key is read through the handle that then writes the object. The read binds the handle to its bucket,
-//!    so the object cannot end up in a later bucket of the same name, which has another key.
+//!    a member with a different master key refuses to encrypt, since no other member could read the result.
+//! 3. The same [`Bucket`] value reads the key and then writes the object. The read binds that value to one
+//!    bucket, so the object cannot end up in a later bucket of the same name, which has another key.
 
 use bytes::Bytes;
 use quorate_files::{self as files, Bucket, Command, ObjectStore, Saved};
