@@ -15,6 +15,8 @@ use crate::cargo::output;
 /// Substrings by which the names of licence files are recognised.
 const NAMES: [&str; 4] = ["licen", "copying", "copyright", "notice"];
 
+const LICENCE_FOLDER: &str = "LICENSES";
+
 /// A library: name and version, licence, and repository.
 type Library = [String; 3];
 
@@ -97,13 +99,18 @@ fn folder(sources: &[PathBuf], library: &str) -> Result<PathBuf, String> {
     found.ok_or_else(|| format!("Cargo has no sources of {library}: run `cargo fetch`"))
 }
 
+/// Returns the licence texts in a library's folder, and in its subfolder `LICENSES`, where the REUSE
+/// specification puts them.
 fn texts_in(folder: &Path) -> Result<Vec<String>, String> {
     let failed = |error| format!("cannot read {}: {error}", folder.display());
+    let is_licence_folder = folder.ends_with(LICENCE_FOLDER);
     let mut texts = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if path.is_file() && NAMES.iter().any(|part| name.contains(part)) {
+        if path.is_dir() && path.ends_with(LICENCE_FOLDER) {
+            texts.extend(texts_in(&path)?);
+        } else if path.is_file() && (is_licence_folder || NAMES.iter().any(|part| name.contains(part))) {
             let text = fs::read(&path).map_err(failed)?;
             let lines = String::from_utf8_lossy(&text).replace("\r\n", "\n");
             texts.push(lines.trim_matches('\n').to_owned());
