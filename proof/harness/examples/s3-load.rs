@@ -22,13 +22,17 @@ const FOLDERS: u64 = 1_000;
 type Failed = Box<dyn Error + Send + Sync>;
 
 static IS_OVER: AtomicBool = AtomicBool::new(false);
+/// The duration of the slowest PUT, GET or DELETE of an object.
+static SLOWEST_MICROS: AtomicU64 = AtomicU64::new(0);
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let begun = Instant::now();
     match run(&words) {
         Ok(count) => {
-            println!("{{\"count\": {count}, \"seconds\": {}}}", begun.elapsed().as_secs_f64());
+            let seconds = begun.elapsed().as_secs_f64();
+            let slowest = SLOWEST_MICROS.load(Ordering::Relaxed);
+            println!("{{\"count\": {count}, \"seconds\": {seconds}, \"slowest_us\": {slowest}}}");
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -95,7 +99,9 @@ impl Load<'_> {
             };
             let path = format!("/{BUCKET}/folder-{:03}/object-{number:042}", number % FOLDERS);
             let body = if self.method == "PUT" { self.body } else { &[] };
+            let begun = Instant::now();
             let answer = client.send_reusing(&Request::new(&self.method, &path).body(body), buffer);
+            SLOWEST_MICROS.fetch_max(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
             buffer = answer.inspect_err(|_| IS_OVER.store(true, Ordering::Relaxed))?.body;
             if self.method == "GET" && buffer.len() != self.body.len() {
                 return Err(format!("{path} has {} bytes", buffer.len()).into());
