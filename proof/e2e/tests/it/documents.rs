@@ -147,7 +147,7 @@ fn run_pages(pages: &[&str], meanwhile: &[(&str, &str)]) {
         }
         // Replace `cargo run` by the binary under test. Drop the other Cargo commands, which would
         // build this workspace.
-        let text = text.replace("cargo run --release -- ", "quorate ");
+        let text = text.replace("cargo run -- ", "quorate ");
         let text: Vec<&str> = text.lines().filter(|line| !line.starts_with("cargo ")).collect();
         // `wait` lets the block's background commands finish before the next block begins.
         script += &format!("\n: {page}:{line}\n{}\nwait\n", text.join("\n"));
