@@ -11,6 +11,8 @@ RUN cargo build --locked --package quorate --profile dist && mkdir /data
 
 # The C library and certificates, no shell. `nonroot` is the user 65532.
 FROM gcr.io/distroless/cc-debian12:nonroot
+LABEL org.opencontainers.image.title="Quorate" \
+      org.opencontainers.image.description="One replicated cluster for keys, objects, topics and caches that speaks the protocols of etcd, S3, Kafka and Redis"
 COPY --from=build /source/target/dist/quorate /usr/bin/quorate
 COPY --from=build --chown=65532:65532 /data /data
 ENV ETCD_DATA_DIR=/data/member
