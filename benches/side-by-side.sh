@@ -7,6 +7,6 @@
 # With TLS=1 clients and peers of both talk TLS, and clients show a certificate.
 set -euo pipefail
 
-exec python3 -B "$(dirname "$0")/side_by_side.py" "${QUORATE:-target/release/quorate}" "${1:-etcd}" \
+exec python3 -B "$(dirname "$0")/etcd/side_by_side.py" "${QUORATE:-target/release/quorate}" "${1:-etcd}" \
     --clients ${CLIENTS:-1 64 256 1000} --operations ${OPERATIONS:-put range mix put-alone range-alone} \
     --rounds "${ROUNDS:-3}" --keys "${KEYS:-100000}" ${TLS:+--tls}

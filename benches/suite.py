@@ -26,12 +26,13 @@ import sys
 import tempfile
 import time
 
-import suite_pages
-from files_servers import load_generator, program
-from kafka import progress, run
-from keyspaces import QUORATE
-from suite_pages import ROOT, Result
-from suite_sections import SECTIONS, Options, Run
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from benches import suite_pages
+from benches.suite_pages import Result
+from benches.suite_sections import SECTIONS, Options, Run
+from proof.clients.processes import QUORATE, ROOT, program, progress, run
+from proof.clients.s3.servers import load_generator
 
 NEEDED_GB = 15
 
@@ -137,7 +138,7 @@ def parse() -> Options:
     parser.add_argument("--etcd", default="etcd", help="the program itself, not a script that starts it (default: on PATH)")
     parser.add_argument("--minio", default="minio", help="default: on PATH")
     parser.add_argument("--valkey", default="", help="the folder of Valkey's programs (default: on PATH)")
-    parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for kafka_goals.py")
+    parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for benches/kafka/goals.py")
     parser.add_argument("--minutes", type=float, default=math.inf, help="go down to three rounds if the run would take longer")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="only try the sections, with tiny loads, and store nothing")

@@ -10,10 +10,10 @@ import statistics
 from collections.abc import Iterable
 from typing import Any
 
-from suite_plots import plot
-from suite_rows import PLOTS, ROWS, Measured, number
+from benches.suite_plots import plot
+from benches.suite_rows import PLOTS, ROWS, Measured, number
+from proof.clients.processes import ROOT
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "docs/benchmarks.json"
 MISSING = "Not measured yet."
 

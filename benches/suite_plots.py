@@ -5,7 +5,7 @@ import math
 import re
 from collections.abc import Iterator
 
-from suite_rows import Measured, number
+from benches.suite_rows import Measured, number
 
 WIDTH = 860
 MARGIN = 16

@@ -3,7 +3,7 @@
 import dataclasses
 import statistics
 
-from cache import CASES, PIPELINES
+from benches.redis.speed import CASES, PIPELINES
 
 
 @dataclasses.dataclass(frozen=True)

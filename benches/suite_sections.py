@@ -13,19 +13,18 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
-import cache
-import files
-import files_servers
-import kafka
-import keyspaces
-import mirror
-import recovery
-from kafka import progress
-from kafka_load import Producer
-from kafka_speed import rate_and_cost
-from mirror_network import LOOPBACK, isolate, new_host
-from mirror_servers import Nginx, Site
-from side_by_side import ROUND_SECONDS, Report, Store, both
+from benches.etcd import keyspaces, recovery
+from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
+from benches.kafka.speed import rate_and_cost
+from benches.mirror import speed as mirror
+from benches.redis import speed as cache
+from benches.s3 import speed as files
+from proof.clients.kafka import servers as kafka
+from proof.clients.kafka.load import Producer
+from proof.clients.mirror.network import LOOPBACK, isolate, new_host
+from proof.clients.mirror.servers import Nginx, Site
+from proof.clients.processes import progress
+from proof.clients.s3 import servers as files_servers
 
 OURS, THEIRS = range(2)
 ROUNDS = 5
@@ -226,7 +225,7 @@ def mirrors(run: Run) -> None:
     for name, mebibytes, host in ("links", 8, lambda: new_host(mirror.LINK_MEGABITS)), ("loopback", 32, lambda: LOOPBACK):
         hosts = [host() for _ in range(run.size(16, 4))]
         for _ in run.rounds(FEWEST_ROUNDS):
-            # The rows that mirror.py prints have the goals of a larger ring.
+            # The rows that benches/mirror/speed.py prints have the goals of a larger ring.
             with Site() as site, contextlib.redirect_stdout(io.StringIO()):
                 file = mirror.File(site, run.size(mebibytes, 1))
                 origin = Nginx(site, host())
@@ -238,7 +237,7 @@ def failures(run: Run) -> None:
     with contextlib.ExitStack() as stack:
         work = stack.enter_context(tempfile.TemporaryDirectory())
         commands = [run.options.program, "serve"], [run.options.etcd]
-        clusters = [recovery.Cluster(command, f"{work}/{at}", 21000 + 100 * at) for at, command in enumerate(commands)]
+        clusters = [recovery.Cluster(command, f"{work}/{at}") for at, command in enumerate(commands)]
         for cluster in clusters:
             cluster.start()
             stack.callback(cluster.kill)
