@@ -52,9 +52,9 @@ rclone=(rclone --config /dev/null --s3-provider Other --s3-access-key-id "$key" 
 client "${rclone[@]}" --s3-endpoint "$writer" rcat ":s3:$name/greeting" <<<"$value"
 expect rclone client "${rclone[@]}" --s3-endpoint "$reader" cat ":s3:$name/greeting"
 
-# Only one broker is printed. kcat starts at the broker that it is given, and goes on to each partition's leader.
-broker=$(field '^Kafka: \K\S+')
-members "$(client kcat -b "$broker" -L | grep -oP '^ +broker \d+ at \K\S+' | sort --version-sort)"
+# In `quorate dev`, only the first member is a broker.
+writer=$(field '^Kafka: \K\S+')
+reader=$writer
 client kcat -b "$writer" -P -t "$name" <<<"$value"
 expect kcat client kcat -b "$reader" -C -t "$name" -e -q
 

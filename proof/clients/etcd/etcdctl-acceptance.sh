@@ -67,7 +67,7 @@ refused() {
 
 # eventually WHAT WANTED WORD...: within some seconds, the client prints this.
 eventually() {
-    local what=$1 wanted=$2 seen= tries
+    local what=$1 wanted=$2 seen='' tries
     shift 2
     for tries in $(seq 100); do
         seen=$(ctl "$@" 2>&1) || true

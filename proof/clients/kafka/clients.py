@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Check seven of Kafka's clients with their default settings, in a cluster of three members.
 
-    proof/clients/kafka/clients.py JARS [--only CHECK...]
+    proof/clients/kafka/clients.py JARS [--records N] [--only CHECK...]
 
 JARS is a folder with `kafka-clients` and its dependencies. docs/develop/tests.md says what else to install, and what
 is checked. Stops at the first check that fails, and keeps its logs. Listens on loopback only.
@@ -124,10 +124,10 @@ def check_planted_faults() -> None:
         require(fault(written, read) == expected, f"the checker misjudges {read}")
 
 
-def check_group(cluster: Cluster, client: str, program: Command) -> str:
+def check_group(cluster: Cluster, client: str, program: Command, records: int) -> str:
     cluster.create(client)
     clients = Clients(cluster, program, client)
-    written = [f"{number % KEYS}\t{number:06}{'.' * 1018}\n" for number in range(RECORDS)]
+    written = [f"{number % KEYS}\t{number:06}{'.' * 1018}\n" for number in range(records)]
     unsent = iter(written)
     producer = clients.start("produce", "none")
 
@@ -138,14 +138,14 @@ def check_group(cluster: Cluster, client: str, program: Command) -> str:
 
     consumers = {name: clients.start("consume", name) for name in "abc"}
     clients.until(lambda: all(map(clients.read, consumers)), "records at all three consumers", send)
-    send(RECORDS // 4)
+    send(records // 4)
     clients.stop(consumers["a"])
-    send(RECORDS // 4)
-    clients.until(lambda: set(written[: RECORDS // 2]) <= set(clients.read()), "the other two to take over", send)
+    send(records // 4)
+    clients.until(lambda: set(written[: records // 2]) <= set(clients.read()), "the other two to take over", send)
     clients.start("consume", "d")
-    send(RECORDS // 8)
+    send(records // 8)
     clients.until(lambda: clients.read("d"), "records at the new consumer", send)
-    send(RECORDS)
+    send(records)
     clients.stop(producer)
     clients.until(lambda: set(written[-KEYS:]) <= set(clients.read()), "the last record of each key")
     clients.stop(*clients.running)
@@ -155,7 +155,7 @@ def check_group(cluster: Cluster, client: str, program: Command) -> str:
     require(not found, found)
     require(set(written[:KEYS]).isdisjoint(clients.read("d")), "the new consumer has not begun at committed offsets")
     require(cluster.read(client) == by_key("".join(written)), "the topic does not have each record once")
-    return f"{RECORDS:,} records are read, each key in order; {len(read) - RECORDS:,} come again after a rebalance"
+    return f"{records:,} records are read, each key in order; {len(read) - records:,} come again after a rebalance"
 
 
 def call(cluster: Cluster, key: int, version: int, before: bytes, topic: str, after: bytes) -> bytes:
@@ -228,6 +228,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("jars", type=pathlib.Path)
     parser.add_argument("--only", nargs="+", choices=checks, default=checks)
+    parser.add_argument("--records", type=int, default=RECORDS, help="fewer than 30,000 may not outlast the rebalances")
     parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
     options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="256m", rounds=1, scale=1)
@@ -239,8 +240,8 @@ def main() -> None:
                     print(f"{name}: {check_batches(cluster)}", flush=True)
                     continue
                 program = build(cluster, name)
-                for check in check_codecs, check_group:
-                    print(f"{name}: {check(cluster, name, program)}", flush=True)
+                print(f"{name}: {check_codecs(cluster, name, program)}", flush=True)
+                print(f"{name}: {check_group(cluster, name, program, arguments.records)}", flush=True)
         except Failure as failure:
             raise SystemExit(f"{name}: {failure}") from None
 
