@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Three members of quorate beside three of genuine etcd, for loads and numbers of clients of your choice. Prints a
-# Markdown table, in about ten minutes. suite.py takes the published figures by the same method.
+# Markdown table, in about ten minutes. The method is that of the short rounds of suite.py.
 #
 #   cargo build --release && benches/side-by-side.sh [ETCD_BINARY] > table.md
 #

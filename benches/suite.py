@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Measure all services beside their genuine peers, and write the results into the documents.
 
-    benches/suite.py --etcd FILE --minio FILE --valkey FOLDER --jars FOLDER [SECTION ...]
+    benches/suite.py --minio FILE --valkey FOLDER --jars FOLDER [SECTION ...]
 
 Each section is stored in docs/benchmarks.json when it ends. The tables of docs/benchmarks.md, the plots and the figures
 of README.md are written from that file. docs/benchmarks.md says what is needed, and how each section measures.
 
-A section that fails makes the exit code 1, and the others still run. A missed goal is only marked. Listens on loopback
-and in network namespaces of its own, and ends what it has started.
+A section that fails makes the exit code 1, and the others still run. Listens on loopback and in network
+namespaces of its own, and ends what it has started.
 """
 
 import argparse
@@ -30,16 +30,26 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from benches import suite_pages
 from benches.suite_pages import Result
-from benches.suite_sections import SECTIONS, Options, Run
+from benches.suite_sections import ROUNDS, SECTIONS, Options, Run
 from proof.clients.processes import QUORATE, ROOT, program, progress, run
 from proof.clients.s3.servers import load_generator
 
-NEEDED_GB = 15
+NEEDED_GB = 35
 
-# A section is ended after this multiple of its expected duration.
-PATIENCE = 3
-# With the fewest rounds, a section takes about this share of its expected duration.
-HURRIED = 0.85
+# A section is ended when it has exceeded its expected duration by this much.
+OVERRUN_SECONDS = 300
+
+
+def build_etcd() -> str:
+    if not shutil.which("go"):
+        raise SystemExit("building etcd needs Go: install it, or name an etcd with --etcd")
+    progress("building etcd")
+    file = str(ROOT / "target/benches/etcd")
+    # etcd's releases are built without cgo, too.
+    command = ["go", "build", "-C", str(ROOT / "benches/etcd/peer"), "-buildvcs=false", "-o", file]
+    if subprocess.run(command, check=False, env=os.environ | {"CGO_ENABLED": "0"}).returncode:
+        raise SystemExit("etcd could not be built: name one with --etcd")
+    return file
 
 
 def peer_version(peer: str, options: Options) -> str:
@@ -52,6 +62,10 @@ def peer_version(peer: str, options: Options) -> str:
         raise SystemExit(f"{options.jars} has no jar of Kafka: name their folder with --jars")
     if peer == "MinIO":
         load_generator()
+    if peer == "Valkey":
+        tool = program(os.path.join(options.valkey, "valkey-benchmark"))
+        if "--duration" not in run([tool, "--help"]):
+            raise SystemExit(f"{tool} lacks --duration: name the folder of Valkey 9.1 with --valkey")
     name, flag = {
         "etcd": (options.etcd, "--version"),
         "MinIO": (options.minio, "--version"),
@@ -80,7 +94,7 @@ def circumstances() -> dict[str, str]:
     }
 
 
-def measure(name: str, options: Options, deadline: float) -> Result:
+def measure(name: str, options: Options, long_rounds: int) -> Result:
     """Runs a section in a process group and a folder of its own, so that nothing of it outlasts a failure."""
     with tempfile.TemporaryDirectory(prefix="quorate-suite-", ignore_cleanup_errors=True) as folder:
         samples = pathlib.Path(folder, "samples")
@@ -89,14 +103,14 @@ def measure(name: str, options: Options, deadline: float) -> Result:
         def section() -> None:
             os.setsid()
             tempfile.tempdir = folder
-            SECTIONS[name].measure(Run(options, samples, deadline))
+            SECTIONS[name].measure(Run(options, samples, long_rounds))
 
         os.sync()
         child = multiprocessing.get_context("fork").Process(target=section, name=name)
         child.start()
         assert child.pid
         try:
-            child.join(PATIENCE * SECTIONS[name].seconds)
+            child.join(SECTIONS[name].seconds + OVERRUN_SECONDS)
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
@@ -112,6 +126,8 @@ def measure(name: str, options: Options, deadline: float) -> Result:
 def measure_all(options: Options) -> list[str]:
     """Returns the sections that have failed."""
     names = options.sections
+    if not options.etcd and any(SECTIONS[name].peer == "etcd" for name in names):
+        options.etcd = build_etcd()
     versions = {name: peer_version(peer, options) for name in names if (peer := SECTIONS[name].peer)}
     common = circumstances()
     end = time.monotonic() + 60 * options.minutes
@@ -119,12 +135,13 @@ def measure_all(options: Options) -> list[str]:
     for position, name in enumerate(names, 1):
         progress(f"== {name} ({position} of {len(names)})")
         begun = time.monotonic()
-        reserved = HURRIED * sum(SECTIONS[later].seconds for later in names[position:])
-        result = common | {"peer": versions.get(name)} | measure(name, options, end - reserved)
+        reserved = sum(SECTIONS[later].seconds - SECTIONS[later].spare_seconds for later in names[position:])
+        long_rounds = ROUNDS if begun + SECTIONS[name].seconds + reserved <= end else ROUNDS - 1
+        result = common | {"peer": versions.get(name)} | measure(name, options, long_rounds)
         progress(f"== {name} has {'ended' if result['is_complete'] else 'FAILED'} after {time.monotonic() - begun:.0f} s")
         if not result["is_complete"]:
             failed.append(name)
-        if not options.quick:
+        if not options.quick and not options.no_store:
             suite_pages.store(name, result)
             suite_pages.write()
         print(f"\n{suite_pages.table(name, result)}\n", flush=True)
@@ -134,14 +151,15 @@ def measure_all(options: Options) -> list[str]:
 def parse() -> Options:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"{', '.join(SECTIONS)} (default: all)")
-    parser.add_argument("--program", default=str(QUORATE), help="quorate, built from the commit that is checked out")
-    parser.add_argument("--etcd", default="etcd", help="the program itself, not a script that starts it (default: on PATH)")
+    parser.add_argument("--program", default=str(QUORATE), help="quorate, built from the checked-out commit unless nothing is stored")
+    parser.add_argument("--etcd", default="", help="the program itself, not a script (default: built from benches/etcd/peer)")
     parser.add_argument("--minio", default="minio", help="default: on PATH")
     parser.add_argument("--valkey", default="", help="the folder of Valkey's programs (default: on PATH)")
     parser.add_argument("--jars", type=pathlib.Path, default=".", help="the folder of Kafka's jars, as for benches/kafka/goals.py")
-    parser.add_argument("--minutes", type=float, default=math.inf, help="go down to three rounds if the run would take longer")
+    parser.add_argument("--minutes", type=float, default=math.inf, help="go down to two long rounds if the run would take longer")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--quick", action="store_true", help="only try the sections, with tiny loads, and store nothing")
+    mode.add_argument("--no-store", action="store_true", help="measure at full size, and only print the tables")
     mode.add_argument("--write", action="store_true", help="only write the documents from the stored results")
     mode.add_argument("--check", action="store_true", help="only check that the documents agree with the stored results")
     options = parser.parse_intermixed_args(namespace=Options())

@@ -6,12 +6,11 @@ A document marks such a part with the lines `<!-- suite: NAME -->` and `<!-- end
 import json
 import pathlib
 import re
-import statistics
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from benches.suite_plots import plot
-from benches.suite_rows import PLOTS, ROWS, Measured, number
+from benches.suite_rows import PLOTS, ROWS, Measured, number, ratio
 from proof.clients.processes import ROOT
 
 RESULTS = ROOT / "docs/benchmarks.json"
@@ -43,7 +42,7 @@ def sides(name: str, result: Result) -> list[str]:
 def measured(name: str, result: Result) -> list[Measured]:
     """Returns the rows that have a ratio, or that need none."""
     rows = [Measured(row, *result["rounds"].get(row.key, ([], []))) for row in ROWS[name]]
-    return [it for it in rows if it.ours and (len(sides(name, result)) == 1 or min(it.theirs, default=0) > 0)]
+    return [it for it in rows if it.ours and (len(sides(name, result)) == 1 or (it.theirs and min(it.ours + it.theirs) > 0))]
 
 
 def markdown(heading: list[str], alignment: str, rows: Iterable[list[str]]) -> str:
@@ -53,24 +52,39 @@ def markdown(heading: list[str], alignment: str, rows: Iterable[list[str]]) -> s
 
 
 def figures(it: Measured) -> list[str]:
-    medians = [statistics.median(it.ours), statistics.median(it.theirs)] if it.theirs else []
-    return list(map(number, [*medians, it.value]))
+    cells = list(map(number, it.figures))
+    if it.theirs:
+        text = ratio(it.value)
+        cells.append(f"**{text}**" if text.startswith("0") else text)
+    return cells
 
 
 def cells(it: Measured) -> list[str]:
     rounds = it.rounds
-    spread = f"{number(min(rounds))} to {number(max(rounds))} ({len(rounds)})" if len(rounds) > 1 else ""
-    goal = ""
-    if it.row.goal is not None:
-        goal = f"{'≥' if it.row.is_rate else '≤'} {it.row.goal:g}: {'**missed**' if it.is_missed else 'met'}"
-    return [it.row.label, *figures(it), spread, goal]
+    shown = ratio if it.theirs else number
+    spread = f"{shown(min(rounds))} to {shown(max(rounds))} " if len(rounds) > 1 else ""
+    return [it.row.label, *figures(it), f"{spread}({len(rounds)})"]
+
+
+def warnings(name: str, result: Result) -> Iterator[str]:
+    """Yields what a reader must know in order to judge the figures, also in the README."""
+    if not result["is_complete"]:
+        yield f"The measurement `{name}` failed before its end."
+    for key, samples in result["rounds"].items():
+        for side, values in zip(sides(name, result), samples):
+            if key.endswith(".failed") and any(values):
+                yield f"In `{name}`, {sum(values):,.0f} writes to {side} failed. Rates and latencies leave them out."
+            if key == "warmup.is_capped" and any(values):
+                yield f"The rate of {side} was still rising at the limit of its warm-up, so these figures may understate it."
 
 
 def table(name: str, result: Result) -> str:
     columns = sides(name, result)
     columns += ["ratio", "range (rounds)"] if len(columns) > 1 else ["range (rounds)"]
-    text = markdown(["", *columns, "goal"], f"<{'>' * len(columns)}<", map(cells, measured(name, result)))
-    return text if result["is_complete"] else f"{text}\n\nThis measurement failed before its end."
+    parts = [markdown(["", *columns], f"<{'>' * len(columns)}", map(cells, measured(name, result)))]
+    _, warmups = result["rounds"].get("warmup.seconds", ([], []))
+    parts += [f"{result['peer']} warmed up for {seconds:.0f} seconds." for seconds in warmups]
+    return "\n\n".join([*parts, *warnings(name, result)])
 
 
 def runs(results: dict[str, Result]) -> str:
@@ -80,10 +94,18 @@ def runs(results: dict[str, Result]) -> str:
     return markdown(["sections", "date", "commit", "machine"], "<<<<", ([", ".join(it), *run] for run, it in names.items()))
 
 
+def headline_rows(name: str, result: Result) -> Iterator[list[str]]:
+    rows = {it.row.key: it for it in measured(name, result)}
+    for key, it in rows.items():
+        if it.row.is_in_readme:
+            slowest = rows.get(f"{key.partition('.')[0]}.slowest")
+            yield [result["peer"], it.row.label, *figures(it), " / ".join(map(number, slowest.figures)) if slowest else ""]
+
+
 def headlines(results: dict[str, Result]) -> str:
-    rows = ([result["peer"], it.row.label, *figures(it)] for name, result in results.items() if result["is_complete"]
-            for it in measured(name, result) if it.row.is_in_readme)
-    return markdown(["beside", "", "Quorate", "peer", "ratio"], "<<>>>", rows)
+    rows = (row for name, result in results.items() if result["is_complete"] for row in headline_rows(name, result))
+    text = markdown(["beside", "", "Quorate", "peer", "ratio", "slowest write, ms: Quorate / peer"], "<<>>>>", rows)
+    return "\n\n".join([text, *(warning for section in results.items() for warning in warnings(*section))])
 
 
 def filled(page: pathlib.Path, blocks: dict[str, str]) -> str:
@@ -106,7 +128,7 @@ def outdated() -> dict[pathlib.Path, str]:
         present = [(section, results[section]) for section in sections if section in results]
         blocks[f"plot of {name}"] = ""
         if rows := [it for section in present for it in measured(*section) if not it.row.is_detail]:
-            title = "Ratio of " + " to ".join(sides(*present[0]))
+            title = " beside ".join(sides(*present[0])) + ": more is better"
             texts[ROOT / f"docs/figures/bench-{name}.svg"] = plot(title, rows)
             blocks[f"plot of {name}"] = f"![{title}](figures/bench-{name}.svg)"
     for page, parts in ("docs/benchmarks.md", blocks), ("README.md", {"headlines": headlines(results)}):

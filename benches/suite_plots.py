@@ -5,36 +5,36 @@ import math
 import re
 from collections.abc import Iterator
 
-from benches.suite_rows import Measured, number
+from benches.suite_rows import Measured, ratio
 
 WIDTH = 860
 MARGIN = 16
-LEFT = 390
+LEFT = 440
 RIGHT = 770
 TOP = 44
-ROW_HEIGHT = 36
+ROW_HEIGHT = 28
 
 TICKS = [digit * 10.0**power for power in range(-3, 4) for digit in (1, 2, 5)]
 MOST_TICKS = 10
 
 # The plot has its own background, so it is readable on a page that does not follow the system's colour scheme.
 STYLE = """
-svg { --paper: #fff; --ink: #1f2328; --faint: #59636e; --grid: #d8dee4; --mark: #0969da; --missed: #bc4c00; --goal: #c4eccf }
+svg { --paper: #fff; --ink: #1f2328; --faint: #59636e; --grid: #d8dee4; --mark: #0969da; --worse: #bc4c00 }
 @media (prefers-color-scheme: dark) {
-  svg { --paper: #0d1117; --ink: #e6edf3; --faint: #9da7b3; --grid: #30363d; --mark: #58a6ff; --missed: #ffa657; --goal: #17452a }
+  svg { --paper: #0d1117; --ink: #e6edf3; --faint: #9da7b3; --grid: #30363d; --mark: #58a6ff; --worse: #ffa657 }
 }
 text { font: 13px system-ui, sans-serif; fill: var(--ink, #000) }
-.paper { fill: var(--paper, #fff) } .goal { fill: var(--goal, #cec) }
+.paper { fill: var(--paper, #fff) }
 .strong { font-weight: 600 } .faint { font-size: 11px; fill: var(--faint, #666) }
 .grid { stroke: var(--grid, #ddd) } .equal { stroke: var(--faint, #666) }
 .mark { fill: var(--mark, #06d); stroke: var(--mark, #06d); stroke-width: 2 }
-.missed { fill: var(--paper, #fff); stroke: var(--missed, #b40); stroke-width: 2 }
+.worse { fill: var(--paper, #fff); stroke: var(--worse, #b40); stroke-width: 2 }
 """
 
 
 class Axis:
     def __init__(self, rows: list[Measured]) -> None:
-        values = [value for it in rows for value in (1, it.row.goal or 1, it.value, *it.rounds)]
+        values = [value for it in rows for value in (1, it.value, *it.rounds)]
         self.low = max((tick for tick in TICKS if tick < min(values) / 1.1), default=TICKS[0])
         self.high = min((tick for tick in TICKS if tick > max(values) * 1.1), default=TICKS[-1])
 
@@ -42,8 +42,8 @@ class Axis:
         ticks = [tick for tick in TICKS if self.low <= tick <= self.high]
         return ticks if len(ticks) <= MOST_TICKS else [tick for tick in ticks if tick in TICKS[::3]]
 
-    def x(self, ratio: float) -> int:
-        share = math.log(min(max(ratio, self.low), self.high) / self.low, self.high / self.low)
+    def x(self, value: float) -> int:
+        share = math.log(min(max(value, self.low), self.high) / self.low, self.high / self.low)
         return round(LEFT + share * (RIGHT - LEFT))
 
 
@@ -51,32 +51,21 @@ def text(x: int, y: int, words: str, style: str = "", anchor: str = "start") -> 
     return f'<text x="{x}" y="{y}" class="{style}" text-anchor="{anchor}">{html.escape(words, quote=False)}</text>'
 
 
-def band(left: int, right: int, y: int) -> str:
-    return f'<rect x="{left}" y="{y - 9}" width="{right - left}" height="18" class="goal"/>'
-
-
 def mark(left: int, middle: int, right: int, y: int, style: str) -> str:
     return f'<g class="{style}"><path d="M{left} {y}H{right}"/><circle cx="{middle}" cy="{y}" r="4"/></g>'
 
 
 def row(it: Measured, axis: Axis, y: int) -> Iterator[str]:
-    hint = "higher is better" if it.row.is_rate else "lower is better"
-    if goal := it.row.goal:
-        hint += f"; goal {goal:g}"
-        yield band(axis.x(goal), RIGHT, y) if it.row.is_rate else band(LEFT, axis.x(goal), y)
     # A ratio has no unit.
-    yield text(MARGIN, y - 1, re.sub(r"`|, (s|ms|µs|MB)$", "", it.row.label))
-    yield text(MARGIN, y + 12, hint, "faint")
-    yield mark(axis.x(min(it.rounds)), axis.x(it.value), axis.x(max(it.rounds)), y, "missed" if it.is_missed else "mark")
-    yield text(WIDTH - MARGIN, y + 4, f"{number(it.value)}×", "strong", "end")
+    yield text(MARGIN, y + 4, re.sub(r"`|, (s|ms|µs|MB)$", "", it.row.label))
+    yield mark(axis.x(min(it.rounds)), axis.x(it.value), axis.x(max(it.rounds)), y, "worse" if it.value < 1 else "mark")
+    yield text(WIDTH - MARGIN, y + 4, f"{ratio(it.value)}×", "strong", "end")
 
 
 def legend(rows: list[Measured], y: int) -> Iterator[str]:
     yield mark(LEFT, LEFT + 12, LEFT + 24, y, "mark") + text(LEFT + 30, y + 4, "median and range of rounds", "faint")
-    if any(it.row.goal for it in rows):
-        yield band(LEFT + 205, LEFT + 229, y) + text(LEFT + 235, y + 4, "goal", "faint")
-    if any(it.is_missed for it in rows):
-        yield mark(LEFT + 280, LEFT + 292, LEFT + 304, y, "missed") + text(LEFT + 310, y + 4, "goal missed", "faint")
+    if any(it.value < 1 for it in rows):
+        yield mark(LEFT + 205, LEFT + 217, LEFT + 229, y, "worse") + text(LEFT + 235, y + 4, "below 1", "faint")
 
 
 def plot(title: str, rows: list[Measured]) -> str:

@@ -1,17 +1,15 @@
-"""What the samples of suite.py mean: the rows of each section, their goals, and the arithmetic on their rounds."""
+"""What the samples of suite.py mean: the rows of each section, and the arithmetic on their rounds."""
 
 import dataclasses
 import statistics
 
-from benches.redis.speed import CASES, PIPELINES
+from benches.redis.speed import PIPELINES
 
 
 @dataclasses.dataclass(frozen=True)
 class Row:
     key: str
     label: str
-    # A bound for the ratio, or for the figure itself in a section without a peer.
-    goal: float | None = None
     is_in_readme: bool = False
 
     @property
@@ -32,34 +30,61 @@ class Measured:
     theirs: list[float]
 
     @property
+    def figures(self) -> list[float]:
+        """The median of each side. The slowest request is that of all rounds, since a median would hide a stall."""
+        is_slowest = self.row.key.endswith(".slowest")
+        return [max(side) if is_slowest else statistics.median(side) for side in (self.ours, self.theirs) if side]
+
+    def advantage(self, own: float, other: float) -> float:
+        """The ratio in which more is better."""
+        return own / other if self.row.is_rate else other / own
+
+    @property
     def value(self) -> float:
-        """The ratio of the medians, or our median if there is no peer."""
-        return statistics.median(self.ours) / statistics.median(self.theirs or [1])
+        return self.advantage(*self.figures)
 
     @property
     def rounds(self) -> list[float]:
-        return [own / other for own, other in zip(self.ours, self.theirs)] or self.ours
-
-    @property
-    def is_missed(self) -> bool:
-        goal = self.row.goal
-        return goal is not None and (self.value < goal if self.row.is_rate else self.value > goal)
+        """The ratio in each round, or our figures if there is no peer. A single round of the peer gives one ratio."""
+        if len(self.theirs) == 1:
+            return [self.value]
+        return list(map(self.advantage, self.ours, self.theirs)) or self.ours
 
 
 def number(value: float) -> str:
     return f"{value:,.0f}" if value >= 99.95 else f"{value:#.3g}"
 
 
-def rate(load: str, label: str, goal: float | None = None, is_in_readme: bool = False, unit: str = "µs") -> list[Row]:
-    return [Row(f"{load}.rate", label, goal, is_in_readme), Row(f"{load}.cpu", f"… processor time for each, {unit}")]
+def ratio(value: float) -> str:
+    """Two significant digits: rounds differ too much for a third."""
+    rounded = float(f"{value:.2g}")
+    return f"{rounded:,.0f}" if rounded >= 10 else f"{rounded:#.2g}"
 
 
-def calls(load: str, label: str, goal: float, is_in_readme: bool = False) -> list[Row]:
-    return [*rate(load, label, goal, is_in_readme), Row(f"{load}.p99", "… p99, ms")]
+def rate(load: str, label: str, is_in_readme: bool = False, unit: str = "µs") -> list[Row]:
+    return [Row(f"{load}.rate", label, is_in_readme), Row(f"{load}.cpu", f"… processor time for each, {unit}")]
+
+
+def calls(load: str, label: str, is_in_readme: bool = False) -> list[Row]:
+    return [*rate(load, label, is_in_readme), Row(f"{load}.p99", "… p99, ms")]
+
+
+def slowest(load: str) -> Row:
+    """Each load with long rounds has this row."""
+    return Row(f"{load}.slowest", "… slowest request, ms")
+
+
+def commands(name: str, label: str) -> list[Row]:
+    single, pipelined = (f"{name}-{pipeline}" for pipeline in PIPELINES)
+    return [
+        Row(f"{single}.rate", label, is_in_readme=name in ("get-sync", "get-relayed", "set-sync")),
+        *([slowest(single)] if name == "set-sync" else []),
+        Row(f"{pipelined}.rate", f"{label}, pipelined"),
+    ]
 
 
 CACHE_LABELS = {
-    "get-sync": "GETs per second",
+    "get-sync": "GETs per second at the leader",
     "get-relayed": "GETs per second at a follower",
     "set-none": "SETs per second under `none`",
     "set-relayed": "SETs per second under `none` at a follower",
@@ -69,51 +94,54 @@ CACHE_LABELS = {
 
 ROWS = {
     "etcd": [
-        *calls("put-64", "puts per second, 64 clients", 4),
-        *calls("put-1000", "puts per second, 1,000 clients", 5, is_in_readme=True),
-        *calls("range-64", "linearizable reads per second, 64 clients", 5),
-        *calls("range-1000", "linearizable reads per second, 1,000 clients", 5, is_in_readme=True),
-        Row("memory.peak", "memory of a member under load, MB", 0.33, is_in_readme=True),
+        *calls("put-64", "puts per second, 64 clients, without compaction"),
+        *calls("put-1000", "puts per second, 1,000 clients", is_in_readme=True),
+        slowest("put-1000"),
+        *calls("range-64", "linearizable reads per second, 64 clients"),
+        *calls("range-1000", "linearizable reads per second, 1,000 clients", is_in_readme=True),
+        Row("memory.peak", "memory of a member under load, MB", is_in_readme=True),
         Row("memory.anonymous", "… right afterwards, without mapped files, MB"),
     ],
-    "updates": calls("update", "Kubernetes' updates per second, 256 clients", 5, is_in_readme=True),
+    "updates": [*calls("update", "Kubernetes' updates per second, 256 clients", is_in_readme=True), slowest("update")],
     "watches": [
-        Row("events.rate", "events per second to 1,000 watchers", 5, is_in_readme=True),
+        Row("events.rate", "events per second to 1,000 watchers", is_in_readme=True),
         Row("events.cpu", "the servers' processor time for an event, µs"),
-        Row("delay.p99", "p99 of an event's delay at half of etcd's peak, ms", 0.25),
+        Row("delay.p99", "p99 of an event's delay at half of etcd's peak, ms"),
         Row("delay.p50", "… p50, ms"),
     ],
-    "lists": [Row("list.cpu", "processor time for a list of 100,000 pods, s", 0.333), Row("list.seconds", "… duration, s")],
+    "lists": [Row("list.cpu", "processor time for a list of 100,000 pods, s"), Row("list.seconds", "… duration, s")],
     "scale": [
-        Row("put.cpu", "processor time of a put, µs", 1.3),
+        Row("put.cpu", "processor time of a put, µs"),
         Row("put.rate", "… puts per second"),
-        Row("range.cpu", "processor time of a linearizable read, µs", 1.3),
+        Row("range.cpu", "processor time of a linearizable read, µs"),
         Row("range.rate", "… reads per second"),
     ],
     "keyspaces": [
         Row("create.seconds", "creating 1,000 keyspaces, 8 at a time, s"),
-        Row("idle.memory", "memory of a member while they are idle, MiB", 60),
-        Row("idle.cpu", "its processor time, % of a core", 0.3),
-        Row("restart.seconds", "restart of all members, s", 2),
+        Row("idle.memory", "memory of a member while they are idle, MiB"),
+        Row("idle.cpu", "its processor time, % of a core"),
+        Row("restart.seconds", "restart of all members, s"),
     ],
     "s3": [
         *rate("put-small", "PUTs of 4 KiB per second, 32 clients", is_in_readme=True),
+        slowest("put-small"),
         *rate("get-small", "GETs of 4 KiB per second, 32 clients"),
-        *rate("put-large", "PUTs of 16 MiB, 4 clients, MiB per second", 1, is_in_readme=True, unit="ms"),
+        *rate("put-large", "PUTs of 16 MiB, 4 clients, MiB per second", is_in_readme=True, unit="ms"),
+        slowest("put-large"),
         *rate("get-large", "GETs of 16 MiB, 4 clients, MiB per second", unit="ms"),
     ],
     "kafka": [
-        *rate("synced", "records per second, if Kafka syncs too", 1.5, is_in_readme=True),
-        *rate("unsynced", "records per second, if only Quorate syncs", 0.5, is_in_readme=True),
+        *rate("synced", "records per second, if Kafka syncs too", is_in_readme=True),
+        slowest("synced"),
+        *rate("unsynced", "records per second, if only Quorate syncs", is_in_readme=True),
+        slowest("unsynced"),
+        *rate("batches", "records per second in batches of 1 MB, if only Quorate syncs", is_in_readme=True),
+        slowest("batches"),
     ],
-    "cache": [
-        Row(f"{name}-{pipeline}.rate", label if pipeline == 1 else f"{label}, pipelined", goal,
-            is_in_readme=pipeline == 1 and name.endswith("-sync"))
-        for name, label in CACHE_LABELS.items() for pipeline, goal in zip(PIPELINES, CASES[name].goals)
-    ],
+    "cache": [row for name, label in CACHE_LABELS.items() for row in commands(name, label)],
     "mirror": [
         Row("links.seconds", "16 downloads of 8 MiB over links of 100 Mbit/s, s", is_in_readme=True),
-        Row("loopback.seconds", "16 downloads of 32 MiB over loopback, s"),
+        Row("loopback.seconds", "16 downloads of 32 MiB over loopback, s", is_in_readme=True),
     ],
     "recovery": [
         Row("restart.seconds", "all members are killed and started again, s"),

@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 import io
 import json
-import os
+import math
 import pathlib
 import statistics
 import tempfile
@@ -15,20 +15,23 @@ from typing import TypeVar
 
 from benches.etcd import keyspaces, recovery
 from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
-from benches.kafka.speed import rate_and_cost
+from benches.kafka import sustained
 from benches.mirror import speed as mirror
 from benches.redis import speed as cache
 from benches.s3 import speed as files
 from proof.clients.kafka import servers as kafka
-from proof.clients.kafka.load import Producer
 from proof.clients.mirror.network import LOOPBACK, isolate, new_host
 from proof.clients.mirror.servers import Nginx, Site
-from proof.clients.processes import progress
+from proof.clients.processes import SERVERS, progress
 from proof.clients.s3 import servers as files_servers
 
 OURS, THEIRS = range(2)
-ROUNDS = 5
-FEWEST_ROUNDS = 3
+ROUNDS = 3
+LONG_SECONDS = 30
+
+# Servers are replaced by new ones before they hold more than this.
+MOST_STORED_BYTES = 27 * 10**9
+MOST_OBJECTS = 400_000
 
 T = TypeVar("T")
 
@@ -48,8 +51,7 @@ class Run:
 
     options: Options
     samples: pathlib.Path
-    # After this time, rounds beyond the fewest are left out.
-    deadline: float
+    long_rounds: int
 
     def size(self, full: T, quick: T) -> T:
         return quick if self.options.quick else full
@@ -58,12 +60,12 @@ class Run:
     def seconds(self) -> float:
         return self.size(ROUND_SECONDS, 0.2)
 
-    def rounds(self, count: int = ROUNDS) -> Iterator[int]:
-        for number in range(self.size(count, 1)):
-            if number >= FEWEST_ROUNDS and time.monotonic() > self.deadline:
-                progress(f"out of time after {number} rounds")
-                return
-            yield number
+    @property
+    def long_seconds(self) -> int:
+        return self.size(LONG_SECONDS, 1)
+
+    def rounds(self, count: int = ROUNDS) -> range:
+        return range(self.size(count, 1))
 
     def turns(self, sides: Sequence[T], count: int = ROUNDS) -> Iterator[tuple[int, T]]:
         """Yields both sides in each round. They take turns at going first."""
@@ -80,6 +82,13 @@ class Run:
     def record_calls(self, side: int, load: str, report: Report) -> None:
         self.record(side, load, rate=report["per_second"], cpu=report["cpu_us"], p99=report["latency_us"]["p99"] / 1e3)
 
+    def sustain(self, stores: Sequence[Store], name: str, load: str, **flags: object) -> None:
+        for side, store in self.turns(stores, self.long_rounds):
+            report = store.sustained(load, self.long_seconds, **flags)
+            self.record_calls(side, name, report)
+            self.record(side, name, slowest=report["latency_us"]["max"] / 1e3, failed=sum(report["errors"].values()),
+                        compactions=report["compactions"])
+
 
 def puts_and_reads(run: Run) -> None:
     keys = run.size(100_000, 1000)
@@ -93,11 +102,11 @@ def puts_and_reads(run: Run) -> None:
             run.record(side, "memory", peak=store.peak_mb(), anonymous=store.memory_mb("RssAnon"))
         for store in stores:
             store.compact()
-        for load in "put", "range":
-            for clients in 64, 1000:
-                for side, store in run.turns(stores):
-                    report = store.timed(load, run.seconds, clients=clients, key_space=keys)
-                    run.record_calls(side, f"{load}-{clients}", report)
+        for load, clients in ("put", 64), ("range", 64), ("range", 1000):
+            for side, store in run.turns(stores):
+                report = store.timed(load, run.seconds, clients=clients, key_space=keys)
+                run.record_calls(side, f"{load}-{clients}", report)
+        run.sustain(stores, "put-1000", "put", clients=1000, key_space=keys)
 
 
 def updates(run: Run) -> None:
@@ -105,8 +114,7 @@ def updates(run: Run) -> None:
     with both(run.options.program, run.options.etcd) as stores:
         for store in stores:
             store.round("kubernetes update", total=1000, **flags)
-        for side, store in run.turns(stores):
-            run.record_calls(side, "update", store.timed("kubernetes update", run.seconds, **flags))
+        run.sustain(stores, "update", "kubernetes update", **flags)
 
 
 def watches(run: Run) -> None:
@@ -173,39 +181,84 @@ def idle_keyspaces(run: Run) -> None:
     keyspaces.with_cluster(measure, run.options.program)
 
 
+@dataclasses.dataclass(frozen=True)
+class Objects:
+    """A load of the object store."""
+
+    name: str
+    clients: int
+    size_bytes: int
+
+    def figures(self, reports: Sequence[Report]) -> dict[str, float]:
+        """Large objects are counted in MiB and ms, and small ones in requests and µs."""
+        count, seconds, cpu_seconds = (sum(it[field] for it in reports) for field in ("count", "seconds", "cpu_seconds"))
+        is_large = self.size_bytes >= files.MIB
+        return {
+            "rate": count / seconds * (self.size_bytes / files.MIB if is_large else 1),
+            "cpu": cpu_seconds / count * (1e3 if is_large else 1e6),
+            "slowest": max(it["slowest_us"] for it in reports) / 1e3,
+        }
+
+    def put(self, start: Callable[[], files_servers.S3Servers], seconds: int) -> dict[str, float]:
+        """Writes for that long in all, with new servers whenever the last ones are full."""
+        most = min(MOST_OBJECTS, MOST_STORED_BYTES // (SERVERS * self.size_bytes))
+        reports: list[Report] = []
+        while (left := seconds - sum(it["seconds"] for it in reports)) > 0:
+            with start() as servers:
+                reports.append(servers.load("put", self.clients, self.size_bytes, most, math.ceil(left)))
+        return self.figures(reports)
+
+
 def objects(run: Run) -> None:
-    sides = [(files_servers.Quorate, run.options.program), (files_servers.Minio, run.options.minio)]
-    for cell, seconds in (files.large, 3), (files.small, 2):
-        for side, (kind, program) in run.turns(sides):
-            with kind(program) as servers:
-                figures = (value for _, value in cell(servers, argparse.Namespace(seconds=run.size(seconds, 1))))
-                for method in "put", "get":
-                    run.record(side, f"{method}-{cell.__name__}", rate=next(figures), cpu=next(figures))
+    starts = [lambda: files_servers.Quorate(run.options.program), lambda: files_servers.Minio(run.options.minio)]
+    small = Objects("small", files.SMALL_CLIENTS, files.SMALL_BYTES)
+    large = Objects("large", files.LARGE_CLIENTS, files.LARGE_BYTES)
+    for load, count in (small, run.size(1000, 50)), (large, run.size(32, 2)):
+        with starts[OURS]() as ours, starts[THEIRS]() as theirs:
+            for servers in ours, theirs:
+                servers.load("put", load.clients, load.size_bytes, count, 600)
+            for side, servers in run.turns([ours, theirs]):
+                report = servers.load("get", load.clients, load.size_bytes, count, run.size(2, 1))
+                run.record(side, f"get-{load.name}", **load.figures([report]))
+    for load, rounds in (small, run.long_rounds), (large, 1):
+        for side, start in run.turns(starts, rounds):
+            run.record(side, f"put-{load.name}", **load.put(start, run.long_seconds))
 
 
 def topics(run: Run) -> None:
     options = kafka.Options(run.options.jars, pathlib.Path(run.options.program), etcd=None, heap="1g", rounds=ROUNDS, scale=1)
+    seconds = run.long_seconds
 
-    def produce(cluster: kafka.Cluster, topic: str, warmup_seconds: int) -> Iterator[tuple[float, float]]:
-        os.sync()
-        cluster.create(topic, is_synced=topic == "synced")
-        progress(f"{cluster.name}, {topic}: warming up")
-        producer = Producer(cluster, topic)
-        producer.run_for(0)
-        producer.run_for(run.size(warmup_seconds, 0))
-        for _ in run.rounds():
-            yield rate_and_cost(producer, run.size(4, 0.5))
-        producer.stop()
+    def ours(topic: str, rounds: int, warmup_seconds: int) -> Iterator[dict[str, float]]:
+        left = len(run.rounds(rounds))
+        while left:
+            with (
+                kafka.Quorate(options).running() as cluster,
+                sustained.producing(cluster, topic, run.size(warmup_seconds, 0)) as producer,
+            ):
+                while left:
+                    figures = sustained.one_round(producer, seconds)
+                    yield figures
+                    left -= 1
+                    if sustained.stored_bytes(producer.acknowledged + figures["rate"] * seconds) > MOST_STORED_BYTES:
+                        break
 
-    with kafka.Quorate(options).running() as ours:
-        for rate, cpu in produce(ours, "synced", 15):
-            for topic in "synced", "unsynced":
-                run.record(OURS, topic, rate=rate, cpu=cpu)
-    with kafka.Kafka(options).running() as theirs:
+    for figures in ours("synced", run.long_rounds, 15):
+        for topic in "synced", "unsynced":
+            run.record(OURS, topic, **figures)
+    for figures in ours("batches", 1, 10):
+        run.record(OURS, "batches", **figures)
+    with sustained.BoundedKafka(options).running() as theirs:
         # Without syncs the brokers serve more requests, so their JVMs finish compiling sooner.
-        for topic, warmup_seconds in ("unsynced", 60), ("synced", 15):
-            for rate, cpu in produce(theirs, topic, warmup_seconds):
-                run.record(THEIRS, topic, rate=rate, cpu=cpu)
+        with sustained.producing(theirs, "unsynced", 0) as producer:
+            begun = time.monotonic()
+            is_warm = sustained.warm_up(producer, run.size(sustained.WINDOW_SECONDS, 0))
+            run.record(THEIRS, "warmup", seconds=time.monotonic() - begun, is_capped=not is_warm)
+            for _ in run.rounds(run.long_rounds):
+                run.record(THEIRS, "unsynced", **sustained.one_round(producer, seconds))
+        for topic, warmup_seconds in ("synced", 15), ("batches", 10):
+            with sustained.producing(theirs, topic, run.size(warmup_seconds, 0)) as producer:
+                run.record(THEIRS, topic, **sustained.one_round(producer, seconds))
 
 
 def caches(run: Run) -> None:
@@ -213,10 +266,12 @@ def caches(run: Run) -> None:
     for name in "get-sync", "get-relayed", "set-none", "set-relayed", "set-sync", "set-async":
         case = cache.CASES[name]
         with cache.Quorate(options, case) as ours, cache.Valkey(options, case.appendfsync) as theirs:
-            for pipeline, requests in zip(cache.PIPELINES, run.size((20_000, 100_000), (1000, 4000))):
-                for side, servers in run.turns([ours, theirs]):
-                    sample = servers.benchmark(case.command, requests, "-P", str(pipeline))
-                    run.record(side, f"{name}-{pipeline}", rate=sample.per_second)
+            for pipeline, requests in zip(cache.PIPELINES, run.size((50_000, 100_000), (1000, 4000))):
+                is_long = name == "set-sync" and pipeline == 1
+                seconds = run.long_seconds if is_long else 0
+                for side, servers in run.turns([ours, theirs], run.long_rounds if is_long else ROUNDS):
+                    sample = servers.benchmark(case.command, requests, "-P", str(pipeline), seconds=seconds)
+                    run.record(side, f"{name}-{pipeline}", rate=sample.per_second, slowest=sample.slowest_ms)
 
 
 def mirrors(run: Run) -> None:
@@ -224,7 +279,7 @@ def mirrors(run: Run) -> None:
     options = mirror.Options(program=run.options.program)
     for name, mebibytes, host in ("links", 8, lambda: new_host(mirror.LINK_MEGABITS)), ("loopback", 32, lambda: LOOPBACK):
         hosts = [host() for _ in range(run.size(16, 4))]
-        for _ in run.rounds(FEWEST_ROUNDS):
+        for _ in run.rounds():
             # The rows that benches/mirror/speed.py prints have the goals of a larger ring.
             with Site() as site, contextlib.redirect_stdout(io.StringIO()):
                 file = mirror.File(site, run.size(mebibytes, 1))
@@ -257,18 +312,21 @@ class Section:
     peer: str | None
     # The expected duration on two slow cores.
     seconds: int
+    # What it saves by leaving out the last of its long rounds.
+    spare_seconds: int = 0
 
 
+# The sections that can save time come last, when it is known whether they must.
 SECTIONS = {
-    "etcd": Section(puts_and_reads, "etcd", 200),
-    "updates": Section(updates, "etcd", 55),
-    "watches": Section(watches, "etcd", 75),
-    "lists": Section(lists, "etcd", 110),
-    "scale": Section(scale, None, 120),
-    "keyspaces": Section(idle_keyspaces, None, 90),
-    "s3": Section(objects, "MinIO", 140),
-    "kafka": Section(topics, "Kafka", 210),
-    "cache": Section(caches, "Valkey", 100),
-    "mirror": Section(mirrors, "nginx", 70),
-    "recovery": Section(failures, "etcd", 45),
+    "watches": Section(watches, "etcd", 45),
+    "lists": Section(lists, "etcd", 65),
+    "scale": Section(scale, None, 80),
+    "keyspaces": Section(idle_keyspaces, None, 75),
+    "mirror": Section(mirrors, "nginx", 65),
+    "recovery": Section(failures, "etcd", 25),
+    "kafka": Section(topics, "Kafka", 540, 60),
+    "etcd": Section(puts_and_reads, "etcd", 280, 65),
+    "updates": Section(updates, "etcd", 200, 65),
+    "cache": Section(caches, "Valkey", 240, 60),
+    "s3": Section(objects, "MinIO", 315, 65),
 }

@@ -1,6 +1,7 @@
 """Clusters of etcd's API under the load of `quorate bench`, for suite.py and for the table of side-by-side.sh."""
 
 import argparse
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -19,6 +20,9 @@ from proof.clients.processes import Failure, counter, program, progress, require
 from proof.clients.servers import Etcd
 
 ROUND_SECONDS = 2.5
+
+# A long round is divided into so many intervals, and a compaction is due after each.
+COMPACTIONS = 6
 
 # A cluster has settled once it uses less than this share of a core during one window.
 QUIET_SHARE = 0.12
@@ -50,6 +54,7 @@ class Store(Etcd):
     def __init__(self, command: list[str], quorate: str, has_tls: bool = False) -> None:
         super().__init__([*command, "--quota-backend-bytes=8000000000"], quorate)
         self.client_flags: list[str] = []
+        self.compacted = 0
         self.shares = itertools.cycle(CHECKPOINT_SHARES if command[0] == quorate else [0.0])
         if has_tls:
             self.use_tls()
@@ -88,18 +93,28 @@ class Store(Etcd):
             progress("the members are still busy")
         return latest - first
 
-    def bench(self, load: str, **flags: object) -> Report:
-        """Returns the tool's report, with `cpu_us` for each call, which includes the work that the load leaves behind."""
+    def report(self, load: str, **flags: object) -> Report:
         words = [f"--{name.replace('_', '-')}={value}" for name, value in ({"warmup": 0} | flags).items()]
         report = json.loads(run(self.client_command("bench", *load.split(), "--json", *words)))
         if errors := report["errors"]:
             progress(f"failed calls, which do not count: {errors}")
             require(sum(errors.values()) < report["succeeded"] / 100, "more than 1 % of the calls have failed")
+        return report
+
+    def bench(self, load: str, **flags: object) -> Report:
+        """Returns the tool's report, with `cpu_us` for each call, which includes the work that the load leaves behind."""
+        report = self.report(load, **flags)
         return report | {"cpu_us": report["server_cpu_us_per_op"] + 1e6 * self.settle() / report["succeeded"]}
 
+    def remove_history(self) -> None:
+        timeout = "--command-timeout=120s"
+        revision = json.loads(run(self.client_command("get", "any", "-w", "json", timeout)))["header"]["revision"]
+        if revision != self.compacted:
+            run(self.client_command("compact", str(revision), "--physical", timeout))
+            self.compacted = revision
+
     def compact(self) -> None:
-        revision = json.loads(run(self.client_command("get", "any", "-w", "json")))["header"]["revision"]
-        run(self.client_command("compact", str(revision), "--physical", "--command-timeout=120s"))
+        self.remove_history()
         self.settle()
 
     def fill(self, keys: int) -> None:
@@ -117,6 +132,27 @@ class Store(Etcd):
         """Runs a round of a fixed duration, after a warm-up."""
         unsaved = round(next(self.shares) * CHECKPOINT_BYTES / BYTES_PER_CALL[load]) if load in BYTES_PER_CALL else 0
         return self.round(load, duration=seconds, warmup=WARMUP_CALLS + unsaved, **flags)
+
+    def sustained(self, load: str, seconds: float, **flags: object) -> Report:
+        """Runs a long round while the history is compacted. `cpu_us` includes the compaction of all that it wrote."""
+        before = self.cpu_seconds()
+        begun = time.monotonic()
+        compactions = 0
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            running = pool.submit(self.report, load, duration=seconds, **flags)
+            for number in range(1, COMPACTIONS):
+                time.sleep(max(0, begun + seconds * number / COMPACTIONS - time.monotonic()))
+                if running.done():
+                    break
+                try:
+                    self.remove_history()
+                    compactions += 1
+                except Failure as failure:
+                    progress(f"a compaction has failed, so the next has more to do: {failure}")
+            report = running.result()
+        require(compactions, "no compaction has run during the round")
+        self.compact()
+        return report | {"cpu_us": 1e6 * (self.cpu_seconds() - before) / report["succeeded"], "compactions": compactions}
 
     def warm_page_cache(self) -> None:
         """Reads the states' files. Some machines evict pages that were unused for seconds, even with free memory."""

@@ -61,6 +61,7 @@ class Sample:
     per_second: float
     p50_us: float
     cpu_us: float
+    slowest_ms: float
 
 
 class Side(Servers):
@@ -78,13 +79,17 @@ class Side(Servers):
     def cli(self, *words: str) -> list[str]:
         return [self.tool("cli"), "-e", "-h", "127.0.0.1", "-p", str(self.port), *words]
 
-    def benchmark(self, command: str, requests: int, *flags: str) -> Sample:
+    def benchmark(self, command: str, requests: int, *flags: str, seconds: int = 0) -> Sample:
+        """Runs for `seconds` if that is not 0, and otherwise for `requests`."""
+        length = ["--duration", str(seconds)] if seconds else ["-n", str(requests)]
         before = self.cpu_seconds()
         output = run([self.tool("benchmark"), "-h", "127.0.0.1", "-p", str(self.port), "--csv", "-t", command,
-                      "-n", str(requests), "-c", str(CLIENTS), "-d", str(VALUE_BYTES), "-r", str(KEYS), *flags])
+                      *length, "-c", str(CLIENTS), "-d", str(VALUE_BYTES), "-r", str(KEYS), *flags])
         used = self.cpu_seconds() - before
         row = next(csv.DictReader(line for line in output.splitlines() if line.startswith('"')))
-        return Sample(float(row["rps"]), 1e3 * float(row["p50_latency_ms"]), 1e6 * used / requests)
+        rate = float(row["rps"])
+        count = rate * seconds if seconds else requests
+        return Sample(rate, 1e3 * float(row["p50_latency_ms"]), 1e6 * used / count, float(row["max_latency_ms"]))
 
     def fill(self) -> None:
         self.benchmark("set", KEYS, "-P", "16", "--sequential")
@@ -148,12 +153,12 @@ class Quorate(Side):
         require(port in self.cache_ports, f"INFO names the port {port}, which no member has")
         return port
 
-    def benchmark(self, command: str, requests: int, *flags: str) -> Sample:
+    def benchmark(self, command: str, requests: int, *flags: str, seconds: int = 0) -> Sample:
         """Measure at the member that the case asks for, and again if the balancer has moved the leader meanwhile."""
         for _ in range(3):
             leader = self.leader_port()
             self.port = next(port for port in self.cache_ports if (port == leader) == self.case.at_leader)
-            sample = super().benchmark(command, requests, *flags)
+            sample = super().benchmark(command, requests, *flags, seconds=seconds)
             if self.leader_port() == leader:
                 return sample
             progress("the leader has changed")
@@ -165,7 +170,8 @@ class Quorate(Side):
         before = self.cpu_seconds()
         result = json.loads(run(self.client("bench", "put", "--json", "--target-leader", "--clients=1", "--warmup=0",
                                             f"--total={requests}", f"--value-bytes={VALUE_BYTES}")))
-        return Sample(result["per_second"], result["latency_us"]["p50"], 1e6 * (self.cpu_seconds() - before) / requests)
+        cpu_us = 1e6 * (self.cpu_seconds() - before) / requests
+        return Sample(result["per_second"], result["latency_us"]["p50"], cpu_us, result["latency_us"]["max"] / 1e3)
 
 
 def interleave(rounds: int, sides: list[Callable[[], Sample]]) -> list[list[Sample]]:

@@ -82,13 +82,16 @@ class Producer(Client):
 
     def __init__(self, cluster: Cluster, topic: str, *settings: str, rate: int = -1) -> None:
         self.acknowledged = 0
+        # The greatest latency in each report. It includes the time in the producer's buffer.
+        self.slowest_ms: list[float] = []
         file = cluster.work / "payloads"
         file.write_text("\n".join(payloads()))
         command = producer_performance(cluster, topic, 2**31 - 1, rate, *settings)
         super().__init__(cluster, f"producer-{topic}", [*command, "--payload-file", str(file)])
 
     def take(self, line: str) -> None:
-        if report := re.match(r"(\d+) records sent", line):
+        if report := re.match(r"(\d+) records sent.* (\d+)[.,]\d+ ms max latency", line):
+            self.slowest_ms.append(float(report[2]))
             self.acknowledged += int(report[1])
 
     def run_for(self, seconds: float) -> int:

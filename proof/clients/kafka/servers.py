@@ -166,6 +166,8 @@ class Cluster:
 
 class Kafka(Cluster):
     name = "Kafka"
+    # Further lines of each broker's configuration.
+    properties: Sequence[str] = ()
 
     def launch(self, at: int) -> None:
         voters = ",".join(f"{other}@127.0.0.1:{self.base + 3 * other + 1}" for other in range(SERVERS))
@@ -177,6 +179,7 @@ class Kafka(Cluster):
             "controller.listener.names=CONTROLLER\ngroup.initial.rebalance.delay.ms=500\n"
             # The first broker waits for the others, and a topic exists only as it was asked for.
             "initial.broker.registration.timeout.ms=300000\nauto.create.topics.enable=false\n"
+            + "\n".join(self.properties)
         )
         run(self.java("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(file)))
         self.servers[at] = self.start(f"broker{at}", self.java("kafka.Kafka", str(file)))

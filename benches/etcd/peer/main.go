@@ -1,0 +1,10 @@
+// The etcd that the benchmarks compare with. go.mod has its version.
+package main
+
+import (
+	"os"
+
+	"go.etcd.io/etcd/server/v3/etcdmain"
+)
+
+func main() { etcdmain.Main(os.Args) }
