@@ -75,7 +75,7 @@ def warnings(name: str, result: Result) -> Iterator[str]:
             if key.endswith(".failed") and any(values):
                 yield f"In `{name}`, {sum(values):,.0f} writes to {side} failed. Rates and latencies leave them out."
             if key == "warmup.is_capped" and any(values):
-                yield f"The rate of {side} was still rising at the limit of its warm-up, so these figures may understate it."
+                yield f"{side} reached the limit of its warm-up. Its rate may rise further."
 
 
 def table(name: str, result: Result) -> str:
