@@ -5,7 +5,7 @@
 //!
 //! The receiver sleeps as soon as the queue is empty. The usual channel libraries spin for a while first,
 //! which pays off if there are more processors than busy threads; on small machines spinning cost a seventh
-//! of all processor time (`docs/measurements.md`).
+//! of all processor time (`docs/benchmarks.md`).
 
 use std::sync::Arc;
 use std::time::Instant;

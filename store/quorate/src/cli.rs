@@ -18,7 +18,8 @@ use crate::{dev, flags, manual, mirror, restore};
 
 mod etcdctl_compat;
 
-/// A replicated transactional store that speaks the etcd v3 API
+/// One replicated cluster for keys, objects, topics and caches that speaks the protocols of etcd, S3, Kafka
+/// and Redis
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",

@@ -313,6 +313,9 @@ impl Dev {
         }
         out.extend(kafka_server.filter(|_| !self.tls).map(kafka::examples));
         out.extend(cache_urls.first().map(|url| redis::examples(url, &flags)));
+        if cfg!(debug_assertions) {
+            out.push_str("This is a debug build. For speed, use `cargo run --release -- dev`.\n");
+        }
         out.push_str("Ctrl-C ends it.\n");
         out
     }
@@ -385,6 +388,7 @@ mod tests {
         assert!(text.contains("http://127.0.0.1:2379  leads"), "{text}");
         assert!(text.contains("In a browser: http://127.0.0.1:2379/console/\n"), "{text}");
         assert!(text.contains("put greeting hello\n") && text.contains("get greeting\n"), "{text}");
+        assert_eq!(text.contains("--release"), cfg!(debug_assertions), "{text}");
         let text = dev(1, 9).announcement("/d (kept)", &rows(9), None);
         assert!(text.contains("get greeting --endpoints http://127.0.0.1:9"), "{text}");
         assert!(text.contains("Kafka: 127.0.0.1:17\n") && text.contains("kcat -b 127.0.0.1:17 "), "{text}");

@@ -204,7 +204,7 @@ fn another_releases_log_is_refused() {
         disk.open(file).unwrap().write_at(&[bytes.into()], 0).unwrap();
     }
     let error = found(&disk).unwrap_err();
-    assert!(matches!(error, WalError::Level { found: 2, known: 6, .. }), "{error}");
+    assert!(matches!(error, WalError::Level { found: 2, known: 7, .. }), "{error}");
 }
 
 /// Raising the level writes only one of the two superblock copies. That is enough: the newer copy determines
