@@ -1,14 +1,15 @@
 //! `cargo xtask fix`: the corrections that can be made automatically.
 //!
 //! Formats all workspaces, writes the generated code, and updates `xtask/ratchet.txt`. That file lists the
-//! code that exceeds a size limit, and each allowance in it is lowered to the current size. The other
-//! findings of `verify` must be fixed by hand.
+//! code that exceeds a size limit, and each allowance in it is lowered to the current size. Last, it records a
+//! new seed for each planted bug whose seed no longer finds it. The other findings of `verify` must be fixed
+//! by hand.
 
 use std::fs;
 
 use crate::cargo::cargo;
 use crate::tree::{Tree, root};
-use crate::{codegen, ratchet};
+use crate::{codegen, ratchet, test};
 
 /// Applies all automatic corrections.
 ///
@@ -26,5 +27,5 @@ pub fn run() -> Result<(), String> {
         fs::write(&path, table).map_err(|e| format!("cannot write {}: {e}", path.display()))?;
         println!("wrote {}", path.display());
     }
-    Ok(())
+    test::record_seeds()
 }

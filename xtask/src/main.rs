@@ -3,8 +3,8 @@
 //! | command | reads or writes | what |
 //! |---|---|---|
 //! | `verify` | reads | checks the project's rules that the compiler cannot enforce: [`verify`] |
-//! | `test` | builds | all tests, of this workspace and of `compute/`: [`test`] |
-//! | `fix` | writes | formats and generates code, lowers the allowances for oversized code: [`fix`] |
+//! | `test` | builds | the tests; with `--long` also the slow ones, `compute/` and `web/`: [`test`] |
+//! | `fix` | writes | formats and generates code, lowers the allowances for oversized code, records seeds: [`fix`] |
 //! | `codegen` | writes, or reads with `--check` | Rust code generated from etcd's protobuf files: [`codegen`] |
 //! | `flags` | writes | `docs/operate/flags.md`; a test of `store/quorate` fails if it is outdated |
 //! | `fuzz` | writes below `target/` | runs a fuzzer on the decoders: [`fuzz`] |
@@ -30,7 +30,7 @@ mod verify;
 
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: cargo xtask verify | test | fix | codegen [--check] | flags | fuzz [TARGET…] [--seconds N] | lab [--build | --port N] | package [--profile NAME]";
+const USAGE: &str = "usage: cargo xtask verify | test [--help] | fix | codegen [--check] | flags | fuzz [TARGET…] [--seconds N] | lab [--build | --port N] | package [--profile NAME]";
 
 /// The names of all commands. `verify` reports a document that mentions any other `cargo xtask` command.
 const COMMANDS: [&str; 8] = ["verify", "test", "fix", "codegen", "flags", "fuzz", "lab", "package"];
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let result = match args.as_slice() {
         ["verify"] => verify::run(),
-        ["test"] => test::run(),
+        ["test", arguments @ ..] => test::run(arguments),
         ["fix"] => fix::run(),
         ["codegen"] => codegen::write(),
         ["codegen", "--check"] => codegen::check(),

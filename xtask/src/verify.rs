@@ -8,11 +8,12 @@
 //! | files and folders inside a crate import each other in layers, not in circles | [`imports`] |
 //! | files and functions stay small; the allowances for oversized ones, and the number of statements that bind a tuple, may only shrink | [`ratchet`] |
 //! | every module opens with a doc comment; no unfinished code | [`style`] |
+//! | no manifest turns off tests that exist | [`hidden_tests`] |
 //! | no doc comment only repeats a name | [`comments`] |
 //! | comments and documents are at most 110 columns wide | [`width`] |
 //! | the code and the documents use standard technical terms | [`vocabulary`] |
 //! | no file mentions a machine-specific path, or an internet host that is not on the allowed list | [`words`] |
-//! | links, paths and commands named in documents exist | [`documents`] |
+//! | links, paths and commands named in documents exist; the index lists every page | [`documents`] |
 //! | committed generated code matches the generator's output | [`codegen`] |
 //!
 //! The command writes nothing. Each finding gives its location, the problem and the remedy. Every check has a
@@ -22,6 +23,7 @@ mod comments;
 mod crate_size;
 mod dependencies;
 mod documents;
+mod hidden_tests;
 mod imports;
 mod layers;
 mod style;
@@ -36,13 +38,14 @@ use crate::{codegen, ratchet};
 /// The check of one rule: a function that returns the rule's violations in the source tree.
 type Check = fn(&Tree) -> Vec<Finding>;
 
-const CHECKS: [Check; 11] = [
+const CHECKS: [Check; 12] = [
     dependencies::check,
     layers::check,
     crate_size::check,
     imports::check,
     ratchet::check,
     style::check,
+    hidden_tests::check,
     comments::check,
     vocabulary::check,
     width::check,

@@ -22,8 +22,7 @@
 //!
 //! A cluster runs the consensus protocol that the test asks for. If the test names none, the environment
 //! variable [`PROTOCOL`] decides; if that is not set, the default protocol runs. [`under_each_protocol`]
-//! makes one test for each protocol; the tests for Paxos and Zab run only if the variable [`ALL_PROTOCOLS`]
-//! is set.
+//! makes one test for each protocol.
 //!
 //! Invariants: the harness ends only processes that it has started, and identifies them by process id. It
 //! ends them even when a test panics. Every wait has a timeout. All traffic stays on the loopback interface.
@@ -67,20 +66,6 @@ pub fn protocol_flag() -> Option<String> {
     Some(format!("--protocol={protocol}"))
 }
 
-/// The environment variable that, if set, makes [`under_each_protocol`] test all protocols and not only Raft.
-/// `.ci/run` sets it. The tests of Paxos and Zab take minutes, and the simulator covers much of the same in
-/// seconds.
-pub const ALL_PROTOCOLS: &str = "QUORATE_TEST_ALL_PROTOCOLS";
-
-/// Returns true if the tests of this protocol are enabled. Otherwise reports the calling test as skipped.
-pub fn is_selected(protocol: &str) -> bool {
-    let selected = protocol == "raft" || std::env::var_os(ALL_PROTOCOLS).is_some();
-    if !selected {
-        skip(&format!("Paxos and Zab are tested only with {ALL_PROTOCOLS}=1"));
-    }
-    selected
-}
-
 /// Blocks the thread until a condition holds. After the timeout it panics with the message.
 #[macro_export]
 macro_rules! wait_until {
@@ -103,27 +88,36 @@ pub fn run_async(test: impl Future<Output = ()>) {
 }
 
 /// Defines one test per protocol for each listed function. The function gets the protocol's name as its
-/// argument. Use this macro at most once per module.
+/// argument. Use this macro at most once per module. The tests of Paxos and Zab are in modules named `long`,
+/// so only `cargo xtask test --long` runs them.
 #[macro_export]
 macro_rules! under_each_protocol {
     (@all $bodies:tt |$test:ident| $run:expr) => {
-        $crate::under_each_protocol!(@one raft $bodies |$test| $run);
-        $crate::under_each_protocol!(@one paxos $bodies |$test| $run);
-        $crate::under_each_protocol!(@one zab $bodies |$test| $run);
-    };
-    (@one $protocol:ident ($($body:ident)+) |$test:ident| $run:expr) => {
-        mod $protocol {
-            $(
-                #[test]
-                fn $body() {
-                    if !$crate::is_selected(stringify!($protocol)) {
-                        return;
-                    }
-                    let $test = super::$body(stringify!($protocol));
-                    $run
-                }
-            )+
+        mod raft {
+            $crate::under_each_protocol!(@one "raft" (super) $bodies |$test| $run);
         }
+        mod paxos {
+            mod long {
+                $crate::under_each_protocol!(@one "paxos" (super::super) $bodies |$test| $run);
+            }
+        }
+        mod zab {
+            mod long {
+                $crate::under_each_protocol!(@one "zab" (super::super) $bodies |$test| $run);
+            }
+        }
+    };
+    (@one $protocol:literal $parent:tt ($($body:ident)+) |$test:ident| $run:expr) => {
+        $(
+            #[test]
+            fn $body() {
+                let $test = $crate::under_each_protocol!(@path $parent $body)($protocol);
+                $run
+            }
+        )+
+    };
+    (@path ($($parent:tt)+) $body:ident) => {
+        $($parent)+::$body
     };
     (async $($body:ident),+) => {
         $crate::under_each_protocol!(@all ($($body)+) |test| $crate::run_async(test));

@@ -1,27 +1,64 @@
 //! Free ports on the loopback interface.
+//!
+//! A port that is free now may belong to another test, whose member is stopped or has not started yet. So a
+//! process reserves a block of ports before it uses any of them. The reservation is an abstract Unix socket:
+//! like a port, its name is unique in a network namespace, and is released when the process ends.
 
+use std::collections::VecDeque;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
+/// The number of blocks. Each has 100 ports.
+const BLOCKS: u32 = 200;
+
+/// The blocks that are never handed out, because the stored data of a release has fixed ports in the second.
+/// The others are 4,000 ports away from it, as the cache of `quorate dev` is from its client ports.
+const FIXED_BLOCKS: [u32; 3] = [75, 115, 155];
+
+/// A process keeps only this many of its newest reservations, since `cargo test` runs hundreds of tests in
+/// one process.
+const MAX_RESERVATIONS: usize = 64;
+
 /// Finds free ports for `pairs` members, and returns the first port, `p`. Member `i` gets five consecutive
 /// ports, starting at `p + 10 * i`: for clients, for peers, for a proxy, for S3, and for Kafka.
 ///
-/// The ports are below the ephemeral range. Test processes that run at the same time begin their search
-/// at different ports.
+/// The ports are below the ephemeral range.
 pub fn free_pairs(pairs: u16) -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    for _ in 0..200 {
+    for _ in 0..BLOCKS {
         // Processes with consecutive ids begin their search at ports that are far apart.
-        let block = (std::process::id() % 200 * 77 + NEXT.fetch_add(1, Ordering::Relaxed)) % 200;
+        let block = (std::process::id() % BLOCKS * 77 + NEXT.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
         // `quorate dev` serves its cache 4,000 ports (40 blocks) above its client ports. Shift every other
         // run of 40 blocks by 5, so that those cache ports fall into the gaps between another test's members.
         let base = (10_000 + 100 * block + block / 40 % 2 * 5) as u16;
+        if FIXED_BLOCKS.contains(&block) {
+            continue;
+        }
+        // Reserve first: a probe of another test's port could make its member fail to bind.
+        let Some(reservation) = reserve(base) else { continue };
         if (0..pairs).all(|at| (0..5).all(|offset| is_free(base + at * 10 + offset))) {
+            keep(reservation);
             return base;
         }
     }
     panic!("no free ports");
+}
+
+/// Reserves the block that begins at this port. Returns `None` if it is reserved already.
+fn reserve(base: u16) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("quorate-test-ports-{base}")).expect("a short name");
+    UnixDatagram::bind_addr(&name).ok()
+}
+
+fn keep(reservation: UnixDatagram) {
+    static RESERVATIONS: Mutex<VecDeque<UnixDatagram>> = Mutex::new(VecDeque::new());
+    let mut reservations = RESERVATIONS.lock().expect("no holder panics");
+    reservations.push_front(reservation);
+    reservations.truncate(MAX_RESERVATIONS);
 }
 
 /// Returns true if the port can be bound. The socket is only bound and does not listen. A child process that
@@ -38,6 +75,13 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    #[test]
+    fn ports_are_reserved_before_anything_listens_on_them() {
+        let port = free_pairs(1);
+        assert!(is_free(port));
+        assert!(reserve(port).is_none());
+    }
 
     #[test]
     fn a_port_stays_free_while_other_threads_start_processes() {

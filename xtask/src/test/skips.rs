@@ -8,6 +8,16 @@ pub const FILE_VARIABLE: &str = "QUORATE_TEST_SKIPS";
 /// The maximum number of test names that the summary lists under each reason for skipping.
 const NAMED_TESTS: usize = 5;
 
+/// The start of the only reason that is always accepted. The programs and data of earlier releases are not in
+/// the repository, and no script can install them.
+const RELEASES_ABSENT: &str = "the files of earlier releases are absent";
+
+/// Returns true if a test was skipped for lack of a program or a privilege.
+pub fn has_avoidable(records: &str) -> bool {
+    let is_accepted = |(_, reason): (&str, &str)| reason.starts_with(RELEASES_ABSENT);
+    !records.lines().all(|line| line.split_once('\t').is_some_and(is_accepted))
+}
+
 /// Returns the skipped tests grouped by reason. Each line of `records` has a test, a tab and a reason.
 pub fn summary(records: &str) -> String {
     let mut by_reason: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -30,6 +40,13 @@ pub fn summary(records: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_absent_releases_are_unavoidable() {
+        let releases = format!("a\t{RELEASES_ABSENT}: set a variable\n");
+        assert!(!has_avoidable("") && !has_avoidable(&releases));
+        assert!(has_avoidable(&format!("{releases}b\tno etcd\n")));
+    }
 
     #[test]
     fn a_test_counts_once_and_is_listed_under_each_reason() {

@@ -3,7 +3,7 @@
 //! In every Markdown file, these are checked: relative links and their anchors; paths in backticks that begin
 //! with a folder of this workspace; commands of the binaries and of `cargo xtask`, in backticks and in code
 //! blocks. In Rust files, the paths in backticks in comments are checked. `ARCHITECTURE.md` must list every
-//! crate.
+//! crate, and `docs/README.md` every page.
 //!
 //! Caveats: the only Markdown syntax that is recognized is fenced blocks, code spans, inline links and `#`
 //! headings. Only the first subcommand of a command line is checked, not its flags. The changelog may name
@@ -15,7 +15,8 @@ use crate::scan::Source;
 use crate::tree::Tree;
 
 /// A word in backticks is taken for a path if it starts with one of these folders.
-const FOLDERS: [&str; 11] = [
+const FOLDERS: [&str; 12] = [
+    "benches/",
     "protocols/",
     "platform/",
     "services/",
@@ -40,6 +41,8 @@ const BINARIES: [(&str, &[&str]); 3] = [
 const HISTORY: &str = "CHANGELOG.md";
 
 const MAP: &str = "ARCHITECTURE.md";
+
+const INDEX: &str = "docs/README.md";
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let known = Commands::read(tree);
@@ -74,7 +77,19 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
             "add it to the table of crates, with its invariants",
         )
     }));
+    findings.extend(unlisted_pages(tree));
     findings
+}
+
+/// Reports the pages of the manual to which its index has no link.
+fn unlisted_pages(tree: &Tree) -> Vec<Finding> {
+    let Some(index) = tree.text(INDEX) else { return Vec::new() };
+    let pages = tree.ending(".md").filter(|(path, _)| *path != INDEX);
+    pages
+        .filter_map(|(path, _)| path.strip_prefix("docs/"))
+        .filter(|page| !index.contains(&format!("]({page})")))
+        .map(|page| Finding::new(INDEX, 1, format!("{page} is not listed"), "add a link to it"))
+        .collect()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -268,6 +283,13 @@ mod tests {
             (MAP, "`store/quorate`"),
         ];
         check(&Tree::planted(&tree)).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn the_index_lists_every_page() {
+        let tree = Tree::planted(&[(INDEX, "[a](s3/a.md)"), ("docs/s3/a.md", ""), ("docs/s3/b.md", "")]);
+        let found: Vec<String> = check(&tree).into_iter().map(|finding| finding.what).collect();
+        assert_eq!(found, ["s3/b.md is not listed"]);
     }
 
     #[test]

@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_module_without_an_essay_is_found() {
-        assert_eq!(lines("//! What it is.\nfn a() {}\n"), []);
+        assert_eq!(lines("//! What it is.\nfn a() {}\n"), [0; 0]);
         assert_eq!(lines("// What it is.\nfn a() {}\n"), [1]);
         assert_eq!(lines("use std::fmt;\n//! Too late.\n"), [1]);
     }
@@ -71,6 +71,9 @@ mod tests {
 
     #[test]
     fn what_only_looks_so_is_not() {
-        assert_eq!(lines("//! Essay: no `todo!()` here.\nlet a = \"dbg!(x)\"; my_todo!(); todo();\n"), []);
+        assert_eq!(
+            lines("//! Essay: no `todo!()` here.\nlet a = \"dbg!(x)\"; my_todo!(); todo();\n"),
+            [0; 0]
+        );
     }
 }

@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn idioms_and_code_are_exempt() {
         let text = "There\nis no leader, and it is no\nlonger `mend`.\n```\nmend\n```\nIt is not amended.";
-        assert_eq!(found("docs/a.md", text), []);
-        assert_eq!(found("store/a/src/b.rs", "fn mend() {}"), []);
+        assert_eq!(found("docs/a.md", text), [0; 0]);
+        assert_eq!(found("store/a/src/b.rs", "fn mend() {}"), [0; 0]);
     }
 }

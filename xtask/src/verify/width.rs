@@ -59,6 +59,6 @@ mod tests {
         let (long, word) = ("a ".repeat(60), "a".repeat(120));
         assert_eq!(found("docs/a.md", &format!("| {long} |\n```sh\n{long}\n```\n{word}\n{long}\n")), [6]);
         let code = format!("//! | {long} |\n/// ```\n/// {long}\n/// ```\nlet a = \"// {long}\";\n");
-        assert_eq!(found("store/a/src/b.rs", &code), []);
+        assert_eq!(found("store/a/src/b.rs", &code), [0; 0]);
     }
 }

@@ -12,16 +12,19 @@ use tempfile::TempDir;
 
 use crate::data::{folder, names};
 
-/// The path of the `quorate` binary of the main workspace. The binary is built if it is missing.
+/// The path of the `quorate` binary of the main workspace. Cargo first brings it up to date.
 static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let program = root.join("target/debug/quorate");
-    if !program.exists() {
-        let mut build = Command::new(env!("CARGO"));
-        build.args(["build", "--bin", "quorate"]).current_dir(root).env_remove("CARGO_TARGET_DIR");
-        assert!(build.status().unwrap().success());
+    let mut build = Command::new(env!("CARGO"));
+    build.args(["build", "--bin", "quorate", "--target-dir", "target"]).current_dir(&root);
+    // Some build scripts watch the variables that describe this package, and would run again.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            build.env_remove(name);
+        }
     }
-    program
+    assert!(build.status().unwrap().success());
+    root.join("target/debug/quorate")
 });
 
 /// Returns the path of the program in `examples/stages.rs`.

@@ -9,9 +9,11 @@ pub use quorate_harness::Process;
 pub use quorate_harness::ports::free_pairs as free_ports;
 use quorate_harness::{Cluster, Setup};
 
-/// Returns the path of the binary under test, which is named `quorate`.
+/// Returns the path of the binary under test, which is named `quorate`. `QUORATE_TEST_PROGRAM` can name
+/// another build, such as that of `--release`, by its absolute path.
 pub fn program() -> &'static str {
-    static LINK: LazyLock<String> = LazyLock::new(link_binary);
+    static LINK: LazyLock<String> =
+        LazyLock::new(|| std::env::var("QUORATE_TEST_PROGRAM").unwrap_or_else(|_| link_binary()));
     &LINK
 }
 

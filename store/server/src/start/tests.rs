@@ -13,25 +13,15 @@ mod levels;
 mod shared_log;
 mod waiting;
 
-use std::net::TcpListener;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_config::{Config, Url};
 
-/// Returns free ports that no other test of this process gets. They are below the ephemeral range, so that no
-/// outgoing connection can take a port before a member listens on it.
+/// Returns free ports that no other test gets.
 fn free_ports(count: usize) -> Vec<u16> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Processes that run at the same time begin at different ports.
-    let first = std::process::id() % 13 * 200;
-    let candidates =
-        (0..2_600).map(|_| 30_000 + ((first + NEXT.fetch_add(1, Ordering::Relaxed)) % 2_600) as u16);
-    let ports =
-        Vec::from_iter(candidates.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).take(count));
-    assert_eq!(ports.len(), count, "too few ports are free");
-    ports
+    let first = quorate_harness::ports::free_pairs(count.div_ceil(5) as u16);
+    (0..count as u16).map(|at| first + at / 5 * 10 + at % 5).collect()
 }
 
 /// Returns the configuration of member `own`. Each member has a client port and a peer port in `ports`.
