@@ -1,7 +1,7 @@
 //! Caches on real members, through Redis's protocol and `quorate cache`.
 
 mod backups;
-mod client;
+pub mod client;
 mod commands;
 mod dev;
 mod failures;

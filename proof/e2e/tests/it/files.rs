@@ -27,4 +27,4 @@ pub mod released;
 mod repair;
 mod settings;
 pub mod space;
-mod store;
+pub mod store;

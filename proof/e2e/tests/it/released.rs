@@ -1,15 +1,23 @@
 //! Tests that the data of earlier releases is fully readable, and that members running those releases can be
 //! upgraded one by one.
 //!
-//! The environment variable `QUORATE_RELEASED` names a directory with one subdirectory per release. Each
-//! subdirectory has the program (`quorate.xz`). For each protocol it also has the data directories of three
-//! members (such as `raft.tar.zst`), the hash of their history, and the content of one of their keyspaces.
+//! The tests in this file run the releases before 0.3. For each protocol, such a release has the data
+//! directories of three members, the hash of their history, and the content of one of their keyspaces. The
+//! submodules test release 0.4, and [`crate::files::released`] tests 0.3. [`archives`] finds the files of all.
+
+mod archives;
+mod commands;
+mod content;
+mod data;
+mod member;
+mod rolling;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-use quorate_harness::{Cluster, Setup, TIMEOUT, records, upgrade, wait_until};
+use quorate_harness::cluster::bare;
+use quorate_harness::{Cluster, Setup, TIMEOUT, process, records, upgrade, wait_until};
 
+pub use self::archives::{folder, program_of, releases, unpack};
 use crate::common::{Process, free_ports, ok, program, quorate, refused};
 
 quorate_harness::under_each_protocol!(
@@ -17,30 +25,22 @@ quorate_harness::under_each_protocol!(
     the_data_of_a_release_open_whole
 );
 
-/// Returns the directories of all available releases.
-pub fn releases() -> Vec<PathBuf> {
-    let Some(root) = std::env::var_os("QUORATE_RELEASED") else {
-        quorate_harness::skip("QUORATE_RELEASED names no directory with earlier releases");
-        return Vec::new();
-    };
-    let listed = std::fs::read_dir(&root).expect("QUORATE_RELEASED is a directory");
-    let mut found: Vec<PathBuf> = listed.map(|entry| entry.expect("an entry").path()).collect();
-    found.sort();
-    assert!(!found.is_empty(), "QUORATE_RELEASED is empty");
-    found
+/// Returns the level of each member, taken from the table that `quorate upgrade` prints.
+pub fn levels(table: &str) -> Vec<u32> {
+    let rows = table.lines().filter(|line| line.contains("127.0.0.1:"));
+    rows.filter_map(|row| row.split_whitespace().nth_back(1)?.parse().ok()).collect()
 }
 
-pub fn program_of(release: &Path, directory: &Path) -> PathBuf {
-    let program = directory.join("quorate");
-    // A child process writes the file. If this process did, children that other tests fork meanwhile would
-    // inherit the descriptor, and running the file would fail with ETXTBSY.
-    let mut unpack = Command::new("sh");
-    unpack
-        .args(["-c", r#"xz -dc "$0" >"$1" && chmod +x "$1""#])
-        .arg(release.join("quorate.xz"))
-        .arg(&program);
-    assert!(unpack.status().expect("sh").success());
-    program
+fn with_all_services(setup: Setup, master_key: &Path) -> Setup {
+    setup.with_s3().with_kafka().with_caches().flag(&format!("--s3-master-key-file={}", master_key.display()))
+}
+
+/// Has an unpacked program generate a master key in its own folder.
+fn generate_master_key(program: &Path) -> PathBuf {
+    let file = program.with_file_name("master.key");
+    let output = process::output(bare(program).args(["files", "master-key", "generate"]).arg(&file));
+    assert!(output.status.success(), "{output:?}");
+    file
 }
 
 fn members_are_upgraded_one_by_one_and_back(protocol: &str) {
@@ -95,19 +95,6 @@ fn the_first_step_of_an_upgrade_saves_older_members_with_the_new_program() {
         ok(&["snapshot", "save", file, "--endpoints", &cluster.endpoint(0)]);
         assert!(std::fs::metadata(file).expect("a snapshot").len() > 0);
     }
-}
-
-/// Unpacks the archived data directories of a three-member cluster that ran `release` with `protocol`.
-pub fn unpack(release: &Path, protocol: &str, into: &Path) {
-    let archive = release.join(format!("{protocol}.tar.zst"));
-    let unpacked = Command::new("tar")
-        .args(["--zstd", "-xf"])
-        .arg(&archive)
-        .arg("-C")
-        .arg(into)
-        .stdin(Stdio::null())
-        .status();
-    assert!(unpacked.expect("tar").success(), "{archive:?}");
 }
 
 /// Returns the hashes in the output of `endpoint hashkv`.

@@ -1,32 +1,27 @@
 //! Tests that all objects written by release 0.3 are readable, and that members of that release can be
 //! upgraded one by one while clients write.
 //!
-//! The tests need the folder `released-0.3`, next to the folder named by `QUORATE_RELEASED`. `released-0.3`
-//! contains that release's binary, the data directories left by a killed `quorate dev`, and a description of
-//! their data (`content.json`).
+//! The release's [`folder`] contains its binary, the data directories left by a killed `quorate dev`, and a
+//! description of their data (`content.json`).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate_harness::s3::{Client, Failure, Request, Response, elements};
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_protocol::Levels;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::comparison;
 use super::store::{BLOCK_BYTES, BUCKET, INLINE_BYTES, Objects, Roaming, SetOnDrop, Store, content};
 use crate::common::{Process, free_ports, ok, program, quorate};
-use crate::released::{program_of, unpack};
+use crate::released::{folder, levels, program_of, unpack};
 
 const VERSIONED: &str = "versioned";
 
 pub fn release() -> Option<PathBuf> {
-    let beside = |root| Path::new(&root).with_file_name("released-0.3");
-    let found = std::env::var_os("QUORATE_RELEASED").map(beside).filter(|folder| folder.is_dir());
-    if found.is_none() {
-        quorate_harness::skip("there is no released-0.3 beside the directory that QUORATE_RELEASED names");
-    }
-    found
+    folder("-0.3")
 }
 
 /// Sends a GET request, and repeats it as long as it fails transiently, as it does while there is no leader.
@@ -109,12 +104,6 @@ fn describe(client: &mut Client) -> Map<String, Value> {
     found
 }
 
-/// Returns the level of each member, taken from the table that `quorate upgrade` prints.
-fn levels(table: &str) -> Vec<&str> {
-    let rows = table.lines().filter(|line| line.contains("127.0.0.1:"));
-    rows.filter_map(|row| row.split_whitespace().nth_back(1)).collect()
-}
-
 /// The cluster is started twice. The first start raises the cluster's level, so the second start reads data
 /// that the current release has written at the new level.
 #[test]
@@ -138,7 +127,12 @@ fn the_data_of_release_0_3_open_whole() {
         found.insert("tenant".into(), command(&["get", "", "--prefix", "--keyspace", "tenant"]).into());
         assert_eq!(found.len(), saved.len(), "{:?}", found.keys());
         saved.iter().for_each(|(name, value)| assert_eq!(found.get(name), Some(value), "{name}"));
-        wait_until!(levels(&command(&["upgrade"])) == ["6"; 3], TIMEOUT, "{}", command(&["upgrade"]));
+        wait_until!(
+            levels(&command(&["upgrade"])) == [Levels::OWN.max; 3],
+            TIMEOUT,
+            "{}",
+            command(&["upgrade"])
+        );
         let is_counted = || !command(&["files", "bucket", "list", "-w", "json"]).contains("\"bytes\":null");
         wait_until!(is_counted(), TIMEOUT, "{}", command(&["files", "bucket", "list"]));
         dev.stop(rustix::process::Signal::INT);
@@ -229,10 +223,10 @@ fn members_of_release_0_3_are_upgraded_and_go_back_while_clients_write() {
             }
         }
         let table = |store: &Store| store.cluster.retry(&[0, 1, 2], &["upgrade"], TIMEOUT);
-        assert_eq!(levels(&table(&store)), ["5"; 3]);
+        assert_eq!(levels(&table(&store)), [5; 3]);
         assert_locks_are_refused(&mut store.cluster.s3(1));
         store.cluster.retry(&[0], &["upgrade", "resume"], TIMEOUT);
-        wait_until!(levels(&table(&store)) == ["6"; 3], TIMEOUT, "{}", table(&store));
+        wait_until!(levels(&table(&store)) == [Levels::OWN.max; 3], TIMEOUT, "{}", table(&store));
         let_work();
         drop(stop);
         writers.into_iter().flat_map(|writer| writer.join().expect("it succeeds")).collect()

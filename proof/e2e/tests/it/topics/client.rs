@@ -197,6 +197,11 @@ impl Client {
     /// Returns all records of a partition. Their offsets must be consecutive.
     pub fn fetch_all(&mut self, topic: &str, partition: i32) -> Vec<Fetched> {
         let start = self.offset(topic, partition, EARLIEST).expect("the start");
+        self.fetch_from(topic, partition, start)
+    }
+
+    /// Returns all records of a partition from the offset `start` on. Their offsets must be consecutive.
+    pub fn fetch_from(&mut self, topic: &str, partition: i32, start: i64) -> Vec<Fetched> {
         let end = self.offset(topic, partition, LATEST).expect("the end");
         let begun = Instant::now();
         let mut all = Vec::new();
@@ -281,7 +286,7 @@ pub fn base_time_ms() -> i64 {
 }
 
 /// Decodes concatenated Kafka record batches, and returns their records.
-fn open(mut batches: &[u8]) -> Vec<Fetched> {
+pub fn open(mut batches: &[u8]) -> Vec<Fetched> {
     let mut fetched = Vec::new();
     while !batches.is_empty() {
         let visit = |Record { offset, timestamp, key, value, .. }: Record<'_>| {

@@ -1,0 +1,89 @@
+//! Tests a rolling upgrade from release 0.4 with all four services, by the steps of
+//! `docs/operate/upgrading.md`.
+//!
+//! While a member is down, the other two must accept writes. Where their releases differ, that shows that the
+//! releases form a majority together, in every kind of group.
+
+use std::path::Path;
+
+use quorate_harness::s3::Request;
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_protocol::Levels;
+
+use super::archives::{folder, program_of};
+use super::member::{Entries, KEY_ID, Member, SECRET};
+use super::{generate_master_key, with_all_services};
+use crate::common::program;
+
+const OLD_LEVEL: u32 = 6;
+
+/// Creates what [`Entries`] needs. It may exist already, if an attempt has succeeded but lost its answer.
+fn provision(cluster: &Cluster) {
+    for line in [
+        "keyspace create tenant".into(),
+        format!("files key create released --admin * --id {KEY_ID} --secret {SECRET}"),
+        format!("cache create jobs --memory 8MB --no-password --port {}", cluster.cache_port(0)),
+    ] {
+        let create = || cluster.run(&[0], &Vec::from_iter(line.split(' ')));
+        let exists = || {
+            let output = create();
+            output.status.success() || String::from_utf8_lossy(&output.stderr).contains("exists")
+        };
+        wait_until!(exists(), TIMEOUT, "{line}: {:?}", create());
+    }
+    let member = Member::of(cluster, 0);
+    let answer =
+        member.s3(&Request::new("PUT", "/locked").header("x-amz-bucket-object-lock-enabled", "true"));
+    assert!(matches!(answer.status, 200 | 409), "{}", answer.text());
+    member.kafka().create_topic("plain", 1, &[]);
+}
+
+/// Writes an entry through each running member, and then reads all entries through each.
+fn write_and_read(cluster: &Cluster, entries: &mut Entries) {
+    let running = || (0..cluster.len()).filter(|&at| cluster.runs(at)).map(|at| Member::of(cluster, at));
+    running().for_each(|member| entries.add(&member));
+    running().for_each(|member| entries.assert_served_by(&member));
+}
+
+fn stop(cluster: &mut Cluster, at: usize) {
+    cluster.retry(&[at], &["node", "can-stop", &format!("m{at}")], TIMEOUT);
+    cluster.stop(at);
+}
+
+#[test]
+fn members_of_release_0_4_are_upgraded_and_go_back_with_all_services() {
+    let Some(release) = folder("-0.4") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let old = &*program_of(&release, directory.path());
+    let new = Path::new(program());
+    let setup = Setup { level: Some(OLD_LEVEL), ..Setup::new(old, 3) };
+    let mut cluster = Cluster::start(with_all_services(setup, &generate_master_key(old)));
+    provision(&cluster);
+    let mut entries = Entries::new(&Member::of(&cluster, 0));
+    write_and_read(&cluster, &mut entries);
+
+    Member::of(&cluster, 0).command(&["upgrade", "hold"]);
+    for (at, program) in [(0, new), (1, new), (2, new), (0, old), (0, new)] {
+        println!("m{at} changes to {}", program.display());
+        stop(&mut cluster, at);
+        entries.add(&Member::of(&cluster, (at + 1) % 3));
+        cluster.set_binary(at, program);
+        cluster.restart(at);
+        write_and_read(&cluster, &mut entries);
+        Member::of(&cluster, at).await_level(OLD_LEVEL);
+    }
+    Member::of(&cluster, 0).command(&["upgrade", "resume"]);
+    (0..3).for_each(|at| Member::of(&cluster, at).await_level(Levels::OWN.max));
+    write_and_read(&cluster, &mut entries);
+
+    // Now the old program must refuse the data, and leave them intact.
+    stop(&mut cluster, 0);
+    cluster.set_binary(0, old);
+    cluster.launch(0);
+    cluster.member_mut(0).ends_with(1, &["upgrading.md"]);
+    cluster.set_binary(0, new);
+    (1..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.launch(at));
+    (0..3).for_each(|at| cluster.await_ready(at));
+    write_and_read(&cluster, &mut entries);
+}
