@@ -1,4 +1,4 @@
-//! A load generator that uses little processor time, for S3 ports on this machine. `benches/s3/speed.py` runs it
+//! A load generator that uses little processor time, for local S3 ports. `benches/s3/speed.py` runs it
 //! against each server.
 //!
 //! Objects are numbered. Their keys have 60 bytes, and are spread over 1,000 folders. The result is one line
