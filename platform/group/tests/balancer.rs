@@ -1,7 +1,7 @@
 //! Tests which leaderships the balancer transfers when some replicas cannot take over.
 
-use quorate_group::GroupId;
-use quorate_group::cluster::{Balancer, Cluster, Moves, Timing};
+use quorate_group::cluster::{Balancer, Cluster, Moves, Timing, election_priority};
+use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members};
 use quorate_protocol::NodeId;
 
@@ -37,4 +37,12 @@ fn postponed_transfers_are_tried_again_soon() {
     let moves = balance(|_, _| false);
     assert_eq!(moves.leaderships, []);
     assert_eq!(moves.wait_ticks, Timing::default().transfer_ticks);
+}
+
+/// A member of higher priority would take back each leadership that the balancer moves away from it.
+#[test]
+fn election_priorities_do_not_apply_to_the_groups_that_are_balanced() {
+    assert_eq!(election_priority(FIRST_GROUP, 9), 9);
+    let transfers = balance(|_, _| true).leaderships;
+    assert_eq!(Vec::from_iter(transfers.iter().map(|(group, _)| election_priority(*group, 9))), [0; 4]);
 }

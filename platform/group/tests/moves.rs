@@ -1,7 +1,7 @@
 //! Tests the report that a move is complete. However late the report arrives, it must settle only that move,
-//! and never a later one.
+//! and never a later one. Nor may a member that learns of it late remove a replica that is needed again.
 
-use quorate_group::cluster::Replicas;
+use quorate_group::cluster::{Action, Origin, Replicas, Stored};
 use quorate_kv::{
     Command, DirectoryChange, DirectoryEntry, GroupSettings, Member, MemoryStorage, Placement, State,
 };
@@ -75,4 +75,28 @@ fn a_repeated_request_is_the_same_move() {
 fn below_level_5_a_report_names_the_members() {
     let placed = Placement { id: 2, replicas: vec![1, 2, 4] };
     assert_eq!(Cluster::at_level(4).place(&[1, 2, 4]), DirectoryChange::Settle(vec![placed]));
+}
+
+#[test]
+fn a_stale_directory_removes_no_replica_that_has_become_a_voter_again() {
+    let follow = |node: &mut Replicas, cluster: &Cluster| {
+        let meta = cluster.0.meta();
+        node.follow(meta.directory.as_deref().expect("it has a keyspace"), Index(meta.applied_index), false)
+    };
+    for (current, action) in [([1, 2, 3], Action::Suspend(false)), ([1, 2, 4], Action::Leave)] {
+        let mut cluster = Cluster::at_level(5);
+        let mut node = Replicas::new(NodeId(3), [(2, Stored::Replica)]);
+        let away = cluster.place(&[1, 2, 4]);
+        cluster.change(away);
+        assert_eq!(follow(&mut node, &cluster), [(2, Action::Start(Origin::Stored))]);
+        node.set_caught_up();
+        assert_eq!(follow(&mut node, &cluster), [(2, Action::Suspend(true))]);
+        assert!(node.begin_read());
+        assert_eq!(follow(&mut node, &cluster), []);
+
+        // The linearizable read shows where the keyspace is by now.
+        cluster.change(DirectoryChange::Place(vec![Placement { id: 2, replicas: current.into() }]));
+        node.end_read(true);
+        assert_eq!(follow(&mut node, &cluster).pop(), Some((2, action)));
+    }
 }

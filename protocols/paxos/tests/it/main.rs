@@ -7,4 +7,5 @@ mod echo;
 mod flexible;
 mod hostile;
 mod random;
+mod rebuilt;
 mod scripts;

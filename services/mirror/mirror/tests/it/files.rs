@@ -77,6 +77,28 @@ fn a_slow_holder_is_left() {
     assert!(ring.resumed > 0 && ring.now < 3000 && ring.fetches == 20, "{} ms", ring.now);
 }
 
+/// Many pulls at once share the reader's own link, so each may take many times as long as usual. If the
+/// reader reported their holders as slow, pieces would be fetched from the origin again.
+#[test]
+fn a_reader_with_a_crowded_link_calls_no_holder_slow() {
+    let slow_reports = |pulls| {
+        let small = |number: u64| File::identified_by(&[&number.to_le_bytes()], PIECE_BYTES);
+        let mut ring = Ring::new(10, LARGE);
+        ring.hosts.iter_mut().for_each(|host| host.upload_ms = 100);
+        (0..8).for_each(|node| ring.download(node..node + 1, small(node as u64)));
+        (8..12).for_each(|number| ring.download(8..9, small(number)));
+        // The reader learns that a pull usually takes 100 ms. One more such pull ends while the slow ones run.
+        (8..11).for_each(|number| ring.download(9..10, small(number)));
+        ring.hosts[..8].iter_mut().for_each(|host| host.upload_ms = 820);
+        let numbers = [11].into_iter().chain(0..pulls);
+        let reads = Vec::from_iter(numbers.flat_map(|number| ring.read(9..10, small(number))));
+        ring.complete(&reads);
+        ring.slow_reports
+    };
+    assert_eq!(slow_reports(1), 1);
+    assert_eq!(slow_reports(8), 0);
+}
+
 #[test]
 fn a_slow_holder_is_preferred_to_a_slower_origin() {
     let mut ring = Ring::new(3, LARGE);

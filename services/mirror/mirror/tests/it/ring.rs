@@ -33,6 +33,8 @@ pub struct Ring {
     pub fetches: u32,
     pub pulls: u32,
     pub resumed: u32,
+    /// How often a node has told a holder that it uploads slowly.
+    pub slow_reports: u32,
     pub records_sent: usize,
     pub delivered: BTreeMap<RequestId, Vec<u32>>,
     outcomes: BTreeMap<RequestId, Outcome>,
@@ -179,6 +181,7 @@ impl Ring {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         assert!(Writer::whole(&message).len() <= MAX_MESSAGE_BYTES);
+        self.slow_reports += u32::from(matches!(message, Message::Slow));
         if let Message::Replicate { records, .. } = &message {
             self.records_sent += records.len();
         }

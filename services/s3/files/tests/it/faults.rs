@@ -165,3 +165,24 @@ fn the_last_copy_is_read_again_after_an_error() {
     cluster.machine(1, |machine| machine.fails_reads = false);
     assert_eq!(cluster.get(1, "k").as_deref(), Ok(&b"data"[..]));
 }
+
+/// The uploading member has not yet learned of the deletion, and the only replica that it can still ask is on
+/// a member that hangs.
+#[test]
+fn a_deleted_bucket_is_not_sought_at_a_member_that_hangs() {
+    let cluster = Cluster::start(4, OPTIONS);
+    let stale = cluster.directory();
+    let group = stale.get(&GroupKind::Bucket.name("b")).expect("a bucket");
+    let outsider = (1..=4).find(|member| !group.is_held_by(*member)).expect("three replicas");
+    let (mut bucket, put) = cluster.run(cluster.upload(outsider, "k", b"data")).expect("an upload");
+    cluster.machine(group.replicas[0], |machine| machine.hangs = true);
+    cluster.pass(2_000);
+    cluster.commit(Command::Keyspace(DirectoryChange::Remove { id: group.id }));
+    // The other replicas have ended, and refuse the command.
+    cluster.world().silent.insert(group.id);
+    cluster.pass(100);
+    cluster.machine(outsider, |machine| machine.stale_directory = Some(stale.clone()));
+    let begun = cluster.world().now_ms;
+    assert_eq!(cluster.run(bucket.change(put)), Err(Error::NoSuchBucket));
+    assert!(cluster.world().now_ms - begun < 500);
+}

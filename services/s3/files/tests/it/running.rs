@@ -47,6 +47,8 @@ pub struct Machine {
     pub reads: Vec<BlockId>,
     /// The member's process is frozen.
     pub hangs: bool,
+    /// If set, the member sees this directory until it confirms the current one.
+    pub stale_directory: Option<Arc<Directory>>,
     pub is_full: bool,
     pub has_unlisted: bool,
     pub fails_reads: bool,
@@ -246,9 +248,10 @@ impl Host for Process {
         self.cluster.world().first.meta().members.clone()
     }
     fn directory(&self) -> Arc<Directory> {
-        self.cluster.directory()
+        self.own(|machine| machine.stale_directory.clone()).unwrap_or_else(|| self.cluster.directory())
     }
     fn confirm_directory(&self) -> Task<'_, Result<(), Error>> {
+        self.own(|machine| machine.stale_directory = None);
         Box::pin(ready(Ok(())))
     }
     fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), Error>> {
