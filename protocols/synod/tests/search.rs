@@ -12,6 +12,8 @@
 //! ballot at any time anyway. Second, the crash of a proposer that remembers its round: that is the same as
 //! abandoning its ballot. Third, promises that no proposer waits for any more.
 
+mod long;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 
@@ -391,11 +393,6 @@ fn two_proposers_and_three_acceptors() {
 }
 
 #[test]
-fn acceptors_that_save_late_and_crash() {
-    sound(Shape { rounds: 1, slow: true, ..SMALL }, 341_076, 35);
-}
-
-#[test]
 fn three_proposers() {
     sound(Shape { proposers: 3, rounds: 1, ..SMALL }, 43_193, 24);
 }
@@ -409,15 +406,6 @@ fn flexible_quorums() {
     sound(Shape { acceptors: 4, ..shape }, 11_953, 22);
     sound(Shape { acceptors: 5, ..shape }, 99_345, 28);
     sound(Shape { acceptors: 5, write_quorum: 0, ..shape }, 100_545, 24);
-}
-
-/// This world has too many states to explore them all, so the search, which is breadth first, stops after a
-/// fixed number of states.
-#[test]
-fn a_larger_world_as_far_as_time_allows() {
-    let shape = Shape { proposers: 3, acceptors: 4, rounds: 1, ..SMALL };
-    let outcome = World::<Paper>::explore(shape, 150_000);
-    assert_eq!((outcome.counterexample, outcome.states, outcome.complete), (None, 150_000, false));
 }
 
 /// Defines an implementation of `Rules` in which one rule is broken.

@@ -435,21 +435,8 @@ const FOUR: Scenario = Scenario { members: &[10, 20, 30, 50], joiners: &[40], lo
 const SINGLE: Scenario = Scenario { successors: 1, losses: 2, ..THREE };
 
 #[test]
-fn two_join_a_ring_of_three() {
-    sound(THREE);
-    sound(Scenario { joiners: &[20, 40], ..THREE });
-}
-
-#[test]
 fn one_joins_a_ring_of_four_and_one_fails() {
     sound(FOUR);
-}
-
-#[test]
-fn with_single_successors_two_join_a_ring_of_three_and_some_leave() {
-    sound(Scenario { joiners: &[40], ..SINGLE });
-    sound(Scenario { joiners: &[40], graceful: true, ..SINGLE });
-    sound(Scenario { losses: 1, ..SINGLE });
 }
 
 #[test]
@@ -472,4 +459,21 @@ fn the_original_join_is_found() {
 fn adopting_an_unverified_pointer_is_found() {
     found::<Chord<Unheard>>(Scenario { joiners: &[40], losses: 1, ..SINGLE }, "no live successor");
     found::<Overlay<Unheard>>(Scenario { joiners: &[40], losses: 1, ..SINGLE }, "no live successor");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn two_join_a_ring_of_three() {
+        sound(THREE);
+        sound(Scenario { joiners: &[20, 40], ..THREE });
+    }
+
+    #[test]
+    fn with_single_successors_two_join_a_ring_of_three_and_some_leave() {
+        sound(Scenario { joiners: &[40], ..SINGLE });
+        sound(Scenario { joiners: &[40], graceful: true, ..SINGLE });
+        sound(Scenario { losses: 1, ..SINGLE });
+    }
 }

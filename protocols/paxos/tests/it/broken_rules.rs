@@ -108,11 +108,6 @@ fn proposing_the_largest_value_is_caught() {
 }
 
 #[test]
-fn closing_gaps_is_caught() {
-    Bug::ClosesGaps.fails_chaos(&UNSAFE);
-}
-
-#[test]
 fn beginning_a_ballot_again_is_caught() {
     let demand = "expected round 1 2, but it is '1'";
     Bug::BeginsAgain.fails_script("round_is_kept.txt", &[demand, "goes back"]);
@@ -196,4 +191,13 @@ fn leases_without_their_rules_are_caught() {
     let still = "expected read 1 1 waiting, but it is 'served'";
     Bug::LeadsTwice.fails_script("lease_transfer.txt", &[still]);
     Bug::OwesNothing.fails_script("lease_restart.txt", &["expected round 2 "]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn closing_gaps_is_caught() {
+        Bug::ClosesGaps.fails_chaos(&UNSAFE);
+    }
 }

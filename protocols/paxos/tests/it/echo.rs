@@ -1,7 +1,7 @@
 //! Tests that a leader does not react to a reply that changes nothing. A restarted follower has forgotten how
 //! far its log agrees with the leader's. It accepts every proposal, but always replies with `matched` = 0.
 //! Leader and follower must not keep answering each other: their messages must stop even if no heartbeat is
-//! sent (found by the simulator: `sim --protocol paxos --seed 589`).
+//! sent.
 
 use bytes::Bytes;
 use quorate_paxos::{Body, Message, Paxos};

@@ -13,6 +13,15 @@
 use crate::common::Adapter;
 
 #[test]
-fn random_faults_break_nothing_and_service_recovers() {
-    quorate_golden::chaos::check_seeds::<Adapter>(500);
+fn the_first_seeds_break_nothing() {
+    quorate_golden::chaos::check_seeds::<Adapter>(40);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn random_faults_break_nothing_and_service_recovers() {
+        quorate_golden::chaos::check_seeds::<Adapter>(500);
+    }
 }

@@ -61,16 +61,6 @@ fn the_ring_is_as_even_as_predicted() {
 }
 
 #[test]
-fn rendezvous_and_jump_are_as_even_as_the_sample() {
-    compare(|nodes| Rendezvous::of(nodes).unwrap(), (0.009, Some(1.03)), theory(f64::INFINITY), 4);
-    // Jump hashing ignores the nodes' ids, so repeated measurements with other ids would all be equal.
-    // Measure only once, and take the standard error from theory.
-    let (deviation, _) = spread(&loads(&Jump::of(&draw(0)).unwrap(), KEYS));
-    let error = theory(f64::INFINITY) / (2.0 * NODES as f64).sqrt();
-    assert!((deviation - 0.010).abs() < 4.0 * error, "{deviation}");
-}
-
-#[test]
 fn maglev_is_as_even_as_the_sample_and_moves_a_little_more() {
     compare(|nodes| Maglev::of(nodes).unwrap(), (0.009, None), theory(f64::INFINITY), DRAWS);
     let extra = |number: u64| {
@@ -114,4 +104,18 @@ fn the_hash_modulo_the_node_count_moves_nearly_everything() {
     let moved = keys(KEYS).filter(|key| key.0 % NODES != key.0 % (NODES + 1)).count() as f64 / KEYS as f64;
     let n = NODES as f64;
     assert!((moved - n / (n + 1.0)).abs() < 0.001, "{moved}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn rendezvous_and_jump_are_as_even_as_the_sample() {
+        compare(|nodes| Rendezvous::of(nodes).unwrap(), (0.009, Some(1.03)), theory(f64::INFINITY), 4);
+        // Jump hashing ignores the nodes' ids, so repeated measurements with other ids would all be equal.
+        // Measure only once, and take the standard error from theory.
+        let (deviation, _) = spread(&loads(&Jump::of(&draw(0)).unwrap(), KEYS));
+        let error = theory(f64::INFINITY) / (2.0 * NODES as f64).sqrt();
+        assert!((deviation - 0.010).abs() < 4.0 * error, "{deviation}");
+    }
 }

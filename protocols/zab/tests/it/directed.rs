@@ -157,8 +157,7 @@ fn dropped_early_messages_are_requested_again() {
 }
 
 /// A follower's request to be synchronised must not begin a second synchronisation session if it arrives
-/// twice, or late. Otherwise requests and sessions can trigger each other endlessly
-/// (`sim --protocol zab --seed 418`).
+/// twice, or late. Otherwise requests and sessions can trigger each other endlessly.
 #[test]
 fn one_request_begins_one_session() {
     let (mut zab, _) = leader();
