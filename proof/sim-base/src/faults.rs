@@ -3,7 +3,7 @@
 //! A class is one row of [`with_fault_classes`]. The row names the class and describes it, says how often
 //! runs have it, which counters report it, and which function injects it. Everything else is derived from the
 //! row: the class's name in `--faults`, the setting `faults.NAME` in `--set`, its counters in the summary,
-//! and the call of its function. A test compares the list in `docs/develop/checking.md` with this table.
+//! its line in `--faults list`, and the call of its function.
 //!
 //! To add a class, add a row and write its function. The *level* of a class is a number that says how strong
 //! the class is in a run; it is unrelated to the cluster's level. There are three kinds of classes:

@@ -3,35 +3,18 @@
 
 use quorate_sim::{Effort, Failure, Fault, Options, Plant, Protocol, TraceEntry, explore, run, shrink};
 
+use crate::common::{self, assert_passes};
+
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
-
-/// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
-const CORRECT: u64 = 60;
 
 fn chord() -> Options {
     Options { protocol: Protocol::Chord, ..Options::default() }
 }
 
 #[test]
-fn no_property_is_violated() {
-    let mut failures = Vec::new();
-    let stats = explore(0..CORRECT, 2, chord(), |report| {
-        failures.extend(report.failure.clone());
-        true
-    });
-    assert!(failures.is_empty(), "{}", failures[0]);
-    let check = |fault: Fault| assert!(stats.faults[fault as usize] > 0, "no run had {}", fault.name());
-    [Fault::Loss, Fault::Duplicate, Fault::Slow, Fault::Reorder, Fault::Corrupt, Fault::Cut]
-        .into_iter()
-        .for_each(check);
-    [Fault::Partition, Fault::OneWay, Fault::Flap, Fault::SlowLink, Fault::Kill, Fault::CrashLoop]
-        .into_iter()
-        .for_each(check);
-    [Fault::Pause, Fault::SlowNode, Fault::UnknownMessage, Fault::Rate, Fault::Freeze, Fault::Change]
-        .into_iter()
-        .for_each(check);
-    assert!(stats.answered > stats.operations * 9 / 10, "too few lookups succeeded\n{stats}");
+fn the_first_seeds_violate_no_property() {
+    assert_passes(0..10, chord());
 }
 
 #[test]
@@ -51,55 +34,78 @@ fn the_same_seed_is_the_same_run() {
     assert_ne!(run(&Options { seed: 1, ..chord() }, None), run(&Options { seed: 2, ..chord() }, None));
 }
 
-/// Runs up to `seeds` seeds, starting at `from`. Returns the violation of `property` with the lowest seed.
-fn first(options: &Options, property: &str, from: u64, seeds: u64) -> Option<Failure> {
-    let mut failures: Vec<Failure> = Vec::new();
-    explore(from..from + seeds, 2, options.clone(), |report| {
-        failures.extend(report.failure.as_ref().filter(|failure| failure.property == property).cloned());
-        failures.is_empty()
-    });
-    failures.into_iter().min_by_key(|failure| failure.seed)
-}
-
-/// Asserts that a planted bug violates this property, and returns the failure. The seeds that start at `near`
-/// are tried first.
-fn find(plant: Plant, property: &str, near: u64) -> Failure {
+/// Asserts that a planted bug violates this property, and returns the failure.
+fn find(plant: Plant, property: &str) -> Failure {
     let options = Options { plant: Some(plant), ..chord() };
-    let failure = first(&options, property, near, 8)
-        .or_else(|| first(&options, property, 0, SEEDS))
-        .unwrap_or_else(|| panic!("{} was not found", plant.name()));
+    let failure = common::find(&options, SEEDS, &[property]);
     println!("| chord | {} | {} | {} |", plant.name(), failure.seed, failure.property);
     assert_eq!(run(&failure.options, None).failure.as_ref(), Some(&failure), "the command repeats the run");
     failure
 }
 
-#[test]
-fn unheard_pointer() {
-    find(Plant::UnheardPointer, "ChordRing", 37);
+mod planted {
+    use super::*;
+
+    #[test]
+    fn unheard_pointer() {
+        find(Plant::UnheardPointer, "ChordRing");
+    }
+
+    #[test]
+    fn original_join() {
+        find(Plant::OriginalJoin, "ChordRing");
+    }
+
+    #[test]
+    fn predecessor_owns() {
+        find(Plant::PredecessorOwns, "LookupCorrect");
+    }
+
+    #[test]
+    fn keys_unanswered() {
+        find(Plant::KeysUnanswered, "KeysFollow");
+    }
+
+    mod long {
+        use super::*;
+
+        #[test]
+        fn a_failed_run_is_shrunk() {
+            let failure = find(Plant::OriginalJoin, "ChordRing");
+            let effort = Effort { events: 2_000_000, time: None, jobs: 2 };
+            let shrunk = shrink(&failure, effort, &mut |_, _| {});
+            assert_eq!(shrunk.failure.property, "ChordRing");
+            assert!(shrunk.after.events < shrunk.before.events, "{}", shrunk.after);
+            assert!(shrunk.after.actions <= shrunk.before.actions, "{}", shrunk.after);
+            println!("{} instead of {}", shrunk.after, shrunk.before);
+        }
+    }
 }
 
-#[test]
-fn original_join() {
-    find(Plant::OriginalJoin, "ChordRing", 5);
-}
+mod long {
+    use super::*;
 
-#[test]
-fn predecessor_owns() {
-    find(Plant::PredecessorOwns, "LookupCorrect", 0);
-}
+    /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
+    const CORRECT: u64 = 60;
 
-#[test]
-fn keys_unanswered() {
-    find(Plant::KeysUnanswered, "KeysFollow", 0);
-}
-
-#[test]
-fn a_failed_run_is_shrunk() {
-    let failure = find(Plant::OriginalJoin, "ChordRing", 5);
-    let effort = Effort { events: 2_000_000, time: None, jobs: 2 };
-    let shrunk = shrink(&failure, effort, &mut |_, _| {});
-    assert_eq!(shrunk.failure.property, "ChordRing");
-    assert!(shrunk.after.events < shrunk.before.events, "{}", shrunk.after);
-    assert!(shrunk.after.actions <= shrunk.before.actions, "{}", shrunk.after);
-    println!("{} instead of {}", shrunk.after, shrunk.before);
+    #[test]
+    fn no_property_is_violated() {
+        let mut failures = Vec::new();
+        let stats = explore(0..CORRECT, 2, chord(), |report| {
+            failures.extend(report.failure.clone());
+            true
+        });
+        assert!(failures.is_empty(), "{}", failures[0]);
+        let check = |fault: Fault| assert!(stats.faults[fault as usize] > 0, "no run had {}", fault.name());
+        [Fault::Loss, Fault::Duplicate, Fault::Slow, Fault::Reorder, Fault::Corrupt, Fault::Cut]
+            .into_iter()
+            .for_each(check);
+        [Fault::Partition, Fault::OneWay, Fault::Flap, Fault::SlowLink, Fault::Kill, Fault::CrashLoop]
+            .into_iter()
+            .for_each(check);
+        [Fault::Pause, Fault::SlowNode, Fault::UnknownMessage, Fault::Rate, Fault::Freeze, Fault::Change]
+            .into_iter()
+            .for_each(check);
+        assert!(stats.answered > stats.operations * 9 / 10, "too few lookups succeeded\n{stats}");
+    }
 }

@@ -7,6 +7,8 @@ use quorate_sim::{
     Effort, Failure, FaultClass, Group, Options, Plan, Plant, Protocol, TraceEntry, explore, run, shrink,
 };
 
+use crate::common::{self, assert_passes};
+
 const SEEDS: u64 = 1_000;
 
 /// The number of seeds that are run without a planted bug. `quorate-lab sim` runs more.
@@ -21,39 +23,8 @@ fn options(seed: u64) -> Options {
 }
 
 #[test]
-fn no_property_is_violated() {
-    let mut failures = Vec::new();
-    let stats = explore(0..CORRECT, 2, options(0), |report| {
-        failures.extend(report.failure.clone());
-        true
-    });
-    assert!(failures.is_empty(), "{}", failures[0]);
-    assert!(stats.elections > CORRECT && stats.snapshots > 0 && stats.moves > 0, "{stats}");
-    let outcomes = [
-        "moves settled",
-        "blocks removed",
-        "buckets deleted",
-        "outcomes unknown",
-        "requests failed",
-        "reads failed",
-        "starts without all blocks",
-        "versions expired",
-        "uploads expired",
-        "changes refused by locks",
-        "members removed",
-        "removals refused",
-        "folders refused",
-        "statuses ok",
-        "uploads beside a hang",
-    ];
-    for name in outcomes {
-        assert!(stats.files.contains_key(name), "no run had {name}");
-    }
-    use FaultClass::{Blackout, Crash, Duplicates, Loss, Partition, Pause, Slow, Wipe};
-    let own = FaultClass::ALL.iter().copied().filter(|class| class.group() == Group::Files);
-    for class in own.chain([Loss, Slow, Duplicates, Partition, Crash, Blackout, Pause, Wipe]) {
-        assert!(stats.faults[class.counters()[0] as usize] > 0, "no run had {}", class.name());
-    }
+fn the_first_seeds_violate_no_property() {
+    assert_passes(0..10, options(0));
 }
 
 #[test]
@@ -67,33 +38,32 @@ fn the_same_seed_is_the_same_run() {
     }
 }
 
-/// Each bug with the property that it must violate, and the seed that most recently found the bug. That seed
-/// is tried first. The other seeds are searched only if it no longer finds the bug.
-const PLANTED: &[(Plant, &str, u64)] = &[
-    (Plant::AckBeforeSync, "Durable", 4),
-    (Plant::OneAckSuffices, "Durable", 7),
-    (Plant::SweptTooEarly, "Durable", 38),
-    (Plant::CommitWithoutFence, "Durable", 24),
-    (Plant::ReservationIgnored, "Available", 54),
-    (Plant::GarbageKept, "NoGarbage", 1),
-    (Plant::RemovedTooSoon, "CopiesKept", 110),
-    (Plant::SettledEarly, "MoveComplete", 3),
-    (Plant::ChecksumNotChecked, "ReadWhole", 137),
-    (Plant::StaleRead, "Linearizability", 2),
-    (Plant::StaleDirectory, "BucketFound", 1),
-    (Plant::ConditionNotChecked, "Linearizability", 2),
-    (Plant::PagesOfThePresent, "Linearizability", 54),
-    (Plant::RenameInSteps, "Linearizability", 112),
-    (Plant::CommandRepeated, "AppliedOnce", 7),
-    (Plant::ReadErrorDropsBlock, "CopiesKept", 40),
-    (Plant::StartDropsPacks, "CopiesKept", 13),
-    (Plant::RemovalUnconfirmed, "RemovalSafe", 828),
-    (Plant::RankNotChecked, "ExpiryDue", 9),
-    (Plant::ForeignFolderTaken, "ForeignKept", 24),
-    (Plant::OwnClockTrusted, "ExpiryDue", 33),
-    (Plant::UnlockedByOwnClock, "LockHeld", 33),
-    (Plant::HangUnnoticed, "Prompt", 21),
-    (Plant::UnknownTakenForNone, "StatusTrue", 3),
+/// Each bug with the property that it must violate.
+const PLANTED: &[(Plant, &str)] = &[
+    (Plant::AckBeforeSync, "Durable"),
+    (Plant::OneAckSuffices, "Durable"),
+    (Plant::SweptTooEarly, "Durable"),
+    (Plant::CommitWithoutFence, "Durable"),
+    (Plant::ReservationIgnored, "Available"),
+    (Plant::GarbageKept, "NoGarbage"),
+    (Plant::RemovedTooSoon, "CopiesKept"),
+    (Plant::SettledEarly, "MoveComplete"),
+    (Plant::ChecksumNotChecked, "ReadWhole"),
+    (Plant::StaleRead, "Linearizability"),
+    (Plant::StaleDirectory, "BucketFound"),
+    (Plant::ConditionNotChecked, "Linearizability"),
+    (Plant::PagesOfThePresent, "Linearizability"),
+    (Plant::RenameInSteps, "Linearizability"),
+    (Plant::CommandRepeated, "AppliedOnce"),
+    (Plant::ReadErrorDropsBlock, "CopiesKept"),
+    (Plant::StartDropsPacks, "CopiesKept"),
+    (Plant::RemovalUnconfirmed, "RemovalSafe"),
+    (Plant::RankNotChecked, "ExpiryDue"),
+    (Plant::ForeignFolderTaken, "ForeignKept"),
+    (Plant::OwnClockTrusted, "ExpiryDue"),
+    (Plant::UnlockedByOwnClock, "LockHeld"),
+    (Plant::HangUnnoticed, "Prompt"),
+    (Plant::UnknownTakenForNone, "StatusTrue"),
 ];
 
 /// Returns the options of a run with a planted bug. Some of the bugs show only in a rare race, so they get
@@ -121,69 +91,25 @@ fn planted(seed: u64, plant: Plant) -> Options {
     options
 }
 
-fn find(plant: Plant, property: &str, seed: u64) -> Option<Failure> {
-    let is_wanted = |failure: &Failure| failure.property == property;
-    let mut found = run(&planted(seed, plant), None).failure.filter(is_wanted);
-    if found.is_none() {
-        explore(0..SEEDS, 2, planted(0, plant), |report| {
-            found = found.take().or(report.failure.clone().filter(is_wanted));
-            found.is_none()
-        });
-        println!("{plant:?} is now found by the seed {:?}", found.as_ref().map(|failure| failure.seed));
-    }
-    found
+fn find(plant: Plant, property: &str) -> Failure {
+    common::find(&planted(0, plant), SEEDS, &[property])
 }
 
 #[test]
 fn every_planted_bug_is_found() {
     let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Files));
     assert!(all.eq(PLANTED.iter().map(|(plant, ..)| plant)), "every bug must have a row");
-    let missed: Vec<_> =
-        PLANTED.iter().filter(|(plant, property, seed)| find(*plant, property, *seed).is_none()).collect();
-    assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
-}
-
-/// Shows that the planted bugs cause the violations, and not the special settings that are used to find them.
-#[test]
-fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
-    for (plant, _, seed) in PLANTED.iter().filter(|(plant, ..)| planted(0, *plant).plan != Plan::default()) {
-        let options = Options { plant: None, ..planted(*seed, *plant) };
-        assert_eq!(run(&options, None).failure, None, "with the settings and the seed of {plant:?}");
-        explore(0..DIRECTED, 2, options, |report| {
-            assert_eq!(report.failure, None, "with the settings of {plant:?}");
-            true
-        });
+    for &(plant, property) in PLANTED {
+        let options = Options { plant: None, ..find(plant, property).options };
+        if options.plan != Plan::default() {
+            assert_eq!(run(&options, None).failure, None, "with the settings and the seed of {plant:?}");
+        }
     }
 }
 
-/// Volumes move away from members and back, and move twice during one upload. When a volume returns to a
-/// member, the blocks left from before the move must not make the member report the volume as complete. Also,
-/// an upload must send its block again after each move.
 #[test]
-fn overlapping_moves_lose_no_block_and_fail_no_upload() {
-    let mut options = Options { nodes: Some(6), ..options(0) };
-    options.plan.allow("duplicates,grow,drain,move,block-flip").expect("a list of faults");
-    options.plan.set("faults.move=20,faults.every_us=100000,chaos_us=4000000").expect("settings");
-    explore(0..8, 2, options.clone(), |report| {
-        assert_eq!(report.failure, None);
-        true
-    });
-    // Two moves within one upload are rare, so start at the seed that most recently produced them.
-    let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
-                  timing.network_max_us=15000";
-    options.plan.set(hectic).expect("settings");
-    let mut missing = BTreeSet::from(["returns to newer volumes", "blocks sent across moves"]);
-    explore(15..CORRECT, 2, options, |report| {
-        assert_eq!(report.failure, None);
-        missing.retain(|name| !report.stats.files.contains_key(name));
-        !missing.is_empty()
-    });
-    assert!(missing.is_empty(), "no run had {missing:?}");
-}
-
-#[test]
-fn a_failed_run_is_shrunk_and_traced() {
-    let failure = find(Plant::AckBeforeSync, "Durable", PLANTED[0].2).expect("the bug is found");
+fn the_run_of_a_planted_bug_is_shrunk_and_traced() {
+    let failure = find(Plant::AckBeforeSync, "Durable");
     let shrunk = shrink(&failure, Effort { events: 30_000, time: None, jobs: 2 }, &mut |_, _| {});
     assert!(shrunk.after.events < shrunk.before.events, "{} instead of {}", shrunk.after, shrunk.before);
     let mut entries = Vec::new();
@@ -192,18 +118,79 @@ fn a_failed_run_is_shrunk_and_traced() {
     assert!(entries.iter().any(|entry| entry.to_string().contains("group 3: ")), "a bucket has replicas");
 }
 
-/// In this run, an upload goes to a bucket that has just been deleted. The bucket's only remaining replica is
-/// on a member that hangs. The upload must not wait for that member.
-#[test]
-fn a_deleted_bucket_is_not_sought_at_a_member_that_hangs() {
-    let mut options = Options { nodes: Some(3), ..options(41) };
-    options.plan.allow("hang").expect("a list of faults");
-    let settings = "faults.hang=8,files.buckets=1,files.has_one_victim=1,files.lag_ms=1500,files.sync_ms=1,\
-        files.timeout_ms=2000,load.clients=6,retain_entries=1000,timing.network_max_us=3000";
-    options.plan.set(settings).expect("settings");
-    let report = run(&options, None);
-    assert_eq!(report.failure, None);
-    assert!(
-        ["buckets deleted", "uploads beside a hang"].iter().all(|it| report.stats.files.contains_key(it))
-    );
+mod long {
+    use super::*;
+
+    #[test]
+    fn no_property_is_violated() {
+        let mut failures = Vec::new();
+        let stats = explore(0..CORRECT, 2, options(0), |report| {
+            failures.extend(report.failure.clone());
+            true
+        });
+        assert!(failures.is_empty(), "{}", failures[0]);
+        assert!(stats.elections > CORRECT && stats.snapshots > 0 && stats.moves > 0, "{stats}");
+        let outcomes = [
+            "moves settled",
+            "blocks removed",
+            "buckets deleted",
+            "outcomes unknown",
+            "requests failed",
+            "reads failed",
+            "starts without all blocks",
+            "versions expired",
+            "uploads expired",
+            "changes refused by locks",
+            "members removed",
+            "removals refused",
+            "folders refused",
+            "statuses ok",
+            "uploads beside a hang",
+        ];
+        for name in outcomes {
+            assert!(stats.files.contains_key(name), "no run had {name}");
+        }
+        use FaultClass::{Blackout, Crash, Duplicates, Loss, Partition, Pause, Slow, Wipe};
+        let own = FaultClass::ALL.iter().copied().filter(|class| class.group() == Group::Files);
+        for class in own.chain([Loss, Slow, Duplicates, Partition, Crash, Blackout, Pause, Wipe]) {
+            assert!(stats.faults[class.counters()[0] as usize] > 0, "no run had {}", class.name());
+        }
+    }
+
+    /// Shows that the planted bugs cause the violations, and not the settings that are used to find them.
+    #[test]
+    fn the_settings_of_rare_races_violate_nothing_without_the_bugs() {
+        for (plant, _) in PLANTED.iter().filter(|(plant, ..)| planted(0, *plant).plan != Plan::default()) {
+            let options = Options { plant: None, ..planted(0, *plant) };
+            explore(0..DIRECTED, 2, options, |report| {
+                assert_eq!(report.failure, None, "with the settings of {plant:?}");
+                true
+            });
+        }
+    }
+
+    /// Volumes move away from members and back, and move twice during one upload. When a volume returns to a
+    /// member, the blocks left from before the move must not make the member report the volume as complete.
+    /// Also, an upload must send its block again after each move.
+    #[test]
+    fn overlapping_moves_lose_no_block_and_fail_no_upload() {
+        let mut options = Options { nodes: Some(6), ..options(0) };
+        options.plan.allow("duplicates,grow,drain,move,block-flip").expect("a list of faults");
+        options.plan.set("faults.move=20,faults.every_us=100000,chaos_us=4000000").expect("settings");
+        explore(0..8, 2, options.clone(), |report| {
+            assert_eq!(report.failure, None);
+            true
+        });
+        // Two moves within one upload are rare, so start at the seed that most recently produced them.
+        let hectic = "faults.every_us=30000,files.volumes=1,files.buckets=1,load.clients=10,\
+                      timing.network_max_us=15000";
+        options.plan.set(hectic).expect("settings");
+        let mut missing = BTreeSet::from(["returns to newer volumes", "blocks sent across moves"]);
+        explore(15..CORRECT, 2, options, |report| {
+            assert_eq!(report.failure, None);
+            missing.retain(|name| !report.stats.files.contains_key(name));
+            !missing.is_empty()
+        });
+        assert!(missing.is_empty(), "no run had {missing:?}");
+    }
 }

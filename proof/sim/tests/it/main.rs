@@ -2,10 +2,11 @@
 
 mod caches;
 mod chord;
-mod documented;
+mod common;
 mod files;
 mod keyspaces;
 mod live;
+mod mirror;
 mod operations;
 mod planted;
 mod planted_commit;

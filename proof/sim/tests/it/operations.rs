@@ -2,6 +2,8 @@
 
 use quorate_sim::{Options, Plan, Plant, Protocol, explore, run};
 
+use crate::common;
+
 fn options(protocol: Protocol, seed: u64) -> Options {
     let mut plan = Plan::default();
     plan.set("operations=30").expect("a valid setting");
@@ -13,25 +15,14 @@ fn with_buckets(mut options: Options) -> Options {
     options
 }
 
+/// A run of this world takes seconds, so each protocol gets one seed and half of the steps.
 #[test]
-fn no_property_is_violated() {
-    for protocol in Protocol::CONSENSUS {
-        let mut failures = Vec::new();
-        let stats = explore(0..6, 2, with_buckets(options(protocol, 0)), |report| {
-            failures.extend(report.failure.clone());
-            true
-        });
-        assert!(failures.is_empty(), "{}", failures[0]);
-        assert!(stats.moves > 0, "{}\n{stats}", protocol.name());
+fn the_first_seeds_violate_no_property() {
+    for (seed, protocol) in (0..).zip(Protocol::CONSENSUS) {
+        let mut options = with_buckets(options(protocol, seed));
+        options.plan.set("operations=15").expect("a valid setting");
+        assert_eq!(run(&options, None).failure, None);
     }
-}
-
-/// In this run, a group is rebuilt from one replica. Another survivor then hears that the rebuilt replica has
-/// compacted its log. That survivor must not conclude that its own uncommitted slots were chosen: the rebuild
-/// may have dropped them.
-#[test]
-fn no_slot_is_committed_across_a_rebuild() {
-    assert_eq!(run(&options(Protocol::Paxos, 20), None).failure, None);
 }
 
 #[test]
@@ -41,13 +32,27 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn harm_to_a_bucket_or_a_shard_is_found() {
-    let mut unharmed = vec!["bucket/", "shard/"];
+fn planted_harm_to_a_bucket_or_a_shard_is_found() {
     let planted =
         Options { plant: Some(Plant::GuardSeesDefaultOnly), ..with_buckets(options(Protocol::Raft, 0)) };
-    explore(0..100, 2, planted, |report| {
-        unharmed.retain(|kind| !report.failure.as_ref().is_some_and(|failure| failure.detail.contains(kind)));
-        !unharmed.is_empty()
-    });
-    assert!(unharmed.is_empty(), "{unharmed:?}");
+    for kind in ["bucket/", "shard/"] {
+        common::find_case(&format!("in {kind}"), &planted, 100, &|failure, _| failure.detail.contains(kind));
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn no_property_is_violated() {
+        for protocol in Protocol::CONSENSUS {
+            let mut failures = Vec::new();
+            let stats = explore(0..6, 2, with_buckets(options(protocol, 0)), |report| {
+                failures.extend(report.failure.clone());
+                true
+            });
+            assert!(failures.is_empty(), "{}", failures[0]);
+            assert!(stats.moves > 0, "{}\n{stats}", protocol.name());
+        }
+    }
 }

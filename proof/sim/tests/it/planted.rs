@@ -1,16 +1,13 @@
 //! Every planted bug of a consensus protocol is found within a bounded number of seeds.
 //!
-//! Searching for a rare bug from seed 0 on takes minutes. So each test first tries a few seeds, starting at
-//! the seed that is known to have found the bug last time. The test searches all seeds only if those few no
-//! longer find the bug. `quorate-lab sim --plant NAME --seeds 1000` prints the first seed that finds it.
+//! Each test runs a recorded seed; see `common.rs`.
 
-use quorate_sim::{Failure, Options, Plan, Plant, Protocol, explore, run};
+use quorate_sim::{Options, Plan, Plant, Protocol, run};
+
+use crate::common;
 
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
-
-/// How many seeds are tried first, starting at the one that most recently found the bug.
-const NEAR: u64 = 8;
 
 /// The properties violated by stale reads, and by writes that are lost or executed twice.
 const CLIENTS: &[&str] = &["RevisionOrder", "Linearizability", "Acknowledged", "Replay"];
@@ -96,30 +93,14 @@ const OPERATIONS: &str = "operations=30";
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
 
-/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest one that violates one of these
-/// properties. Other violations, such as a cluster without progress, do not count.
-fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
-    let mut failures: Vec<Failure> = Vec::new();
-    explore(from..from + seeds, 2, options.clone(), |report| {
-        let wanted = |failure: &&Failure| properties.contains(&failure.property.as_str());
-        failures.extend(report.failure.as_ref().filter(wanted).cloned());
-        failures.is_empty()
-    });
-    failures.sort_by_key(|failure| failure.seed);
-    failures.into_iter().next()
-}
-
-/// Asserts that some seed makes the planted bug violate one of `properties`. The seeds that start at `near`
-/// are tried first.
-fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &str) {
+/// Asserts that the recorded seed makes the planted bug violate one of `properties`.
+fn find(protocol: Protocol, plant: Plant, properties: &[&str], set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let mut plan = Plan::default();
     plan.set(set).expect("valid settings");
     let nodes = (set == PROMISES).then_some(3);
     let options = Options { protocol, nodes, plant: Some(plant), plan, ..Options::default() };
-    let failure = first(&options, properties, near, NEAR)
-        .or_else(|| first(&options, properties, 0, SEEDS))
-        .unwrap_or_else(|| panic!("{} was not found", plant.name()));
+    let failure = common::find(&options, SEEDS, properties);
     println!("| {} | {} | {} | {} |", protocol.name(), plant.name(), failure.seed, failure.property);
     assert!(failure.to_string().starts_with(&failure.command()), "the report begins with the command");
     let options = Options { seed: failure.seed, ..options };
@@ -128,13 +109,12 @@ fn find(protocol: Protocol, plant: Plant, properties: &[&str], near: u64, set: &
     assert_eq!(sound.failure, None, "the bug is what fails");
 }
 
-/// Defines one test for each bug. Each row gives the protocol, the bug, the properties that the bug violates,
-/// and the seed that most recently found it. If a bug needs a rare combination of faults, the row adds
-/// settings that make the combination more likely.
+/// Defines one test for each bug. Each row gives the protocol, the bug, and the properties that the bug
+/// violates. If a bug needs a rare combination of faults, the row adds settings that make it more likely.
 macro_rules! finds {
-    ($($test:ident: $protocol:ident $plant:ident, $properties:expr, $near:expr $(, $set:expr)?;)*) => {
+    ($($test:ident: $protocol:ident $plant:ident, $properties:expr $(, $set:expr)?;)*) => {
         $(#[test] fn $test() {
-            find(Protocol::$protocol, Plant::$plant, $properties, $near, [$($set,)? ""][0]);
+            find(Protocol::$protocol, Plant::$plant, $properties, [$($set,)? ""][0]);
         })*
 
         /// If a bug applies to all consensus protocols, a test with one of them suffices. Any other bug needs
@@ -155,73 +135,73 @@ macro_rules! finds {
 }
 
 finds! {
-    forget_vote_on_restart: Raft ForgetVoteOnRestart, LOGS, 5;
-    vote_without_log_check: Raft VoteWithoutLogCheck, LOGS, 0;
-    vote_without_leader: Raft VoteWithoutLeader, LOGS, 1;
-    commit_old_term_by_counting: Raft CommitOldTermByCounting, LOGS, 2, LEADERS;
-    append_without_check: Raft AppendWithoutCheck, LOGS, 7;
-    apply_unmatched: Raft ApplyUnmatched, LOGS, 4;
-    ack_before_fsync: Raft AckBeforeFsync, LOGS, 0;
-    sync_covers_later_writes: Raft SyncCoversLater, LOGS, 0;
-    read_without_quorum_round: Raft ReadWithoutQuorumRound, CLIENTS, 12;
-    read_tokens_reused: Raft ReadTokensReused, CLIENTS, 4, QUESTIONS;
-    read_before_noop: Raft ReadBeforeNoop, CLIENTS, 0;
-    lease_without_drift_bound: Raft LeaseWithoutBound, CLIENTS, 314, DEPOSED;
-    lease_kept_on_transfer: Raft LeaseKeptOnTransfer, CLIENTS, 0, TRANSFERS;
-    vote_after_restart_under_lease: Raft VoteUnderLease, CLIENTS, 212;
-    joint_skipped: Raft JointSkipped, LOGS, 240;
-    damage_forgotten: Raft DamageForgotten, LOGS, 225;
-    snapshot_acked_early: Raft SnapshotAckedEarly, STATES, 1;
-    image_older_than_label: Raft ImageOlderThanLabel, STATES, 0;
-    applied_index_saved_first: Raft AppliedIndexFirst, STATES, 3;
-    data_saved_before_index: Raft DataSavedFirst, STATES, 3;
-    proposal_retried: Raft RetriedProposal, CLIENTS, 0;
-    forward_renamed: Raft ForwardRenamed, CLIENTS, 0;
-    level_not_asked: Raft LevelNotAsked, &["KnownCommands"], 0, "mixed=1";
-    revoke_keeps_keys: Raft RevokeOnOneNode, STATES, 2;
-    lease_cut_short: Raft LeaseCutShort, &["LeaseNotEarly"], 7;
-    watch_resumes_one_late: Raft WatchResumesOneLate, WATCHES, 0;
-    watch_repeats: Raft WatchRepeats, WATCHES, 1;
-    fragment_unmarked: Raft FragmentUnmarked, WATCHES, 0;
-    compaction_cancel_lost: Raft CancelLost, WATCHES, 0;
+    forget_vote_on_restart: Raft ForgetVoteOnRestart, LOGS;
+    vote_without_log_check: Raft VoteWithoutLogCheck, LOGS;
+    vote_without_leader: Raft VoteWithoutLeader, LOGS;
+    commit_old_term_by_counting: Raft CommitOldTermByCounting, LOGS, LEADERS;
+    append_without_check: Raft AppendWithoutCheck, LOGS;
+    apply_unmatched: Raft ApplyUnmatched, LOGS;
+    ack_before_fsync: Raft AckBeforeFsync, LOGS;
+    sync_covers_later_writes: Raft SyncCoversLater, LOGS;
+    read_without_quorum_round: Raft ReadWithoutQuorumRound, CLIENTS;
+    read_tokens_reused: Raft ReadTokensReused, CLIENTS, QUESTIONS;
+    read_before_noop: Raft ReadBeforeNoop, CLIENTS;
+    lease_without_drift_bound: Raft LeaseWithoutBound, CLIENTS, DEPOSED;
+    lease_kept_on_transfer: Raft LeaseKeptOnTransfer, CLIENTS, TRANSFERS;
+    vote_after_restart_under_lease: Raft VoteUnderLease, CLIENTS;
+    joint_skipped: Raft JointSkipped, LOGS;
+    damage_forgotten: Raft DamageForgotten, LOGS;
+    snapshot_acked_early: Raft SnapshotAckedEarly, STATES;
+    image_older_than_label: Raft ImageOlderThanLabel, STATES;
+    applied_index_saved_first: Raft AppliedIndexFirst, STATES;
+    data_saved_before_index: Raft DataSavedFirst, STATES;
+    proposal_retried: Raft RetriedProposal, CLIENTS;
+    forward_renamed: Raft ForwardRenamed, CLIENTS;
+    level_not_asked: Raft LevelNotAsked, &["KnownCommands"], "mixed=1";
+    revoke_keeps_keys: Raft RevokeOnOneNode, STATES;
+    lease_cut_short: Raft LeaseCutShort, &["LeaseNotEarly"];
+    watch_resumes_one_late: Raft WatchResumesOneLate, WATCHES;
+    watch_repeats: Raft WatchRepeats, WATCHES;
+    fragment_unmarked: Raft FragmentUnmarked, WATCHES;
+    compaction_cancel_lost: Raft CancelLost, WATCHES;
 
-    watch_position_lost: Raft WatchPositionLost, WATCHES, 2, KEYSPACES;
-    removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], 2, KEYSPACES;
-    lock_overtaken: Raft LockOvertaken, CLIENTS, 8, KEYSPACES;
-    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], 19, KEYSPACES;
-    branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], 2, KEYSPACES;
-    right_unchecked: Raft RightUnchecked, &["Rights"], 5, KEYSPACES;
-    quota_outdated: Raft QuotaOutdated, &["Quota"], 4, KEYSPACES;
-    move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], 3, KEYSPACES;
-    move_without_generation: Raft MoveWithoutGeneration, &["ReplicaKept"], 5, KEYSPACES;
-    old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], 7, KEYSPACES;
-    deleted_data_revived: Raft DeletedDataRevived, STATES, 13, KEYSPACES;
-    rests_through_reset: Raft RestsThroughReset, &["Liveness"], 0, KEYSPACES;
-    rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], 12, IDLE;
-    guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], 3, OPERATIONS;
-    unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], 0, OPERATIONS;
-    recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], 51, OPERATIONS;
+    watch_position_lost: Raft WatchPositionLost, WATCHES, KEYSPACES;
+    removal_without_transfer: Raft RemovalWithoutTransfer, &["TransferBeforeRemoval"], KEYSPACES;
+    lock_overtaken: Raft LockOvertaken, CLIENTS, KEYSPACES;
+    locked_key_read: Raft LockedKeyRead, &["CommitVisible"], KEYSPACES;
+    branch_chosen_alone: Raft BranchChosenAlone, &["Atomicity"], KEYSPACES;
+    right_unchecked: Raft RightUnchecked, &["Rights"], KEYSPACES;
+    quota_outdated: Raft QuotaOutdated, &["Quota"], KEYSPACES;
+    move_settled_early: Raft MoveSettledEarly, &["ReplicaKept"], KEYSPACES;
+    move_without_generation: Raft MoveWithoutGeneration, &["ReplicaKept"], KEYSPACES;
+    old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], KEYSPACES;
+    deleted_data_revived: Raft DeletedDataRevived, STATES, KEYSPACES;
+    rests_through_reset: Raft RestsThroughReset, &["Liveness"], KEYSPACES;
+    rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], IDLE;
+    guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], OPERATIONS;
+    unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], OPERATIONS;
+    recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], OPERATIONS;
 
-    paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS, 5;
-    paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS, 1;
-    paxos_accept_any_ballot: Paxos AcceptAnyBallot, LOGS, 1;
-    paxos_promise_without_report: Paxos PromiseWithoutReport, LOGS, 0;
-    paxos_largest_value: Paxos LargestValue, LOGS, 10;
-    paxos_gaps_closed: Paxos GapsClosed, LOGS, 36, GAPS;
-    paxos_round_reused: Paxos RoundReused, &["OneValuePerBallot", "Liveness"], 0;
-    paxos_quorums_disjoint: Paxos QuorumsDisjoint, LOGS, 3;
-    paxos_joint_skipped: Paxos JointSkipped, LOGS, 1;
-    paxos_ack_before_fsync: Paxos AckBeforeFsync, LOGS, 0;
-    paxos_read_without_quorum_round: Paxos ReadWithoutQuorumRound, CLIENTS, 12;
-    paxos_read_tokens_reused: Paxos ReadTokensReused, CLIENTS, 2, QUESTIONS;
-    zab_forget_promise_on_restart: Zab ForgetPromiseOnRestart, LOGS, 5;
-    zab_lead_without_history: Zab LeadWithoutHistory, LOGS, 3;
-    zab_epoch_acked_early: Zab EpochAckedEarly, HISTORIES, 292, PROMISES;
-    zab_epoch_before_history: Zab EpochBeforeHistory, LOGS, 11;
-    zab_new_leader_acked_early: Zab NewLeaderAckedEarly, LOGS, 0, POWER;
-    zab_established_early: Zab EstablishedEarly, LOGS, 1;
-    zab_hole_closed: Zab HoleClosed, LOGS, 0;
-    zab_commit_without_quorum: Zab CommitWithoutQuorum, LOGS, 0;
-    zab_read_without_quorum_round: Zab ReadWithoutQuorumRound, CLIENTS, 12;
-    zab_read_tokens_reused: Zab ReadTokensReused, CLIENTS, 3, QUESTIONS;
+    paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS;
+    paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS;
+    paxos_accept_any_ballot: Paxos AcceptAnyBallot, LOGS;
+    paxos_promise_without_report: Paxos PromiseWithoutReport, LOGS;
+    paxos_largest_value: Paxos LargestValue, LOGS;
+    paxos_gaps_closed: Paxos GapsClosed, LOGS, GAPS;
+    paxos_round_reused: Paxos RoundReused, &["OneValuePerBallot", "Liveness"];
+    paxos_quorums_disjoint: Paxos QuorumsDisjoint, LOGS;
+    paxos_joint_skipped: Paxos JointSkipped, LOGS;
+    paxos_ack_before_fsync: Paxos AckBeforeFsync, LOGS;
+    paxos_read_without_quorum_round: Paxos ReadWithoutQuorumRound, CLIENTS;
+    paxos_read_tokens_reused: Paxos ReadTokensReused, CLIENTS, QUESTIONS;
+    zab_forget_promise_on_restart: Zab ForgetPromiseOnRestart, LOGS;
+    zab_lead_without_history: Zab LeadWithoutHistory, LOGS;
+    zab_epoch_acked_early: Zab EpochAckedEarly, HISTORIES, PROMISES;
+    zab_epoch_before_history: Zab EpochBeforeHistory, LOGS;
+    zab_new_leader_acked_early: Zab NewLeaderAckedEarly, LOGS, POWER;
+    zab_established_early: Zab EstablishedEarly, LOGS;
+    zab_hole_closed: Zab HoleClosed, LOGS;
+    zab_commit_without_quorum: Zab CommitWithoutQuorum, LOGS;
+    zab_read_without_quorum_round: Zab ReadWithoutQuorumRound, CLIENTS;
+    zab_read_tokens_reused: Zab ReadTokensReused, CLIENTS, QUESTIONS;
 }

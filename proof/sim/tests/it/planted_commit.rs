@@ -1,15 +1,13 @@
 //! Tests that the simulator finds every planted bug of atomic commit within a bounded number of seeds.
 //!
-//! As in `planted.rs`, each test first tries a few seeds, starting at the seed that is last known to have
-//! found the bug. All tests use small worlds.
+//! Each test runs a recorded seed; see `common.rs`. All tests use small worlds.
 
-use quorate_sim::{Failure, Options, Plan, Plant, Protocol, Sites, explore, run};
+use quorate_sim::{Options, Plan, Plant, Protocol, Sites, explore, run};
+
+use crate::common;
 
 /// Every bug must be found within this many seeds.
 const SEEDS: u64 = 1_000;
-
-/// How many seeds are tried first, starting at the one that most recently found the bug.
-const NEAR: u64 = 8;
 
 /// The properties violated by wrong decisions.
 const DECISIONS: &[&str] = &["AC1", "AC2", "AC3", "ToldIsDurable"];
@@ -25,33 +23,17 @@ const STORM: &str = "chaos_us=8000000,tick_us=10000,load.think_us=5000,load.pati
 const CROWD: &str = "chaos_us=8000000,tick_us=10000,load.think_us=1000,load.clients=12,load.keys=2,load.read_percent=50,\
      load.patience_us=300000,timing.network_max_us=5000,timing.tail_us=50000";
 
-/// Runs `seeds` seeds, starting at `from`. Returns the failure of the lowest seed that violates one of
-/// `properties`.
-fn first(options: &Options, properties: &[&str], from: u64, seeds: u64) -> Option<Failure> {
-    let mut failures: Vec<Failure> = Vec::new();
-    explore(from..from + seeds, 2, options.clone(), |report| {
-        let wanted = |failure: &&Failure| properties.contains(&failure.property.as_str());
-        failures.extend(report.failure.as_ref().filter(wanted).cloned());
-        failures.is_empty()
-    });
-    failures.sort_by_key(|failure| failure.seed);
-    failures.into_iter().next()
-}
-
 fn options(protocol: Protocol, plant: Option<Plant>, sites: Sites, set: &str) -> Options {
     let mut plan = Plan::default();
     plan.set(set).expect("valid settings");
     Options { protocol, plant, plan, sites: Some(sites), nodes: Some(4), ..Options::default() }
 }
 
-/// Asserts that some seed makes the planted bug violate one of `properties`. A few seeds from `near` upwards
-/// are tried first.
-fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], near: u64, set: &str) {
+/// Asserts that the recorded seed makes the planted bug violate one of `properties`.
+fn find(protocol: Protocol, plant: Plant, sites: Sites, properties: &[&str], set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let options = options(protocol, Some(plant), sites, set);
-    let failure = first(&options, properties, near, NEAR)
-        .or_else(|| first(&options, properties, 0, SEEDS))
-        .unwrap_or_else(|| panic!("{} was not found", plant.name()));
+    let failure = common::find(&options, SEEDS, properties);
     println!("| {} | {} | {} | {} |", protocol.name(), plant.name(), failure.seed, failure.property);
     assert!(failure.to_string().starts_with(&failure.command()), "the report begins with the command");
     let again = run(&Options { seed: failure.seed, ..options }, None);
@@ -62,11 +44,11 @@ const PROCESSES: Sites = Sites::Processes;
 const GROUPS: Sites = Sites::Groups(Protocol::Raft);
 
 /// Defines one test for each bug. Each row gives the protocol, the bug, the kind of sites, the properties
-/// that the bug violates, the seed that most recently found it, and the settings.
+/// that the bug violates, and the settings.
 macro_rules! finds {
-    ($($test:ident: $protocol:ident $plant:ident, $sites:expr, $properties:expr, $near:expr, $set:expr;)*) => {
+    ($($test:ident: $protocol:ident $plant:ident, $sites:expr, $properties:expr, $set:expr;)*) => {
         $(#[test] fn $test() {
-            find(Protocol::$protocol, Plant::$plant, $sites, $properties, $near, $set);
+            find(Protocol::$protocol, Plant::$plant, $sites, $properties, $set);
         })*
 
         #[test]
@@ -81,44 +63,48 @@ macro_rules! finds {
 }
 
 finds! {
-    yes_forgotten: TwoPhase YesForgotten, PROCESSES, DECISIONS, 0, STORM;
-    enquiry_unfenced: TwoPhase EnquiryUnfenced, GROUPS, DECISIONS, 434, STORM;
-    commit_before_record: TwoPhase CommitBeforeRecord, PROCESSES, DECISIONS, 1, STORM;
-    votes_missing: TwoPhase VotesMissing, PROCESSES, DECISIONS, 0, STORM;
-    decision_reversed: TwoPhase DecisionReversed, PROCESSES, DECISIONS, 7, STORM;
-    abort_in_doubt: TwoPhase AbortInDoubt, PROCESSES, DECISIONS, 0, STORM;
-    range_unlocked: TwoPhase RangeUnlocked, PROCESSES, ISOLATION, 0, CROWD;
-    locks_released_early: TwoPhase LocksReleasedEarly, PROCESSES, ISOLATION, 0, CROWD;
-    below_closed: TwoPhase BelowClosed, PROCESSES, ISOLATION, 1, CROWD;
-    commits_earlier: TwoPhase CommitsEarlier, PROCESSES, ISOLATION, 2, CROWD;
-    classical_termination: ThreePhase ClassicalTermination, PROCESSES, DECISIONS, 0, STORM;
-    skeen_termination: ThreePhase SkeenTermination, PROCESSES, DECISIONS, 7, STORM;
-    third_round_rolls_back: ThreePhase ThirdRoundRollsBack, PROCESSES, DECISIONS, 13, STORM;
-    attempt_joined_late: ThreePhase AttemptJoinedLate, PROCESSES, DECISIONS, 64, STORM;
-    attempt_forgets: ThreePhase AttemptForgets, PROCESSES, DECISIONS, 1, STORM;
+    yes_forgotten: TwoPhase YesForgotten, PROCESSES, DECISIONS, STORM;
+    enquiry_unfenced: TwoPhase EnquiryUnfenced, GROUPS, DECISIONS, STORM;
+    commit_before_record: TwoPhase CommitBeforeRecord, PROCESSES, DECISIONS, STORM;
+    votes_missing: TwoPhase VotesMissing, PROCESSES, DECISIONS, STORM;
+    decision_reversed: TwoPhase DecisionReversed, PROCESSES, DECISIONS, STORM;
+    abort_in_doubt: TwoPhase AbortInDoubt, PROCESSES, DECISIONS, STORM;
+    range_unlocked: TwoPhase RangeUnlocked, PROCESSES, ISOLATION, CROWD;
+    locks_released_early: TwoPhase LocksReleasedEarly, PROCESSES, ISOLATION, CROWD;
+    below_closed: TwoPhase BelowClosed, PROCESSES, ISOLATION, CROWD;
+    commits_earlier: TwoPhase CommitsEarlier, PROCESSES, ISOLATION, CROWD;
+    classical_termination: ThreePhase ClassicalTermination, PROCESSES, DECISIONS, STORM;
+    skeen_termination: ThreePhase SkeenTermination, PROCESSES, DECISIONS, STORM;
+    third_round_rolls_back: ThreePhase ThirdRoundRollsBack, PROCESSES, DECISIONS, STORM;
+    attempt_joined_late: ThreePhase AttemptJoinedLate, PROCESSES, DECISIONS, STORM;
+    attempt_forgets: ThreePhase AttemptForgets, PROCESSES, DECISIONS, STORM;
 }
 
-/// Partitions alone break three-phase commit if its termination protocol decides by timeouts, but not if it
-/// needs a quorum.
-#[test]
-fn partitions_break_classical_termination_but_not_quorum_termination() {
-    let mut plan = Plan::default();
-    plan.allow("partition,isolate,oneway,flap").expect("classes");
-    plan.set(STORM).expect("numbers");
-    let of = |plant| Options {
-        protocol: Protocol::ThreePhase,
-        plant,
-        plan: plan.clone(),
-        sites: Some(PROCESSES),
-        nodes: Some(4),
-        ..Options::default()
-    };
-    let broken = first(&of(Some(Plant::ClassicalTermination)), &["AC1"], 0, SEEDS);
-    assert!(broken.is_some(), "classical termination was not broken");
-    let mut failures = Vec::new();
-    explore(0..20, 2, of(None), |report| {
-        failures.extend(report.failure.clone());
-        true
-    });
-    assert!(failures.is_empty(), "{}", failures[0]);
+mod long {
+    use super::*;
+
+    /// Partitions alone break three-phase commit if its termination protocol decides by timeouts, but not if
+    /// it needs a quorum.
+    #[test]
+    fn partitions_break_classical_termination_but_not_quorum_termination() {
+        let mut plan = Plan::default();
+        plan.allow("partition,isolate,oneway,flap").expect("classes");
+        plan.set(STORM).expect("numbers");
+        let of = |plant| Options {
+            protocol: Protocol::ThreePhase,
+            plant,
+            plan: plan.clone(),
+            sites: Some(PROCESSES),
+            nodes: Some(4),
+            ..Options::default()
+        };
+        let broken = of(Some(Plant::ClassicalTermination));
+        common::find_case("by partitions", &broken, SEEDS, &|failure, _| failure.property == "AC1");
+        let mut failures = Vec::new();
+        explore(0..20, 2, of(None), |report| {
+            failures.extend(report.failure.clone());
+            true
+        });
+        assert!(failures.is_empty(), "{}", failures[0]);
+    }
 }

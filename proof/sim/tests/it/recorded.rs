@@ -92,19 +92,26 @@ fn time_never_goes_back_and_received_messages_were_sent() {
     }
 }
 
-#[test]
-fn every_kind_is_documented() {
-    let page = include_str!("../../../../docs/develop/trace.md");
-    let mut kinds: BTreeSet<&str> = BTreeSet::new();
-    for seed in 0..12 {
-        let mut collect = |entry: &TraceEntry| {
-            kinds.insert(entry.event.kind());
-        };
-        run(&Options { seed, ..Options::default() }, Some(&mut collect));
-    }
-    kinds.insert(TraceEvent::Log { text: String::new() }.kind());
-    assert!(kinds.len() >= 17, "{kinds:?}");
-    for kind in kinds {
-        assert!(page.contains(&format!("| `{kind}` |")), "docs/develop/trace.md does not describe {kind:?}");
+mod long {
+    use super::*;
+
+    #[test]
+    fn every_kind_is_documented() {
+        let page = include_str!("../../../../docs/develop/trace.md");
+        let mut kinds: BTreeSet<&str> = BTreeSet::new();
+        for seed in 0..12 {
+            let mut collect = |entry: &TraceEntry| {
+                kinds.insert(entry.event.kind());
+            };
+            run(&Options { seed, ..Options::default() }, Some(&mut collect));
+        }
+        kinds.insert(TraceEvent::Log { text: String::new() }.kind());
+        assert!(kinds.len() >= 17, "{kinds:?}");
+        for kind in kinds {
+            assert!(
+                page.contains(&format!("| `{kind}` |")),
+                "docs/develop/trace.md does not describe {kind:?}"
+            );
+        }
     }
 }

@@ -1,20 +1,16 @@
 //! A failed run is shrunk, and the printed command repeats the smaller run.
 
-use quorate_sim::{
-    ActionId, Effort, Failure, Options, Plan, Plant, TraceEntry, TraceEvent, explore, run, shrink,
-};
+use quorate_sim::{ActionId, Effort, Failure, Options, Plan, Plant, TraceEntry, TraceEvent, run, shrink};
 
-/// Returns the failure of the first run in which the planted bug violates this property.
+use crate::common;
+
+/// Returns the failure of a run in which the planted bug violates this property.
 fn failed(plant: Plant, property: &str) -> Failure {
-    let mut failures: Vec<Failure> = Vec::new();
-    explore(0..1_000, 2, Options { plant: Some(plant), ..Options::default() }, |report| {
-        // Skip long runs, which take too long to shrink.
-        let same = |failure: &Failure| failure.property == property && report.stats.events < 40_000;
-        failures.extend(report.failure.clone().filter(same));
-        failures.is_empty()
-    });
-    failures.sort_by_key(|failure| failure.seed);
-    failures.into_iter().next().expect("the bug is found")
+    let options = Options { plant: Some(plant), ..Options::default() };
+    // Skip long runs, which take too long to shrink.
+    common::find_case("to shrink", &options, 1_000, &|failure, stats| {
+        failure.property == property && stats.events < 40_000
+    })
 }
 
 /// Parses a simulator command line, as it is printed to repeat a failed run.
@@ -59,28 +55,6 @@ fn smaller(plant: Plant, property: &str) {
     assert_eq!(run(&options, None).failure, Some(shrunk.failure), "the command repeats the run");
 }
 
-#[test]
-fn a_vote_forgotten() {
-    smaller(Plant::ForgetVoteOnRestart, "PromiseKept");
-}
-
-#[test]
-fn a_write_acknowledged_too_early() {
-    smaller(Plant::AckBeforeFsync, "ChosenFirst");
-}
-
-#[test]
-fn a_watch_resumed_one_late() {
-    smaller(Plant::WatchResumesOneLate, "WatchResumable");
-}
-
-#[test]
-fn the_result_does_not_depend_on_the_number_of_jobs() {
-    let failure = failed(Plant::ForgetVoteOnRestart, "PromiseKept");
-    let shrunk = |jobs| shrink(&failure, effort(100_000, jobs), &mut |_, _| {}).failure;
-    assert_eq!(shrunk(1), shrunk(3));
-}
-
 /// Returns the time, id and fault class of each periodic action of the nemesis (the fault injector).
 fn actions(options: &Options) -> Vec<(u64, ActionId, &'static str)> {
     let mut actions = Vec::new();
@@ -102,4 +76,34 @@ fn leaving_out_an_action_changes_no_other() {
     expected.remove(4);
     options.plan.actions = Some(expected.iter().map(|(_, id, _)| *id).collect());
     assert_eq!(actions(&options), expected);
+}
+
+mod planted {
+    use super::*;
+
+    #[test]
+    fn a_watch_resumed_one_late() {
+        smaller(Plant::WatchResumesOneLate, "WatchResumable");
+    }
+
+    #[test]
+    fn the_result_does_not_depend_on_the_number_of_jobs() {
+        let failure = failed(Plant::ForgetVoteOnRestart, "PromiseKept");
+        let shrunk = |jobs| shrink(&failure, effort(100_000, jobs), &mut |_, _| {}).failure;
+        assert_eq!(shrunk(1), shrunk(3));
+    }
+
+    mod long {
+        use super::*;
+
+        #[test]
+        fn a_vote_forgotten() {
+            smaller(Plant::ForgetVoteOnRestart, "PromiseKept");
+        }
+
+        #[test]
+        fn a_write_acknowledged_too_early() {
+            smaller(Plant::AckBeforeFsync, "ChosenFirst");
+        }
+    }
 }

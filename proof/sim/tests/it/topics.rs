@@ -1,16 +1,15 @@
 //! Tests of topics in the simulator: correct code violates no property, the same seed gives the same run, and
 //! every planted bug is found.
 //!
-//! Any change to the shards' code changes the run that a seed produces. So no test relies on a particular
-//! seed. Instead, each test has settings under which most seeds produce the situation that it needs.
+//! Any change to the shards' code changes the run that a seed produces. So each test has settings under
+//! which most seeds produce the situation that it needs.
 
 use quorate_sim::{Effort, Failure, Options, Plant, Protocol, Sites, explore, run, shrink};
 
+use crate::common;
+
 /// The number of seeds that are searched for a planted bug, or for a situation that must occur.
 const SEEDS: u64 = 30;
-
-/// The number of seeds that are run under each consensus protocol. `quorate-lab sim` runs more.
-const CORRECT: u64 = 2;
 
 fn options(seed: u64) -> Options {
     Options { protocol: Protocol::Topics, seed, ..Options::default() }
@@ -25,37 +24,10 @@ fn directed(nodes: usize, faults: &str, settings: &str) -> Options {
 }
 
 #[test]
-fn no_property_is_violated() {
-    let mut missing = vec![
-        "batches acknowledged",
-        "batches repeated",
-        "batches out of sequence",
-        "offloads",
-        "blocks derived",
-        "blocks not derived",
-        "trims of segments",
-        "offsets committed",
-        "offsets out of range",
-        "blocks removed",
-        "transactions committed",
-        "transactions aborted",
-        "transactions abandoned",
-        "transactions refused",
-        "offsets in transactions",
-        "batches fenced",
-        "segments compacted",
-        "expiries of tombstones",
-    ];
-    for seed in 0..SEEDS {
-        let sites = Some(Sites::Groups(Protocol::CONSENSUS[seed as usize % Protocol::CONSENSUS.len()]));
-        let report = run(&Options { sites, ..options(seed) }, None);
-        assert_eq!(report.failure, None);
-        missing.retain(|name| !report.stats.files.contains_key(name));
-        if missing.is_empty() && seed + 1 >= CORRECT * Protocol::CONSENSUS.len() as u64 {
-            return;
-        }
+fn the_first_seeds_violate_no_property() {
+    for (seed, core) in (0..6).zip(Protocol::CONSENSUS.into_iter().cycle()) {
+        assert_eq!(run(&Options { sites: Some(Sites::Groups(core)), ..options(seed) }, None).failure, None);
     }
-    panic!("no run had {missing:?}");
 }
 
 #[test]
@@ -113,9 +85,8 @@ fn planted(plant: Plant) -> Options {
     Options { plant: Some(plant), ..options }
 }
 
-fn find(plant: Plant, property: &str) -> Option<Failure> {
-    let failure = |seed| run(&Options { seed, ..planted(plant) }, None).failure;
-    (0..SEEDS).filter_map(failure).find(|failure| failure.property == property)
+fn find(plant: Plant, property: &str) -> Failure {
+    common::find(&planted(plant), SEEDS, &[property])
 }
 
 #[test]
@@ -123,16 +94,57 @@ fn every_planted_bug_is_found_by_a_seed_that_passes_without_it() {
     let all = Plant::ALL.iter().filter(|plant| plant.protocols().contains(&Protocol::Topics));
     assert!(all.eq(PLANTED.iter().map(|(plant, _)| plant)), "every bug must have a row");
     for &(plant, property) in PLANTED {
-        let found = find(plant, property).unwrap_or_else(|| panic!("no seed finds {plant:?}"));
+        let found = find(plant, property);
         assert_eq!(run(&Options { plant: None, ..found.options }, None).failure, None, "without {plant:?}");
     }
 }
 
 #[test]
-fn a_failed_run_is_shrunk() {
+fn the_run_of_a_planted_bug_is_shrunk() {
     let (plant, property) = PLANTED[1];
-    let failure = find(plant, property).expect("the bug is found");
+    let failure = find(plant, property);
     let shrunk = shrink(&failure, Effort { events: 60_000, time: None, jobs: 2 }, &mut |_, _| {});
     assert!(shrunk.after.events < shrunk.before.events, "{} instead of {}", shrunk.after, shrunk.before);
     assert_eq!(run(&shrunk.failure.options, None).failure, Some(shrunk.failure));
+}
+
+mod long {
+    use super::*;
+
+    /// The number of seeds that are run under each consensus protocol. `quorate-lab sim` runs more.
+    const CORRECT: u64 = 2;
+
+    #[test]
+    fn no_property_is_violated() {
+        let mut missing = vec![
+            "batches acknowledged",
+            "batches repeated",
+            "batches out of sequence",
+            "offloads",
+            "blocks derived",
+            "blocks not derived",
+            "trims of segments",
+            "offsets committed",
+            "offsets out of range",
+            "blocks removed",
+            "transactions committed",
+            "transactions aborted",
+            "transactions abandoned",
+            "transactions refused",
+            "offsets in transactions",
+            "batches fenced",
+            "segments compacted",
+            "expiries of tombstones",
+        ];
+        for seed in 0..SEEDS {
+            let sites = Some(Sites::Groups(Protocol::CONSENSUS[seed as usize % Protocol::CONSENSUS.len()]));
+            let report = run(&Options { sites, ..options(seed) }, None);
+            assert_eq!(report.failure, None);
+            missing.retain(|name| !report.stats.files.contains_key(name));
+            if missing.is_empty() && seed + 1 >= CORRECT * Protocol::CONSENSUS.len() as u64 {
+                return;
+            }
+        }
+        panic!("no run had {missing:?}");
+    }
 }
