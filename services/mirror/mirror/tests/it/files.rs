@@ -87,7 +87,7 @@ fn a_reader_with_a_crowded_link_calls_no_holder_slow() {
         ring.hosts.iter_mut().for_each(|host| host.upload_ms = 100);
         (0..8).for_each(|node| ring.download(node..node + 1, small(node as u64)));
         (8..12).for_each(|number| ring.download(8..9, small(number)));
-        // The reader learns that a pull usually takes 100 ms. One more such pull ends while the slow ones run.
+        // The reader learns that a pull usually takes 100 ms. Another such pull ends while the slow ones run.
         (8..11).for_each(|number| ring.download(9..10, small(number)));
         ring.hosts[..8].iter_mut().for_each(|host| host.upload_ms = 820);
         let numbers = [11].into_iter().chain(0..pulls);
