@@ -36,7 +36,7 @@ from proof.clients.s3.servers import load_generator
 
 NEEDED_GB = 35
 
-# A section is ended when it has exceeded its expected duration by this much.
+# A section is ended when it has exceeded twice its expected duration by this much.
 OVERRUN_SECONDS = 300
 
 
@@ -110,7 +110,9 @@ def measure(name: str, options: Options, long_rounds: int) -> Result:
         child.start()
         assert child.pid
         try:
-            child.join(SECTIONS[name].seconds + OVERRUN_SECONDS)
+            child.join(2 * SECTIONS[name].seconds + OVERRUN_SECONDS)
+            if child.is_alive():
+                progress(f"{name} has timed out")
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)

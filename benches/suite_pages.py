@@ -99,7 +99,8 @@ def headline_rows(name: str, result: Result) -> Iterator[list[str]]:
     for key, it in rows.items():
         if it.row.is_in_readme:
             slowest = rows.get(f"{key.partition('.')[0]}.slowest")
-            yield [result["peer"], it.row.label, *figures(it), " / ".join(map(number, slowest.figures)) if slowest else ""]
+            label = it.row.label + (" (one round)" if len(it.theirs) == 1 else "")
+            yield [result["peer"], label, *figures(it), " / ".join(map(number, slowest.figures)) if slowest else ""]
 
 
 def headlines(results: dict[str, Result]) -> str:

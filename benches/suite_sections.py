@@ -243,7 +243,7 @@ def topics(run: Run) -> None:
                     if sustained.stored_bytes(producer.acknowledged + figures["rate"] * seconds) > MOST_STORED_BYTES:
                         break
 
-    for figures in ours("synced", run.long_rounds, 15):
+    for figures in ours("synced", run.long_rounds, 30):
         for topic in "synced", "unsynced":
             run.record(OURS, topic, **figures)
     for figures in ours("batches", 1, 10):
@@ -256,9 +256,10 @@ def topics(run: Run) -> None:
             run.record(THEIRS, "warmup", seconds=time.monotonic() - begun, is_capped=not is_warm)
             for _ in run.rounds(run.long_rounds):
                 run.record(THEIRS, "unsynced", **sustained.one_round(producer, seconds))
-        for topic, warmup_seconds in ("synced", 15), ("batches", 10):
+        for topic, rounds, warmup_seconds in ("synced", run.long_rounds, 30), ("batches", 1, 10):
             with sustained.producing(theirs, topic, run.size(warmup_seconds, 0)) as producer:
-                run.record(THEIRS, topic, **sustained.one_round(producer, seconds))
+                for _ in run.rounds(rounds):
+                    run.record(THEIRS, topic, **sustained.one_round(producer, seconds))
 
 
 def caches(run: Run) -> None:
@@ -324,7 +325,7 @@ SECTIONS = {
     "keyspaces": Section(idle_keyspaces, None, 75),
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
-    "kafka": Section(topics, "Kafka", 540, 60),
+    "kafka": Section(topics, "Kafka", 630, 90),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),

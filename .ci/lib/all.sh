@@ -13,4 +13,5 @@ export AWS_EC2_METADATA_DISABLED=true PYTHONPYCACHEPREFIX=$PWD/target/bytecode
 install_python
 
 # The part `simulate` runs the long tests of these crates, and the part `processes` those of all others.
+# shellcheck disable=SC2034
 simulated_crates=(protocols/ proof/sim proof/checker proof/search proof/figures proof/scenes proof/web)

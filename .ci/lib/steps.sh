@@ -35,6 +35,7 @@ conclude() {
         echo "warning: this run has exceeded its budget of $budget_minutes minutes"
     fi
     rm -rf "$scratch"
+    [ "$1" != 0 ] || [ ${#jobs[@]} = 0 ] || fail "these steps were never awaited: ${!jobs[*]}"
 }
 
 # Exceeding the budget is only a warning, because machines differ.

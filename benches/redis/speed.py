@@ -155,12 +155,15 @@ class Quorate(Side):
 
     def benchmark(self, command: str, requests: int, *flags: str, seconds: int = 0) -> Sample:
         """Measure at the member that the case asks for, and again if the balancer has moved the leader meanwhile."""
+        slowest_ms = 0.0
         for _ in range(3):
             leader = self.leader_port()
             self.port = next(port for port in self.cache_ports if (port == leader) == self.case.at_leader)
             sample = super().benchmark(command, requests, *flags, seconds=seconds)
+            # The stall in a discarded attempt counts, too.
+            slowest_ms = max(slowest_ms, sample.slowest_ms)
             if self.leader_port() == leader:
-                return sample
+                return dataclasses.replace(sample, slowest_ms=slowest_ms)
             progress("the leader has changed")
             require(self.case.durability != "none", "the cache has lost its keys with its leader")
         raise Failure("the leader keeps changing")

@@ -1,9 +1,9 @@
 //! `cargo xtask fix`: the corrections that can be made automatically.
 //!
 //! Formats all workspaces, writes the generated code, and updates `xtask/ratchet.txt`. That file lists the
-//! code that exceeds a size limit, and each allowance in it is lowered to the current size. Last, it records a
-//! new seed for each planted bug whose seed no longer finds it. The other findings of `verify` must be fixed
-//! by hand.
+//! code that exceeds a size limit, and each allowance in it is lowered to the current size. Last, it
+//! records a new seed for each planted bug whose seed no longer finds it. The other findings of `verify` must
+//! be fixed by hand.
 
 use std::fs;
 

@@ -89,25 +89,30 @@ pub fn run_async(test: impl Future<Output = ()>) {
 
 /// Defines one test per protocol for each listed function. The function gets the protocol's name as its
 /// argument. Use this macro at most once per module. The tests of Paxos and Zab are in modules named `long`,
-/// so only `cargo xtask test --long` runs them.
+/// so only `cargo xtask test --long` runs them, unless the list begins with `always`.
 #[macro_export]
 macro_rules! under_each_protocol {
     (@all $bodies:tt |$test:ident| $run:expr) => {
         mod raft {
-            $crate::under_each_protocol!(@one "raft" (super) $bodies |$test| $run);
+            $crate::under_each_protocol!(@one ("raft") (super) $bodies |$test| $run);
         }
         mod paxos {
             mod long {
-                $crate::under_each_protocol!(@one "paxos" (super::super) $bodies |$test| $run);
+                $crate::under_each_protocol!(@one ("paxos") (super::super) $bodies |$test| $run);
             }
         }
         mod zab {
             mod long {
-                $crate::under_each_protocol!(@one "zab" (super::super) $bodies |$test| $run);
+                $crate::under_each_protocol!(@one ("zab") (super::super) $bodies |$test| $run);
             }
         }
     };
-    (@one $protocol:literal $parent:tt ($($body:ident)+) |$test:ident| $run:expr) => {
+    (@quick $protocol:ident $bodies:tt) => {
+        mod $protocol {
+            $crate::under_each_protocol!(@one (stringify!($protocol)) (super) $bodies |test| test);
+        }
+    };
+    (@one ($protocol:expr) $parent:tt ($($body:ident)+) |$test:ident| $run:expr) => {
         $(
             #[test]
             fn $body() {
@@ -118,6 +123,11 @@ macro_rules! under_each_protocol {
     };
     (@path ($($parent:tt)+) $body:ident) => {
         $($parent)+::$body
+    };
+    (always $($body:ident),+) => {
+        $crate::under_each_protocol!(@quick raft ($($body)+));
+        $crate::under_each_protocol!(@quick paxos ($($body)+));
+        $crate::under_each_protocol!(@quick zab ($($body)+));
     };
     (async $($body:ident),+) => {
         $crate::under_each_protocol!(@all ($($body)+) |test| $crate::run_async(test));

@@ -16,7 +16,18 @@ use crate::tree::root;
 
 /// Runs a test with all its output on standard error, and then prints the processor time of the test and its
 /// children, which Rust's standard library cannot ask for.
-const MEASURE: &str = r#"("$@") >&2; status=$?; LC_ALL=C; times; exit $status"#;
+///
+/// `timeout` gives the test a process group, and ends all of it after 20 minutes. Ctrl-C does not reach that
+/// group, so the shell passes it on.
+const MEASURE: &str = r#"
+    timeout --verbose --kill-after=10s 20m "$@" >&2 &
+    trap 'kill $!' HUP INT TERM
+    wait $!
+    status=$?
+    LC_ALL=C
+    times
+    exit $status
+"#;
 
 /// A test that is still running is named at this interval.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);

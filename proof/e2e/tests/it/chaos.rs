@@ -12,7 +12,9 @@ use crate::common::setup;
 /// a test.
 const RECORDS: usize = 4_000;
 
-quorate_harness::under_each_protocol!(records_survive_the_loss_of_the_leader_of_each_follower_and_of_all);
+quorate_harness::under_each_protocol!(
+    always records_survive_the_loss_of_the_leader_of_each_follower_and_of_all
+);
 
 fn records_survive_the_loss_of_the_leader_of_each_follower_and_of_all(protocol: &str) {
     let records = records::below(Path::new("/usr"), RECORDS);
