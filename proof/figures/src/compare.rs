@@ -148,13 +148,17 @@ mod tests {
     use super::*;
     use crate::compare;
 
-    #[test]
-    fn every_table_is_complete_and_deterministic() {
-        let comparison = compare(Effort::Brief, |_| ());
-        assert_eq!(comparison.tables.len(), 4);
-        for table in &comparison.tables {
-            assert!(table.rows.iter().all(|row| row.len() == table.head.len()), "{}", table.title);
+    mod long {
+        use super::*;
+
+        #[test]
+        fn every_table_is_complete_and_deterministic() {
+            let comparison = compare(Effort::Brief, |_| ());
+            assert_eq!(comparison.tables.len(), 4);
+            for table in &comparison.tables {
+                assert!(table.rows.iter().all(|row| row.len() == table.head.len()), "{}", table.title);
+            }
+            assert_eq!(comparison.to_string(), compare(Effort::Brief, |_| ()).to_string());
         }
-        assert_eq!(comparison.to_string(), compare(Effort::Brief, |_| ()).to_string());
     }
 }

@@ -227,37 +227,6 @@ mod tests {
     }
 
     #[test]
-    fn a_caught_bug_is_a_failure_and_an_unknown_one_a_mistake() {
-        assert_eq!(main(&args("sim --seed 0")), 0);
-        assert_eq!(main(&args("sim --seed 3 --protocol all")), 0);
-        assert_eq!(main(&args("sim --seeds 20 --plant watch-resumes-one-late --shrink 0")), 1);
-        for (line, code) in [
-            ("sim --plant list", 0),
-            ("sim --faults list", 0),
-            ("sim --set list", 0),
-            ("sim --plant no-such-bug", 2),
-            ("sim --protocol chain", 2),
-            ("sim --protocol two-phase --groups chain", 2),
-            ("sim --protocol two-phase --nodes 1", 2),
-            ("sim --nodes 10", 2),
-            ("sim --protocol mirror --seed 1 --nodes 20", 0),
-            ("sim --protocol mirror --groups zab", 2),
-            ("sim --protocol files --seed 1 --nodes 9 --faults none --groups zab --set files.volumes=2", 0),
-            ("sim --protocol files --seeds 20 --plant garbage-kept --shrink 0", 1),
-            ("sim --protocol files --plant ack-before-fsync", 2),
-            ("sim --protocol files --nodes 10", 2),
-            ("sim --protocol two-phase --plant vote-without-log-check", 2),
-            ("sim --protocol paxos --plant vote-without-log-check", 2),
-            ("sim --protocol all --plant no-such-bug", 2),
-            ("sim --faults gremlins", 2),
-            ("sim --set load.clerks=1", 2),
-            ("sim --seed 1 --trace /no/such/directory/file", 2),
-        ] {
-            assert_eq!(main(&args(line)), code, "{line}");
-        }
-    }
-
-    #[test]
     fn mistakes_name_the_thing_and_the_remedy() {
         let mistake = |line: &str| args(line).worlds().expect_err(line).to_string();
         assert_eq!(
@@ -360,5 +329,43 @@ mod tests {
         let file = std::fs::read_to_string(path).expect("it is there");
         assert!(file.starts_with("{\"kind\":\"header\",\"format\":\"quorate-trace\""));
         assert!(file.lines().last().is_some_and(|line| line.contains("\"kind\":\"end\"")));
+    }
+
+    mod long {
+        use super::*;
+
+        #[test]
+        fn a_caught_bug_is_a_failure_and_an_unknown_one_a_mistake() {
+            assert_eq!(main(&args("sim --seed 0")), 0);
+            assert_eq!(main(&args("sim --seed 3 --protocol all")), 0);
+            assert_eq!(main(&args("sim --seeds 20 --plant watch-resumes-one-late --shrink 0")), 1);
+            for (line, code) in [
+                ("sim --plant list", 0),
+                ("sim --faults list", 0),
+                ("sim --set list", 0),
+                ("sim --plant no-such-bug", 2),
+                ("sim --protocol chain", 2),
+                ("sim --protocol two-phase --groups chain", 2),
+                ("sim --protocol two-phase --nodes 1", 2),
+                ("sim --nodes 10", 2),
+                ("sim --protocol mirror --seed 1 --nodes 20", 0),
+                ("sim --protocol mirror --groups zab", 2),
+                (
+                    "sim --protocol files --seed 1 --nodes 9 --faults none --groups zab --set files.volumes=2",
+                    0,
+                ),
+                ("sim --protocol files --seeds 20 --plant garbage-kept --shrink 0", 1),
+                ("sim --protocol files --plant ack-before-fsync", 2),
+                ("sim --protocol files --nodes 10", 2),
+                ("sim --protocol two-phase --plant vote-without-log-check", 2),
+                ("sim --protocol paxos --plant vote-without-log-check", 2),
+                ("sim --protocol all --plant no-such-bug", 2),
+                ("sim --faults gremlins", 2),
+                ("sim --set load.clerks=1", 2),
+                ("sim --seed 1 --trace /no/such/directory/file", 2),
+            ] {
+                assert_eq!(main(&args(line)), code, "{line}");
+            }
+        }
     }
 }

@@ -283,60 +283,6 @@ fn every_command_prints_what_etcdctl_prints() {
     }
 }
 
-#[test]
-fn every_command_prints_the_same_at_a_genuine_etcd() {
-    let etcds = etcd::find();
-    for etcdctl in etcdctls() {
-        for binary in &etcds {
-            for format in ["simple", "json"] {
-                let pair = [Etcd::start(binary), Etcd::start(binary)];
-                let endpoints = || [pair[0].endpoint(), pair[1].endpoint()];
-                compare(None, [&etcdctl, program().as_ref()], endpoints(), DATA, format);
-                compare(None, [&etcdctl, program().as_ref()], endpoints(), ACCESS, format);
-            }
-        }
-    }
-}
-
-/// Runs every command with every etcdctl that is found, against etcd and Quorate, and compares the outputs.
-#[test]
-fn etcdctl_sees_the_same_at_etcd_and_here() {
-    for etcdctl in etcdctls() {
-        for binary in etcd::find() {
-            for format in ["simple", "json"] {
-                let (etcd, one) = (Etcd::start(&binary), start(1));
-                let servers = || [etcd.endpoint(), one.endpoint(0)];
-                // etcd 3.4 lists alarms without a header, so skip that step there.
-                let is_newer = |step: &&Step| step.0 != "alarm list" || !etcd.version.starts_with("3.4.");
-                let data: Vec<Step> = DATA.iter().filter(is_newer).copied().collect();
-                compare(None, [&etcdctl, &etcdctl], servers(), &data, format);
-                compare(None, [&etcdctl, &etcdctl], servers(), ACCESS, format);
-            }
-        }
-    }
-}
-
-/// etcdctl must print the same for Quorate as for etcd when it connects over TLS. Every command verifies the
-/// server's certificate.
-#[test]
-fn etcdctl_sees_the_same_over_tls() {
-    let office = Office::new();
-    office.server();
-    let flags = office.flags(&[("cert-file", "server.pem"), ("key-file", "server.key")]);
-    for etcdctl in etcdctls() {
-        for binary in etcd::find() {
-            let ports = [free_pairs(1), free_pairs(1)];
-            let urls = ports.map(|port| format!("https://127.0.0.1:{port}"));
-            let _etcd = office.serve_by(bare(&binary), ports[0], &urls[0], &flags);
-            let _ours = office.serve(ports[1], &urls[1], &flags);
-            let authority = office.path("ca.pem");
-            for steps in [DATA, ACCESS] {
-                compare(Some(&authority), [&etcdctl, &etcdctl], urls.clone(), steps, "simple");
-            }
-        }
-    }
-}
-
 /// Starts a client command that connects to the first member, and does not wait for it to exit.
 fn begin(cluster: &Cluster, words: &[&str]) -> Process {
     Process::start(quorate().args(["--endpoints", &cluster.endpoint(0)]).args(words))
@@ -478,4 +424,63 @@ fn passwords_come_from_files_and_variables() {
     let output = run(&[&["get", "a", "--user", "root:falsch"][..], &at].concat());
     let said = String::from_utf8(output.stderr).expect("text");
     assert!(said.contains("check --user") && !said.contains("falsch"), "{said}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn every_command_prints_the_same_at_a_genuine_etcd() {
+        let etcds = etcd::find();
+        for etcdctl in etcdctls() {
+            for binary in &etcds {
+                for format in ["simple", "json"] {
+                    let pair = [Etcd::start(binary), Etcd::start(binary)];
+                    let endpoints = || [pair[0].endpoint(), pair[1].endpoint()];
+                    compare(None, [&etcdctl, program().as_ref()], endpoints(), DATA, format);
+                    compare(None, [&etcdctl, program().as_ref()], endpoints(), ACCESS, format);
+                }
+            }
+        }
+    }
+
+    /// Runs every command with every etcdctl that is found, against etcd and Quorate, and compares the
+    /// outputs.
+    #[test]
+    fn etcdctl_sees_the_same_at_etcd_and_here() {
+        for etcdctl in etcdctls() {
+            for binary in etcd::find() {
+                for format in ["simple", "json"] {
+                    let (etcd, one) = (Etcd::start(&binary), start(1));
+                    let servers = || [etcd.endpoint(), one.endpoint(0)];
+                    // etcd 3.4 lists alarms without a header, so skip that step there.
+                    let is_newer = |step: &&Step| step.0 != "alarm list" || !etcd.version.starts_with("3.4.");
+                    let data: Vec<Step> = DATA.iter().filter(is_newer).copied().collect();
+                    compare(None, [&etcdctl, &etcdctl], servers(), &data, format);
+                    compare(None, [&etcdctl, &etcdctl], servers(), ACCESS, format);
+                }
+            }
+        }
+    }
+
+    /// etcdctl must print the same for Quorate as for etcd when it connects over TLS. Every command verifies
+    /// the server's certificate.
+    #[test]
+    fn etcdctl_sees_the_same_over_tls() {
+        let office = Office::new();
+        office.server();
+        let flags = office.flags(&[("cert-file", "server.pem"), ("key-file", "server.key")]);
+        for etcdctl in etcdctls() {
+            for binary in etcd::find() {
+                let ports = [free_pairs(1), free_pairs(1)];
+                let urls = ports.map(|port| format!("https://127.0.0.1:{port}"));
+                let _etcd = office.serve_by(bare(&binary), ports[0], &urls[0], &flags);
+                let _ours = office.serve(ports[1], &urls[1], &flags);
+                let authority = office.path("ca.pem");
+                for steps in [DATA, ACCESS] {
+                    compare(Some(&authority), [&etcdctl, &etcdctl], urls.clone(), steps, "simple");
+                }
+            }
+        }
+    }
 }

@@ -35,17 +35,6 @@ use crate::common::start;
 /// The number of requests in one sequence.
 const LENGTH: usize = 400;
 
-#[test]
-fn answers_and_histories_are_those_of_genuine_etcd() {
-    let seeds = std::env::var("QUORATE_DIFFERENTIAL_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    for binary in etcd::find() {
-        for seed in 1..=seeds.unwrap_or(3) {
-            runtime.block_on(compare(&binary, seed));
-        }
-    }
-}
-
 async fn compare(binary: &Path, seed: u64) {
     let etcd = Etcd::start(binary);
     let ours = start(1);
@@ -138,4 +127,19 @@ async fn history(raw: &Raw, from: i64, to: i64) -> Result<Vec<mvccpb::Event>, St
         events.extend(answer.events);
     }
     Ok(events)
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn answers_and_histories_are_those_of_genuine_etcd() {
+        let seeds = std::env::var("QUORATE_DIFFERENTIAL_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        for binary in etcd::find() {
+            for seed in 1..=seeds.unwrap_or(3) {
+                runtime.block_on(compare(&binary, seed));
+            }
+        }
+    }
 }

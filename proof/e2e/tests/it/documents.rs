@@ -334,24 +334,6 @@ pub fn has(words: &[&str]) -> bool {
 }
 
 #[test]
-fn caches() {
-    let has_queues =
-        has(&["rq", "--help"]) && has(&["node", "-e", "require('bullmq')"]) && has(&["sidekiq", "--version"]);
-    if !has_queues || !has(&["redis-cli", "--version"]) {
-        return quorate_harness::skip("redis-cli, RQ, BullMQ or Sidekiq is not installed");
-    }
-    let pages = ["docs/redis/README.md", "docs/redis/operating.md"];
-    let blocks = blocks(pages[0]);
-    let mut script = String::from("unset REDIS_URL\ntest \"$(redis-cli get greeting)\" = hello\n");
-    for (language, file) in [("python", "welcome.py"), ("js", "welcome.cjs"), ("ruby", "welcome.rb")] {
-        let at = blocks.iter().position(|block| block.language == language).expect(language);
-        script += &format!("cat >{file} <<'END'\n{}END\n", blocks[at].text);
-        script += &format!("({}) | grep -x 'Welcome, ada'\n", blocks[at + 1].text);
-    }
-    run_pages(&pages, &[("cache create jobs", &script)]);
-}
-
-#[test]
 fn topics() {
     if !has(&["kcat", "-V"]) || !has(&["python3", "-c", "import confluent_kafka"]) {
         return quorate_harness::skip("kcat or Python's confluent-kafka is not installed");
@@ -425,31 +407,55 @@ const LANGUAGES: &[[&str; 3]] = &[
     ["rust", "test -x \"$EXAMPLE\"", "\"$EXAMPLE\""],
 ];
 
-#[test]
-fn first_programs() {
-    let blocks = blocks("docs/etcd/README.md");
-    // The Rust program is an example of this package, and its binary is in the same build folder as the
-    // tests. `cargo test` builds the example, but `cargo test --test it` does not.
-    let tests = std::env::current_exe().expect("a path");
-    let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
-    for [language, is_installed, run] in LANGUAGES {
-        let program = blocks.iter().find(|block| block.language == *language).expect(language);
-        if *language == "rust" {
-            let (_, example) = include_str!("../../examples/first.rs").split_once("\n\n").expect("a heading");
-            assert_eq!(program.text, example, "docs/etcd/README.md");
+mod long {
+    use super::*;
+
+    #[test]
+    fn caches() {
+        let has_queues = has(&["rq", "--help"])
+            && has(&["node", "-e", "require('bullmq')"])
+            && has(&["sidekiq", "--version"]);
+        if !has_queues || !has(&["redis-cli", "--version"]) {
+            return quorate_harness::skip("redis-cli, RQ, BullMQ or Sidekiq is not installed");
         }
-        let script = format!(
-            "EXAMPLE='{}'\nif ! ( {is_installed} ) >/dev/null; then echo missing; exit; fi\n\
-             cat >program <<'END'\n{}END\nquorate dev\n{run}\n",
-            example.display(),
-            program.text
-        );
-        match read_along(&script).as_deref() {
-            None => return,
-            Some("missing\n") => {
-                quorate_harness::skip(&format!("{language} or its client library is missing"))
+        let pages = ["docs/redis/README.md", "docs/redis/operating.md"];
+        let blocks = blocks(pages[0]);
+        let mut script = String::from("unset REDIS_URL\ntest \"$(redis-cli get greeting)\" = hello\n");
+        for (language, file) in [("python", "welcome.py"), ("js", "welcome.cjs"), ("ruby", "welcome.rb")] {
+            let at = blocks.iter().position(|block| block.language == language).expect(language);
+            script += &format!("cat >{file} <<'END'\n{}END\n", blocks[at].text);
+            script += &format!("({}) | grep -x 'Welcome, ada'\n", blocks[at + 1].text);
+        }
+        run_pages(&pages, &[("cache create jobs", &script)]);
+    }
+
+    #[test]
+    fn first_programs() {
+        let blocks = blocks("docs/etcd/README.md");
+        // The Rust program is an example of this package, and its binary is in the same build folder as the
+        // tests. `cargo test` builds the example, but `cargo test --test it` does not.
+        let tests = std::env::current_exe().expect("a path");
+        let example = tests.ancestors().nth(2).expect("a build folder").join("examples/first");
+        for [language, is_installed, run] in LANGUAGES {
+            let program = blocks.iter().find(|block| block.language == *language).expect(language);
+            if *language == "rust" {
+                let (_, example) =
+                    include_str!("../../examples/first.rs").split_once("\n\n").expect("a heading");
+                assert_eq!(program.text, example, "docs/etcd/README.md");
             }
-            Some(printed) => assert_eq!(printed, GREETINGS, "{language}"),
+            let script = format!(
+                "EXAMPLE='{}'\nif ! ( {is_installed} ) >/dev/null; then echo missing; exit; fi\n\
+             cat >program <<'END'\n{}END\nquorate dev\n{run}\n",
+                example.display(),
+                program.text
+            );
+            match read_along(&script).as_deref() {
+                None => return,
+                Some("missing\n") => {
+                    quorate_harness::skip(&format!("{language} or its client library is missing"))
+                }
+                Some(printed) => assert_eq!(printed, GREETINGS, "{language}"),
+            }
         }
     }
 }

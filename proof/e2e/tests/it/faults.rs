@@ -7,7 +7,6 @@ use quorate_harness::{Cluster, outage, rot, storm, wipe};
 use crate::common::{program, setup};
 
 quorate_harness::under_each_protocol!(
-    every_promise_is_kept_through_a_storm,
     writes_come_back_when_the_leader_goes,
     a_flipped_bit_is_repaired_or_named,
     a_lost_disk_is_replaced_by_one_flag
@@ -61,4 +60,10 @@ fn a_lost_disk_is_replaced_by_one_flag(protocol: &str) {
     let mut cluster = Cluster::start(setup(3).protocol(protocol));
     let took = wipe::run(&mut cluster, 2, 400).unwrap_or_else(|why| panic!("{why}"));
     println!("whole again after {took:?}");
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(every_promise_is_kept_through_a_storm);
 }

@@ -314,32 +314,36 @@ fn shell(script: &str) -> std::process::Output {
     output(command.env("AWS_EC2_METADATA_DISABLED", "true").args(["-ec", script]))
 }
 
-#[test]
-fn the_lines_that_dev_prints_work_as_they_stand() {
-    for more in [&["--nodes", "1"][..], &["--nodes", "1", "--tls"]] {
-        let (mut cluster, _) = start_dev(free_ports(1), more);
-        let printed = cluster.output();
-        let line =
-            |word: &str| printed.lines().map(str::trim).find(|line| line.starts_with(word)).expect(word);
-        assert_eq!(line("aws ").contains("https://"), more.contains(&"--tls"));
-        let put = printed.lines().find(|line| line.contains(" put greeting hello")).expect("a command");
-        assert!(shell(&put.replace("put greeting hello", "files bucket create first")).status.success());
-        for (program, is_installed, expected) in [
-            ("aws ", "aws --version", "demo"),
-            ("python3 ", "python3 -c 'import boto3'", "first"),
-            ("rclone ", "rclone version", "first"),
-        ] {
-            if !shell(is_installed).status.success() {
-                quorate_harness::skip(&format!("`{is_installed}` fails"));
-                continue;
+mod long {
+    use super::*;
+
+    #[test]
+    fn the_lines_that_dev_prints_work_as_they_stand() {
+        for more in [&["--nodes", "1"][..], &["--nodes", "1", "--tls"]] {
+            let (mut cluster, _) = start_dev(free_ports(1), more);
+            let printed = cluster.output();
+            let line =
+                |word: &str| printed.lines().map(str::trim).find(|line| line.starts_with(word)).expect(word);
+            assert_eq!(line("aws ").contains("https://"), more.contains(&"--tls"));
+            let put = printed.lines().find(|line| line.contains(" put greeting hello")).expect("a command");
+            assert!(shell(&put.replace("put greeting hello", "files bucket create first")).status.success());
+            for (program, is_installed, expected) in [
+                ("aws ", "aws --version", "demo"),
+                ("python3 ", "python3 -c 'import boto3'", "first"),
+                ("rclone ", "rclone version", "first"),
+            ] {
+                if !shell(is_installed).status.success() {
+                    quorate_harness::skip(&format!("`{is_installed}` fails"));
+                    continue;
+                }
+                let output = shell(&format!("{}\n{}", line("export "), line(program)));
+                assert!(
+                    String::from_utf8_lossy(&output.stdout).contains(expected),
+                    "{}: {output:?}",
+                    line(program)
+                );
             }
-            let output = shell(&format!("{}\n{}", line("export "), line(program)));
-            assert!(
-                String::from_utf8_lossy(&output.stdout).contains(expected),
-                "{}: {output:?}",
-                line(program)
-            );
+            cluster.stop(Signal::INT);
         }
-        cluster.stop(Signal::INT);
     }
 }

@@ -132,38 +132,6 @@ async fn a_member_that_is_alone_waits_for_nobody(protocol: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
-    let mut cluster = Cluster::found(setup(4).flag(LAX), 3);
-    let load = Load::on(&cluster, &[0, 1]);
-    let (id, moved) = (cluster.id(2, 0), cluster.spare_url(2));
-    let (one, taken) = (cluster.endpoint(0), cluster.peer_url(1));
-    let said = refused(&["member", "update", &id, "--peer-urls", &taken, "--endpoints", &one], 1);
-    assert!(said.contains("etcdserver: Peer URLs already exists"), "{said}");
-    cluster.stop(2);
-    // The stopped member may have been the leader, so wait until writes succeed again.
-    cluster.await_write(&[0]);
-    ok(&["member", "update", &id, "--peer-urls", &moved, "--endpoints", &one]);
-    // A member that has run before ignores `--initial-cluster`, which here lists no other member.
-    let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
-    cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());
-    cluster.await_ready(2);
-    // With only two of three members running, the moved member is needed for a quorum.
-    cluster.kill(1);
-    cluster.await_write(&[2]);
-    cluster.launch_among(1, &[0, 1, 2], &[]);
-    cluster.await_ready(1);
-    load.goes_on();
-    cluster.launch_among(3, &[0, 1, 3], &["--initial-cluster-state=existing"]);
-    cluster.member_mut(3).ends_with(1, &["no member has the peer URLs"]);
-    let url = cluster.peer_url(3);
-    cluster.ok(0, &["member", "add", "m3", "--learner", "--peer-urls", &url]);
-    cluster.launch_among(3, &[0, 1, 3], &["--initial-cluster-state=existing"]);
-    cluster.member_mut(3).ends_with(1, &["member count is unequal"]);
-    assert!(!cluster.data_dir(3).exists(), "nothing was touched");
-    load.ends_kept(&cluster.endpoint(0)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_member_finds_a_leader_that_moved_while_it_was_down() {
     let mut cluster = start(3);
     let [first, id] = [0, 2].map(|at| cluster.id(at, at));
@@ -331,4 +299,40 @@ fn spoil_a_frame(cluster: &Cluster, at: usize) {
     let frame = (4..16).map(|sector| sector * 512).find(|&at| bytes[at] != 0).expect("a frame");
     bytes[frame + 8..frame + 400].iter_mut().for_each(|byte| *byte ^= 0x10);
     std::fs::write(&log, bytes).expect("damage");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_member_that_moves_is_found_again_and_joiners_are_checked() {
+        let mut cluster = Cluster::found(setup(4).flag(LAX), 3);
+        let load = Load::on(&cluster, &[0, 1]);
+        let (id, moved) = (cluster.id(2, 0), cluster.spare_url(2));
+        let (one, taken) = (cluster.endpoint(0), cluster.peer_url(1));
+        let said = refused(&["member", "update", &id, "--peer-urls", &taken, "--endpoints", &one], 1);
+        assert!(said.contains("etcdserver: Peer URLs already exists"), "{said}");
+        cluster.stop(2);
+        // The stopped member may have been the leader, so wait until writes succeed again.
+        cluster.await_write(&[0]);
+        ok(&["member", "update", &id, "--peer-urls", &moved, "--endpoints", &one]);
+        // A member that has run before ignores `--initial-cluster`, which here lists no other member.
+        let flags = ["--listen-peer-urls", &moved, "--initial-advertise-peer-urls", &moved];
+        cluster.launch_with(2, &[&flags[..], &[&format!("--initial-cluster=m2={moved}")]].concat());
+        cluster.await_ready(2);
+        // With only two of three members running, the moved member is needed for a quorum.
+        cluster.kill(1);
+        cluster.await_write(&[2]);
+        cluster.launch_among(1, &[0, 1, 2], &[]);
+        cluster.await_ready(1);
+        load.goes_on();
+        cluster.launch_among(3, &[0, 1, 3], &["--initial-cluster-state=existing"]);
+        cluster.member_mut(3).ends_with(1, &["no member has the peer URLs"]);
+        let url = cluster.peer_url(3);
+        cluster.ok(0, &["member", "add", "m3", "--learner", "--peer-urls", &url]);
+        cluster.launch_among(3, &[0, 1, 3], &["--initial-cluster-state=existing"]);
+        cluster.member_mut(3).ends_with(1, &["member count is unequal"]);
+        assert!(!cluster.data_dir(3).exists(), "nothing was touched");
+        load.ends_kept(&cluster.endpoint(0)).await;
+    }
 }

@@ -162,68 +162,6 @@ async fn fill(endpoint: &str, keys: usize) {
     client.user_add("u", "secret", None).await.expect("a user");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
-    let Some(binary) = etcd::find().into_iter().next() else { return };
-    let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
-    let old = Etcd::start(&binary);
-    fill(&old.endpoint(), keys).await;
-    // Keep the leader stable, since an election would make writes fail. The writers tolerate only one error:
-    // that the source is closed to writes.
-    let cluster = Cluster::start(setup(3).with_stable_leader());
-    let keyspace = free_ports(1);
-    grant_kept(&old.endpoint()).await;
-    let clients = Clients::start(&old.endpoint());
-    let port = keyspace.to_string();
-    cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
-    let keyspace = format!("http://127.0.0.1:{keyspace}");
-
-    // The watcher moves on to the next endpoint at each call of `cut`.
-    let (first, second) = (old.endpoint(), cluster.endpoint(1));
-    let places = vec![first.clone(), second.clone(), keyspace.clone()];
-    let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
-    clients.go(&first, &second).await;
-    watcher.cut();
-    clients.go(&second, &keyspace).await;
-    watcher.cut();
-    tokio::time::sleep(Duration::from_millis(500)).await;
-
-    let saved = tempfile::NamedTempFile::new().expect("a file");
-    raw::save_snapshot(&keyspace, "", saved.path()).await.expect("a snapshot");
-    let back = Etcd::start_restored(&binary, Some(saved.path()));
-    clients.go(&keyspace, &back.endpoint()).await;
-    let (written, pause) = clients.end().await;
-    let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
-    let last = last.header().expect("a header").revision();
-
-    // The events that the watcher has seen at all endpoints form one history.
-    let stream = watcher.finish(1).await.expect("a watcher");
-    let seen_until = follow::events(&stream).last().expect("some").revision as i64;
-    let mut changes: Vec<(i64, Vec<u8>)> =
-        follow::events(&stream).iter().map(|event| (event.revision as i64, event.key.to_vec())).collect();
-    let mut client = connect(&back.endpoint()).await;
-    let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(seen_until + 1);
-    let mut rest = client.watch("", Some(options)).await.expect("a watch");
-    while changes.last().expect("some").0 < last {
-        let response = rest.message().await.expect("a message").expect("a message");
-        let of = |event: &etcd_client::Event| event.kv().map(|kv| (kv.mod_revision(), kv.key().to_vec()));
-        changes.extend(response.events().iter().filter_map(of));
-    }
-    assert!(changes.is_sorted_by_key(|(revision, _)| *revision), "in order");
-    let mut revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
-    revisions.dedup();
-    assert!(revisions.into_iter().eq(2..=last), "each revision once");
-    let changes: BTreeSet<(i64, Vec<u8>)> = changes.into_iter().collect();
-    for (revision, key) in &written {
-        let is_there = changes.contains(&(*revision, key.clone().into_bytes()));
-        assert!(is_there, "{key} was acknowledged at revision {revision}");
-    }
-    let users = client.user_list().await.expect("users");
-    assert_eq!(users.users(), ["u"]);
-    println!("{} writes, {last} revisions, longest pause {pause:?}", written.len());
-    assert!(pause < MAX_PAUSE, "{pause:?}");
-}
-
 /// A `quorate follow` process without `--switch`, which runs until it is stopped.
 struct Follower(Process);
 
@@ -467,4 +405,70 @@ async fn an_interrupted_move_opens_the_source_again() {
         ok(&["alarm", "disarm", "--endpoints", &from]);
     }
     panic!("no move was interrupted");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
+        let Some(binary) = etcd::find().into_iter().next() else { return };
+        let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
+        let old = Etcd::start(&binary);
+        fill(&old.endpoint(), keys).await;
+        // Keep the leader stable, since an election would make writes fail. The writers tolerate only one
+        // error: that the source is closed to writes.
+        let cluster = Cluster::start(setup(3).with_stable_leader());
+        let keyspace = free_ports(1);
+        grant_kept(&old.endpoint()).await;
+        let clients = Clients::start(&old.endpoint());
+        let port = keyspace.to_string();
+        cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
+        let keyspace = format!("http://127.0.0.1:{keyspace}");
+
+        // The watcher moves on to the next endpoint at each call of `cut`.
+        let (first, second) = (old.endpoint(), cluster.endpoint(1));
+        let places = vec![first.clone(), second.clone(), keyspace.clone()];
+        let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
+        clients.go(&first, &second).await;
+        watcher.cut();
+        clients.go(&second, &keyspace).await;
+        watcher.cut();
+        tokio::time::sleep(Duration::from_millis(500)).await;
+
+        let saved = tempfile::NamedTempFile::new().expect("a file");
+        raw::save_snapshot(&keyspace, "", saved.path()).await.expect("a snapshot");
+        let back = Etcd::start_restored(&binary, Some(saved.path()));
+        clients.go(&keyspace, &back.endpoint()).await;
+        let (written, pause) = clients.end().await;
+        let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
+        let last = last.header().expect("a header").revision();
+
+        // The events that the watcher has seen at all endpoints form one history.
+        let stream = watcher.finish(1).await.expect("a watcher");
+        let seen_until = follow::events(&stream).last().expect("some").revision as i64;
+        let mut changes: Vec<(i64, Vec<u8>)> =
+            follow::events(&stream).iter().map(|event| (event.revision as i64, event.key.to_vec())).collect();
+        let mut client = connect(&back.endpoint()).await;
+        let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(seen_until + 1);
+        let mut rest = client.watch("", Some(options)).await.expect("a watch");
+        while changes.last().expect("some").0 < last {
+            let response = rest.message().await.expect("a message").expect("a message");
+            let of = |event: &etcd_client::Event| event.kv().map(|kv| (kv.mod_revision(), kv.key().to_vec()));
+            changes.extend(response.events().iter().filter_map(of));
+        }
+        assert!(changes.is_sorted_by_key(|(revision, _)| *revision), "in order");
+        let mut revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
+        revisions.dedup();
+        assert!(revisions.into_iter().eq(2..=last), "each revision once");
+        let changes: BTreeSet<(i64, Vec<u8>)> = changes.into_iter().collect();
+        for (revision, key) in &written {
+            let is_there = changes.contains(&(*revision, key.clone().into_bytes()));
+            assert!(is_there, "{key} was acknowledged at revision {revision}");
+        }
+        let users = client.user_list().await.expect("users");
+        assert_eq!(users.users(), ["u"]);
+        println!("{} writes, {last} revisions, longest pause {pause:?}", written.len());
+        assert!(pause < MAX_PAUSE, "{pause:?}");
+    }
 }

@@ -138,22 +138,6 @@ async fn end(shown: &[Arc<Shown>], observers: Vec<JoinHandle<()>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_killed_and_started_again_shows_nothing_older_than_before() {
-    let mut cluster = Cluster::start(setup(1).flag("--election-timeout=100").flag("--heartbeat-interval=10"));
-    cluster.ok(0, &["keyspace", "create", "tenant"]);
-    let shown = ["", "tenant"].map(|keyspace| Shown::after(1, cluster.endpoint(0), keyspace));
-    let observers: Vec<_> = shown.iter().flat_map(Shown::observe).collect();
-    for _ in 0..KILLS {
-        shown[0].goes_on(3).await;
-        shown[1].goes_on(3).await;
-        cluster.kill(0);
-        cluster.launch_among(0, &[0], &[]);
-    }
-    shown[0].goes_on(3).await;
-    end(&shown, observers).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joins_serves_nobody_before_it_has_the_state() {
     let mut cluster = Cluster::found(setup(2), 1);
     let client = cluster.raw(0);
@@ -169,4 +153,25 @@ async fn a_member_that_joins_serves_nobody_before_it_has_the_state() {
     cluster.grow(1, 0, &[0, 1]);
     shown[0].goes_on(3).await;
     end(&shown, observers).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_member_that_is_killed_and_started_again_shows_nothing_older_than_before() {
+        let mut cluster =
+            Cluster::start(setup(1).flag("--election-timeout=100").flag("--heartbeat-interval=10"));
+        cluster.ok(0, &["keyspace", "create", "tenant"]);
+        let shown = ["", "tenant"].map(|keyspace| Shown::after(1, cluster.endpoint(0), keyspace));
+        let observers: Vec<_> = shown.iter().flat_map(Shown::observe).collect();
+        for _ in 0..KILLS {
+            shown[0].goes_on(3).await;
+            shown[1].goes_on(3).await;
+            cluster.kill(0);
+            cluster.launch_among(0, &[0], &[]);
+        }
+        shown[0].goes_on(3).await;
+        end(&shown, observers).await;
+    }
 }

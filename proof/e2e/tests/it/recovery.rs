@@ -21,8 +21,7 @@ const PUTS: u64 = 20_500;
 const AT_ONCE: u64 = 64;
 
 quorate_harness::under_each_protocol!(
-    async a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile,
-    followers_and_leaders_come_back_from_a_clean_stop,
+    async followers_and_leaders_come_back_from_a_clean_stop,
     a_leader_that_slept_ends_no_lease_that_others_kept_alive
 );
 
@@ -170,45 +169,6 @@ async fn wakes_to_the_present(cluster: &Cluster, asleep: usize, awake: &mut Clie
     assert_eq!(kvs.first().map(etcd_client::KeyValue::mod_revision), Some(revision), "a stale read");
 }
 
-/// A client watches through a follower, which is suspended until the leader's log no longer has the entries
-/// that the follower missed. The follower then catches up from a snapshot, and the watch must still get every
-/// event.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_survives_the_snapshot_its_member_is_given() {
-    let mut cluster = Cluster::prepare(setup(3).with_stable_leader().proxied());
-    let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
-    cluster.start_all();
-    let leader = cluster.leader().await;
-    let asleep = (leader + 1) % 3;
-    let link = (u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id"), asleep);
-    let mut writer = cluster.client(leader).await;
-    let mut watcher = Watcher::start(&Handle::current(), vec![cluster.endpoint(asleep)], 0, 1);
-    writer.put("before", "1", None).await.expect("put");
-    watcher.reaches(2).await.expect("an event");
-    cluster.hang(asleep, true);
-    // Cut the link, too. Otherwise the entries could stay in the connection's buffers until the member
-    // resumes, and it would need no snapshot.
-    proxies.set(link, |rule| *rule = Rule { cut: true, epoch: 1, ..*rule });
-    fill(&writer, "asleep/", PUTS, &"v".repeat(300)).await;
-    cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
-    fill(&writer, "later/", 300, "v").await;
-    proxies.set(link, |rule| *rule = Rule { cut: false, epoch: 2, ..*rule });
-    cluster.hang(asleep, false);
-    let revision = 2 + PUTS as i64 + 300;
-    let got = cluster.client(asleep).await.get("later/000299", None).await.expect("get");
-    assert_eq!((got.count(), got.header().expect("header").revision()), (1, revision));
-    let stream = watcher.finish(revision as u64).await.expect("all events");
-    let is_installed = || cluster.log(asleep).contains("a snapshot from the leader is installed");
-    quorate_harness::wait_until!(is_installed(), TIMEOUT, "it needed no snapshot");
-    assert_eq!(watcher.resumed(), 0, "the watch was cut off");
-    let history =
-        follow::history(vec![cluster.endpoint(leader)], 0, revision as u64).await.expect("all events");
-    let verdict = quorate_checker::events::check(&history)
-        .and_then(|()| quorate_checker::watch::check(&stream, &history));
-    verdict.unwrap_or_else(|violation| panic!("{violation}\n{}", cluster.post_mortem()));
-    tokio::task::block_in_place(|| drop(proxies));
-}
-
 /// All members are killed right after a compaction is requested, before it can have been carried out. After
 /// the restart, all must have the same leases and the same remaining history.
 #[tokio::test(flavor = "multi_thread")]
@@ -284,4 +244,51 @@ async fn damage_is_found_while_a_member_runs_and_repaired_by_a_restart() {
     cluster.shows(away, "quorate_log_repairing 0");
     cluster.agree().await;
     assert_eq!(count(&mut cluster.client(away).await).await, 300);
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(
+        async a_follower_long_away_is_given_a_snapshot_even_if_killed_meanwhile
+    );
+
+    /// A client watches through a follower, which is suspended until the leader's log no longer has the
+    /// entries that the follower missed. The follower then catches up from a snapshot, and the watch must
+    /// still get every event.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_watch_survives_the_snapshot_its_member_is_given() {
+        let mut cluster = Cluster::prepare(setup(3).with_stable_leader().proxied());
+        let proxies = tokio::task::block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+        cluster.start_all();
+        let leader = cluster.leader().await;
+        let asleep = (leader + 1) % 3;
+        let link = (u64::from_str_radix(&cluster.id(leader, leader), 16).expect("an id"), asleep);
+        let mut writer = cluster.client(leader).await;
+        let mut watcher = Watcher::start(&Handle::current(), vec![cluster.endpoint(asleep)], 0, 1);
+        writer.put("before", "1", None).await.expect("put");
+        watcher.reaches(2).await.expect("an event");
+        cluster.hang(asleep, true);
+        // Cut the link, too. Otherwise the entries could stay in the connection's buffers until the member
+        // resumes, and it would need no snapshot.
+        proxies.set(link, |rule| *rule = Rule { cut: true, epoch: 1, ..*rule });
+        fill(&writer, "asleep/", PUTS, &"v".repeat(300)).await;
+        cluster.await_checkpoint(&[leader, (leader + 2) % 3]).await;
+        fill(&writer, "later/", 300, "v").await;
+        proxies.set(link, |rule| *rule = Rule { cut: false, epoch: 2, ..*rule });
+        cluster.hang(asleep, false);
+        let revision = 2 + PUTS as i64 + 300;
+        let got = cluster.client(asleep).await.get("later/000299", None).await.expect("get");
+        assert_eq!((got.count(), got.header().expect("header").revision()), (1, revision));
+        let stream = watcher.finish(revision as u64).await.expect("all events");
+        let is_installed = || cluster.log(asleep).contains("a snapshot from the leader is installed");
+        quorate_harness::wait_until!(is_installed(), TIMEOUT, "it needed no snapshot");
+        assert_eq!(watcher.resumed(), 0, "the watch was cut off");
+        let history =
+            follow::history(vec![cluster.endpoint(leader)], 0, revision as u64).await.expect("all events");
+        let verdict = quorate_checker::events::check(&history)
+            .and_then(|()| quorate_checker::watch::check(&stream, &history));
+        verdict.unwrap_or_else(|violation| panic!("{violation}\n{}", cluster.post_mortem()));
+        tokio::task::block_in_place(|| drop(proxies));
+    }
 }

@@ -20,10 +20,7 @@ use quorate_harness::{Cluster, Setup, TIMEOUT, process, records, upgrade, wait_u
 pub use self::archives::{folder, program_of, releases, unpack};
 use crate::common::{Process, free_ports, ok, program, quorate, refused};
 
-quorate_harness::under_each_protocol!(
-    members_are_upgraded_one_by_one_and_back,
-    the_data_of_a_release_open_whole
-);
+quorate_harness::under_each_protocol!(always the_data_of_a_release_open_whole);
 
 /// Returns the level of each member, taken from the table that `quorate upgrade` prints.
 pub fn levels(table: &str) -> Vec<u32> {
@@ -129,4 +126,10 @@ fn the_data_of_a_release_open_whole(protocol: &str) {
             dev.stop(rustix::process::Signal::INT);
         }
     }
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(members_are_upgraded_one_by_one_and_back);
 }

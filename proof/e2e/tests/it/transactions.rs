@@ -22,8 +22,6 @@ use tonic::Status;
 
 use crate::common::{ok, setup};
 
-quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
-
 /// The number of members. It is one more than the number of replicas of a keyspace, so that each member lacks
 /// a replica of some keyspace.
 const MEMBERS: u64 = 4;
@@ -322,4 +320,10 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
         bank.agree(at).await;
     }
     bank.check_history();
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 }

@@ -23,18 +23,22 @@ fn an_epoch_of_zab_has_the_documented_states() {
     assert_eq!((outcome.states, outcome.depth, outcome.complete), (18_656, 20, true));
 }
 
-/// Only the first 10,000 states of each scenario are searched here; `quorate-lab search` visits the rest.
-#[test]
-fn the_first_states_of_every_scenario_have_no_violation() {
-    for protocol in Searched::ALL {
-        for scenario in Scenario::ALL {
-            let outcome = searched(protocol.name, scenario.name, 10_000);
-            assert_eq!(outcome.counterexample, None, "{}, {}", protocol.name, scenario.name);
-        }
-    }
-}
-
 #[test]
 fn searches_are_deterministic() {
     assert_eq!(searched("zab", "crashes", 5_000), searched("zab", "crashes", 5_000));
+}
+
+mod long {
+    use super::*;
+
+    /// Only the first 10,000 states of each scenario are searched here; `quorate-lab search` visits the rest.
+    #[test]
+    fn the_first_states_of_every_scenario_have_no_violation() {
+        for protocol in Searched::ALL {
+            for scenario in Scenario::ALL {
+                let outcome = searched(protocol.name, scenario.name, 10_000);
+                assert_eq!(outcome.counterexample, None, "{}, {}", protocol.name, scenario.name);
+            }
+        }
+    }
 }

@@ -67,60 +67,6 @@ fn check_in_valkey(cluster: &Cluster, expected: &[String], count: u64) {
 }
 
 #[test]
-fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
-    let cluster = start(setup(5), "--replicas 3 --copies 2 --durability async --eviction volatile-ttl");
-    let expected = fill(&cluster);
-    let (leader, replicas) = placement(&cluster);
-    let outsider = (0..5).find(|at| !replicas.contains(at)).expect("a member");
-    let mut redis = Redis::at(&cluster, leader);
-    run_all(&mut redis, "ACL SETUSER reader on >word ~text +get");
-    let script = run_all(&mut redis, "SCRIPT LOAD return(7),CONFIG SET requirepass secret").remove(0);
-    let (acknowledged, progress) = channel();
-    let writer = std::thread::spawn(move || {
-        let filler = "x".repeat(200_000);
-        (1u64..).find(|count| {
-            assert_eq!(redis.call(&format!("MSET first {count} filler {filler} second {count}")), "OK");
-            acknowledged.send(*count).is_err()
-        })
-    });
-    // Wait for about 200 writes, which is enough to cause a rewrite of the journal.
-    let count = progress.iter().nth(200).expect("writes");
-    let folder = path(&cluster, "saved");
-    json(&cluster, outsider, &format!("backup {folder}"));
-    json(&cluster, outsider, &format!("cache save jobs {}", path(&cluster, "dump.rdb")));
-    drop(progress);
-    writer.join().expect("no write fails");
-    json(&cluster, 0, &format!("backup prune {folder} --keep 1"));
-    json(&cluster, 0, &format!("backup verify {folder}"));
-    assert_eq!(
-        json(&cluster, 0, &format!("backup list {folder} --run latest"))["groups"][1]["kind"],
-        "cache"
-    );
-    assert_refused(&cluster, &format!("restore {folder} --only cache/jobs"), "is in use");
-    assert_refused(&cluster, &format!("restore {folder} --only jobs --as old"), "--cache-port old=PORT");
-    check_in_valkey(&cluster, &expected, count);
-
-    let other = Cluster::start(setup(3));
-    let restore = format!("restore {folder} --cache-port jobs={}", other.cache_port(0));
-    json(&other, 0, &restore);
-    assert_eq!(json(&other, 0, "cache list")["caches"][0]["copies"], 2);
-    let mut redis = Redis::at(&other, 1);
-    assert!(redis.call("GET text").starts_with("-NOAUTH"));
-    assert_eq!(run_all(&mut redis, &format!("AUTH secret,EVALSHA {script} 0")), ["OK", "7"]);
-    check(&mut redis, &expected, count);
-    let info = redis.call("INFO");
-    for setting in ["durability:async", "maxmemory_policy:volatile-ttl", "maxmemory:134217728"] {
-        assert!(info.contains(setting), "{info}");
-    }
-    redis.call("SET text newer");
-    json(&other, 0, &restore);
-    assert_eq!(redis.call("GET text"), "newer");
-    assert!(redis.call("TRANSFER BARRIER").starts_with("-NOPERM"));
-    assert_eq!(run_all(&mut redis, "AUTH reader word,GET text"), ["OK", "newer"]);
-    assert!(redis.call("GET first").starts_with("-NOPERM"));
-}
-
-#[test]
 fn a_volatile_cache_is_scanned_and_comes_back_empty() {
     let cluster = start(setup(1), "--durability none");
     let expected = fill(&cluster);
@@ -203,4 +149,62 @@ fn a_full_cache_comes_back_whole_after_an_interrupted_restore() {
         TIMEOUT,
         "a lower limit evicts nothing"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_busy_cache_is_saved_through_a_member_without_a_replica() {
+        let cluster = start(setup(5), "--replicas 3 --copies 2 --durability async --eviction volatile-ttl");
+        let expected = fill(&cluster);
+        let (leader, replicas) = placement(&cluster);
+        let outsider = (0..5).find(|at| !replicas.contains(at)).expect("a member");
+        let mut redis = Redis::at(&cluster, leader);
+        run_all(&mut redis, "ACL SETUSER reader on >word ~text +get");
+        let script = run_all(&mut redis, "SCRIPT LOAD return(7),CONFIG SET requirepass secret").remove(0);
+        let (acknowledged, progress) = channel();
+        let writer = std::thread::spawn(move || {
+            let filler = "x".repeat(200_000);
+            (1u64..).find(|count| {
+                assert_eq!(redis.call(&format!("MSET first {count} filler {filler} second {count}")), "OK");
+                acknowledged.send(*count).is_err()
+            })
+        });
+        // Wait for about 200 writes, which is enough to cause a rewrite of the journal.
+        let count = progress.iter().nth(200).expect("writes");
+        let folder = path(&cluster, "saved");
+        json(&cluster, outsider, &format!("backup {folder}"));
+        json(&cluster, outsider, &format!("cache save jobs {}", path(&cluster, "dump.rdb")));
+        drop(progress);
+        writer.join().expect("no write fails");
+        json(&cluster, 0, &format!("backup prune {folder} --keep 1"));
+        json(&cluster, 0, &format!("backup verify {folder}"));
+        assert_eq!(
+            json(&cluster, 0, &format!("backup list {folder} --run latest"))["groups"][1]["kind"],
+            "cache"
+        );
+        assert_refused(&cluster, &format!("restore {folder} --only cache/jobs"), "is in use");
+        assert_refused(&cluster, &format!("restore {folder} --only jobs --as old"), "--cache-port old=PORT");
+        check_in_valkey(&cluster, &expected, count);
+
+        let other = Cluster::start(setup(3));
+        let restore = format!("restore {folder} --cache-port jobs={}", other.cache_port(0));
+        json(&other, 0, &restore);
+        assert_eq!(json(&other, 0, "cache list")["caches"][0]["copies"], 2);
+        let mut redis = Redis::at(&other, 1);
+        assert!(redis.call("GET text").starts_with("-NOAUTH"));
+        assert_eq!(run_all(&mut redis, &format!("AUTH secret,EVALSHA {script} 0")), ["OK", "7"]);
+        check(&mut redis, &expected, count);
+        let info = redis.call("INFO");
+        for setting in ["durability:async", "maxmemory_policy:volatile-ttl", "maxmemory:134217728"] {
+            assert!(info.contains(setting), "{info}");
+        }
+        redis.call("SET text newer");
+        json(&other, 0, &restore);
+        assert_eq!(redis.call("GET text"), "newer");
+        assert!(redis.call("TRANSFER BARRIER").starts_with("-NOPERM"));
+        assert_eq!(run_all(&mut redis, "AUTH reader word,GET text"), ["OK", "newer"]);
+        assert!(redis.call("GET first").starts_with("-NOPERM"));
+    }
 }

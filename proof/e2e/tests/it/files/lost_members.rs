@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::outages::{await_health, groups, holders, names, said, status};
 use super::store::{BUCKET, Objects, Store, content, small_blobs};
 
-quorate_harness::under_each_protocol!(two_disks_are_lost, three_disks_are_lost);
+quorate_harness::under_each_protocol!(three_disks_are_lost);
 
 const KEYSPACES: [&str; 4] = ["k0", "k1", "k2", "k3"];
 
@@ -295,4 +295,10 @@ fn a_member_does_not_start_if_it_cannot_tell_whether_it_was_removed() {
     cluster.launch(0);
     cluster.member_mut(0).ends_with(1, &["cannot look for the record of a removal"]);
     cluster.bury(0);
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(two_disks_are_lost);
 }

@@ -12,8 +12,6 @@ use super::store::{
     BUCKET, INLINE_BYTES, Objects, Roaming, SetOnDrop, Store, block_count, content, scaled, small_blobs,
 };
 
-quorate_harness::under_each_protocol!(a_new_member_gets_its_share_and_a_drained_one_keeps_nothing);
-
 /// The bucket that clients write to while members join or leave. Meanwhile they only read from [`BUCKET`].
 const BUSY: &str = "busy";
 
@@ -115,4 +113,10 @@ fn a_new_member_gets_its_share_and_a_drained_one_keeps_nothing(protocol: &str) {
     store.cluster.ok(1, &["member", "remove", &store.cluster.id(0, 1)]);
     store.cluster.ends_as_removed(0);
     store.verify(3, BUCKET, &old);
+}
+
+mod long {
+    use super::*;
+
+    quorate_harness::under_each_protocol!(a_new_member_gets_its_share_and_a_drained_one_keeps_nothing);
 }

@@ -220,39 +220,6 @@ fn the_metrics_show_a_keyspace_that_nears_its_quota() {
 }
 
 #[test]
-fn what_has_no_majority_can_be_read_and_saved_and_does_not_hold_up_a_backup() {
-    let mut cluster = Cluster::start(Store::setup(3, "raft").flag("--bcrypt-cost=4"));
-    let words = |line: &'static str| Vec::from_iter(line.split(' '));
-    for line in ["keyspace create stuck --replicas=2", "keyspace create whole", "put k v --keyspace=stuck"] {
-        cluster.retry(&[0], &words(line), TIMEOUT);
-    }
-    let before = await_health(&cluster, 0);
-    let stuck = groups(&before).find(|group| group["name"] == "stuck").expect("it is listed");
-    let [lost, left] = holders(&before, stuck)[..] else { panic!("{before}") };
-    cluster.retry(&[left], &words("get k --keyspace=stuck"), TIMEOUT);
-    cluster.ok(0, &words("user add root:secret"));
-    cluster.ok(0, &words("auth enable --all-keyspaces"));
-    cluster.kill(lost);
-    let root = "--user=root:secret";
-    let findings = || said(&cluster.run(&[left], &["status", root]));
-    wait_until!(findings().contains("is left: keyspace stuck."), TIMEOUT, "{}", findings());
-
-    let read = words("get k --keyspace=stuck --consistency=s --print-value-only");
-    assert_eq!(cluster.retry(&[left], &[&read[..], &[root]].concat(), TIMEOUT).trim(), "v");
-    assert!(!cluster.run(&[left], &[&read[..], &["--user=root:wrong"]].concat()).status.success());
-    let [file, folder] = ["stuck.db", "backups"].map(|name| cluster.home().join(name).display().to_string());
-    cluster.retry(&[left], &["snapshot", "save", &file, "--keyspace=stuck", root], TIMEOUT);
-
-    let backup = said(&cluster.run(&[left], &["backup", &folder, root]));
-    assert!(backup.contains("keyspace stuck: no majority of its replicas is left"), "{backup}");
-    assert!(backup.contains("all is saved but keyspace stuck\n"), "{backup}");
-
-    cluster.kill(3 - lost - left);
-    let refusal = said(&cluster.run(&[left], &["status", root, "--command-timeout=2s"]));
-    assert!(refusal.contains("a login with a password needs a majority"), "{refusal}");
-}
-
-#[test]
 fn the_status_wakes_no_quiescent_group() {
     let cluster = start(3);
     KEYSPACES.iter().for_each(|name| _ = cluster.ok(0, &["keyspace", "create", name]));
@@ -297,4 +264,44 @@ fn a_backup_saves_a_group_whose_majority_returns_during_the_run() {
     cluster.hang(away, false);
     backup.ends_with(0, &[]);
     assert!(backup.output().contains("3 keyspaces"), "{}", backup.everything());
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn what_has_no_majority_can_be_read_and_saved_and_does_not_hold_up_a_backup() {
+        let mut cluster = Cluster::start(Store::setup(3, "raft").flag("--bcrypt-cost=4"));
+        let words = |line: &'static str| Vec::from_iter(line.split(' '));
+        for line in
+            ["keyspace create stuck --replicas=2", "keyspace create whole", "put k v --keyspace=stuck"]
+        {
+            cluster.retry(&[0], &words(line), TIMEOUT);
+        }
+        let before = await_health(&cluster, 0);
+        let stuck = groups(&before).find(|group| group["name"] == "stuck").expect("it is listed");
+        let [lost, left] = holders(&before, stuck)[..] else { panic!("{before}") };
+        cluster.retry(&[left], &words("get k --keyspace=stuck"), TIMEOUT);
+        cluster.ok(0, &words("user add root:secret"));
+        cluster.ok(0, &words("auth enable --all-keyspaces"));
+        cluster.kill(lost);
+        let root = "--user=root:secret";
+        let findings = || said(&cluster.run(&[left], &["status", root]));
+        wait_until!(findings().contains("is left: keyspace stuck."), TIMEOUT, "{}", findings());
+
+        let read = words("get k --keyspace=stuck --consistency=s --print-value-only");
+        assert_eq!(cluster.retry(&[left], &[&read[..], &[root]].concat(), TIMEOUT).trim(), "v");
+        assert!(!cluster.run(&[left], &[&read[..], &["--user=root:wrong"]].concat()).status.success());
+        let [file, folder] =
+            ["stuck.db", "backups"].map(|name| cluster.home().join(name).display().to_string());
+        cluster.retry(&[left], &["snapshot", "save", &file, "--keyspace=stuck", root], TIMEOUT);
+
+        let backup = said(&cluster.run(&[left], &["backup", &folder, root]));
+        assert!(backup.contains("keyspace stuck: no majority of its replicas is left"), "{backup}");
+        assert!(backup.contains("all is saved but keyspace stuck\n"), "{backup}");
+
+        cluster.kill(3 - lost - left);
+        let refusal = said(&cluster.run(&[left], &["status", root, "--command-timeout=2s"]));
+        assert!(refusal.contains("a login with a password needs a majority"), "{refusal}");
+    }
 }

@@ -73,32 +73,6 @@ fn state_bytes(data_dir: &Path) -> u64 {
     files.flat_map(|file| file.metadata()).map(|file| file.blocks() * 512).sum()
 }
 
-/// Small objects are stored inline, in the bucket's state file. A deleted object stays in the bucket's
-/// history for two sweeps, so only the third sweep frees its space.
-#[test]
-fn three_sweeps_free_the_space_of_small_objects() {
-    let store = Store::start("raft");
-    let allocated = || (0..3).map(|at| state_bytes(&store.cluster.data_dir(at))).sum::<u64>();
-    let (empty, count) = (allocated(), scaled(2_000, 20_000));
-    let objects: Objects = (0..count).map(|number| (number.to_string(), INLINE_BYTES)).collect();
-    store.fill(BUCKET, &objects);
-    wait_until!(
-        allocated() > empty + (3 * count * INLINE_BYTES) as u64,
-        TIMEOUT,
-        "they are not in the files"
-    );
-    let (before, mut roaming) = (allocated(), store.roaming(0));
-    for keys in Vec::from_iter(objects.keys()).chunks(1_000) {
-        let keys: String = keys.iter().map(|key| format!("<Object><Key>{key}</Key></Object>")).collect();
-        let xml = format!("<Delete>{keys}</Delete>");
-        let request = Request::new("POST", &format!("/{BUCKET}")).query("delete", "").body(xml.as_bytes());
-        roaming.retry(|client| client.send(&request));
-    }
-    (0..3).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
-    wait_until!(allocated() <= empty + before / 20, TIMEOUT, "{} of {before} bytes are left", allocated());
-    println!("{} of {before} bytes are still allocated, {empty} were at first", allocated());
-}
-
 /// The space that members leave free on a small disk.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 
@@ -163,4 +137,40 @@ fn the_metrics_and_the_status_show_the_space_of_a_disk() {
     wait_until!(figure("used") > SIZE / 10 * 9 && figure("free") < SIZE / 10, TIMEOUT, "{}", figure("free"));
     wait_until!(findings().contains("A disk of m0 is "), TIMEOUT, "{}", findings());
     cluster.kill(0);
+}
+
+mod long {
+    use super::*;
+
+    /// Small objects are stored inline, in the bucket's state file. A deleted object stays in the bucket's
+    /// history for two sweeps, so only the third sweep frees its space.
+    #[test]
+    fn three_sweeps_free_the_space_of_small_objects() {
+        let store = Store::start("raft");
+        let allocated = || (0..3).map(|at| state_bytes(&store.cluster.data_dir(at))).sum::<u64>();
+        let (empty, count) = (allocated(), scaled(2_000, 20_000));
+        let objects: Objects = (0..count).map(|number| (number.to_string(), INLINE_BYTES)).collect();
+        store.fill(BUCKET, &objects);
+        wait_until!(
+            allocated() > empty + (3 * count * INLINE_BYTES) as u64,
+            TIMEOUT,
+            "they are not in the files"
+        );
+        let (before, mut roaming) = (allocated(), store.roaming(0));
+        for keys in Vec::from_iter(objects.keys()).chunks(1_000) {
+            let keys: String = keys.iter().map(|key| format!("<Object><Key>{key}</Key></Object>")).collect();
+            let xml = format!("<Delete>{keys}</Delete>");
+            let request =
+                Request::new("POST", &format!("/{BUCKET}")).query("delete", "").body(xml.as_bytes());
+            roaming.retry(|client| client.send(&request));
+        }
+        (0..3).for_each(|_| _ = store.cluster.ok(0, &["files", "sweep"]));
+        wait_until!(
+            allocated() <= empty + before / 20,
+            TIMEOUT,
+            "{} of {before} bytes are left",
+            allocated()
+        );
+        println!("{} of {before} bytes are still allocated, {empty} were at first", allocated());
+    }
 }

@@ -132,62 +132,6 @@ async fn dial(port: u16, settings: ClientSettings) {
     }
 }
 
-/// A thousand clients do their handshakes at once, and another thousand connect but send nothing. Meanwhile
-/// an established client must still be served.
-#[test]
-fn handshakes_do_not_stall_the_serving_of_others() {
-    const CLIENTS: usize = 1000;
-    let (office, port) = (Office::new(), free_ports(1));
-    office.server();
-    let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &office.flags(&SERVER));
-    let is_over = Arc::new(AtomicBool::new(false));
-    let handshakes = Arc::new(AtomicUsize::new(0));
-    let over = Arc::clone(&is_over);
-    let completed = Arc::clone(&handshakes);
-    let settings = office.trusting(None);
-    let (report_ready, ready) = std::sync::mpsc::channel();
-    // The reader has a runtime of its own, so that the handshake work of the new clients does not delay it.
-    let reader = std::thread::spawn(move || {
-        let mut most = 0;
-        run_async(async {
-            let mut client = connect(port, settings).await.expect("a client");
-            client.get("a", None).await.expect("a read");
-            report_ready.send(()).expect("the test waits");
-            while !over.load(Ordering::Relaxed) {
-                let before = completed.load(Ordering::Relaxed);
-                client.get("a", None).await.expect("a read");
-                most = most.max(completed.load(Ordering::Relaxed) - before);
-            }
-        });
-        most
-    });
-    ready.recv().expect("the reader is connected");
-    run_async(async {
-        let mut silent = Vec::new();
-        for _ in 0..CLIENTS {
-            silent.push(TcpStream::connect(("127.0.0.1", port)).await.expect("a connection"));
-        }
-        let counted = |_| {
-            let handshake = dial(port, office.trusting(None));
-            let completed = Arc::clone(&handshakes);
-            tokio::spawn(async move {
-                handshake.await;
-                completed.fetch_add(1, Ordering::Relaxed);
-            })
-        };
-        let dialled: Vec<_> = (0..CLIENTS).map(counted).collect();
-        for task in dialled {
-            task.await.expect("a handshake");
-        }
-    });
-    is_over.store(true, Ordering::Relaxed);
-    // If a read had to queue behind the handshakes, most of them would complete during that read. Unlike a
-    // duration, this count does not depend on the speed of the machine.
-    let most = reader.join().expect("no panic");
-    println!("at most {most} handshakes completed during one read");
-    assert!(most < CLIENTS / 2, "{most} handshakes completed during one read");
-}
-
 #[test]
 fn dev_makes_certificates_and_says_how_to_use_them() {
     let (temporary, port) = (tempfile::tempdir().expect("a directory"), free_ports(3));
@@ -237,4 +181,65 @@ fn a_certificate_of_its_own_making() {
     });
     assert!(office.path(&format!("data-{port}/fixtures/client/cert.pem")).exists());
     drop(member);
+}
+
+mod long {
+    use super::*;
+
+    /// A thousand clients do their handshakes at once, and another thousand connect but send nothing.
+    /// Meanwhile an established client must still be served.
+    #[test]
+    fn handshakes_do_not_stall_the_serving_of_others() {
+        const CLIENTS: usize = 1000;
+        let (office, port) = (Office::new(), free_ports(1));
+        office.server();
+        let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &office.flags(&SERVER));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let handshakes = Arc::new(AtomicUsize::new(0));
+        let over = Arc::clone(&is_over);
+        let completed = Arc::clone(&handshakes);
+        let settings = office.trusting(None);
+        let (report_ready, ready) = std::sync::mpsc::channel();
+        // The reader has a runtime of its own, so that the handshake work of the new clients does not delay
+        // it.
+        let reader = std::thread::spawn(move || {
+            let mut most = 0;
+            run_async(async {
+                let mut client = connect(port, settings).await.expect("a client");
+                client.get("a", None).await.expect("a read");
+                report_ready.send(()).expect("the test waits");
+                while !over.load(Ordering::Relaxed) {
+                    let before = completed.load(Ordering::Relaxed);
+                    client.get("a", None).await.expect("a read");
+                    most = most.max(completed.load(Ordering::Relaxed) - before);
+                }
+            });
+            most
+        });
+        ready.recv().expect("the reader is connected");
+        run_async(async {
+            let mut silent = Vec::new();
+            for _ in 0..CLIENTS {
+                silent.push(TcpStream::connect(("127.0.0.1", port)).await.expect("a connection"));
+            }
+            let counted = |_| {
+                let handshake = dial(port, office.trusting(None));
+                let completed = Arc::clone(&handshakes);
+                tokio::spawn(async move {
+                    handshake.await;
+                    completed.fetch_add(1, Ordering::Relaxed);
+                })
+            };
+            let dialled: Vec<_> = (0..CLIENTS).map(counted).collect();
+            for task in dialled {
+                task.await.expect("a handshake");
+            }
+        });
+        is_over.store(true, Ordering::Relaxed);
+        // If a read had to queue behind the handshakes, most of them would complete during that read. Unlike
+        // a duration, this count does not depend on the speed of the machine.
+        let most = reader.join().expect("no panic");
+        println!("at most {most} handshakes completed during one read");
+        assert!(most < CLIENTS / 2, "{most} handshakes completed during one read");
+    }
 }

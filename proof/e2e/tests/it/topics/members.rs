@@ -28,46 +28,6 @@ fn assert_no_shard(cluster: &Cluster) {
     assert_eq!([groups(cluster, "shard"), groups(cluster, "volume")].concat(), [] as [Value; 0]);
 }
 
-/// Of the three original members, one gets a new disk, one is replaced by a new member, and one is killed. So
-/// the final reads can succeed only if the data was copied.
-#[test]
-fn a_replaced_disk_and_a_new_member_get_all_records() {
-    let mut cluster = Cluster::found(setup(4), 3);
-    let mut writer = client(&cluster, &[2]);
-    writer.create_topic(TOPIC, 1, &[]);
-    let mut producer = writer.producer(TOPIC, 0);
-    let sent = Vec::from_iter((0..40).map(|number| format!("{number:04}").repeat(16 << 10)));
-    sent.chunks(2).for_each(|values| _ = producer.send(&mut writer, values));
-    assert_eq!(writer.commit("readers", TOPIC, 0, 7), Code::NONE);
-    wait_until!(blocks(&cluster, 1) >= 2, TIMEOUT, "the records are not offloaded");
-
-    cluster.kill(1);
-    std::fs::remove_dir_all(cluster.data_dir(1)).expect("removed");
-    cluster.launch_among(1, &[0, 1, 2], &["--replace-lost-disk"]);
-    cluster.await_ready(1);
-    cluster.retry(&[2], &["node", "can-stop", "m0"], TIMEOUT);
-    wait_until!(blocks(&cluster, 1) >= 2, TIMEOUT, "the new disk gets no segments");
-
-    let peer_url = cluster.peer_url(3);
-    cluster.retry(&[2], &["member", "add", "m3", "--peer-urls", &peer_url], TIMEOUT);
-    cluster.launch_with(3, &["--initial-cluster-state=existing"]);
-    cluster.await_ready(3);
-    let drained = cluster.id(0, 2);
-    cluster.ok(2, &["node", "drain", &drained]);
-    assert_eq!(blocks(&cluster, 0), 0);
-    cluster.retry(&[2], &["member", "remove", &drained], TIMEOUT);
-    cluster.ends_as_removed(0);
-    cluster.retry(&[1], &["node", "can-stop", "m2"], TIMEOUT);
-    cluster.kill(2);
-
-    for at in [1, 3] {
-        let mut reader = client(&cluster, &[at]);
-        assert!(reader.values(TOPIC, 0) == sent, "m{at} has other records");
-        assert_eq!(reader.committed("readers", TOPIC, 0), 7);
-    }
-    assert_eq!(producer.send(&mut client(&cluster, &[3]), &["next"]), 40);
-}
-
 /// Two members advertise the same address, and the third has no Kafka port.
 #[test]
 fn one_address_serves_all_partitions() {
@@ -166,4 +126,48 @@ fn a_cluster_of_release_0_3_takes_topics_once_it_is_upgraded() {
     client.create_topic(TOPIC, 1, &[]);
     client.producer(TOPIC, 0).send(&mut client, &["first"]);
     assert_eq!(super::client(&cluster, &[2]).values(TOPIC, 0), ["first"]);
+}
+
+mod long {
+    use super::*;
+
+    /// Of the three original members, one gets a new disk, one is replaced by a new member, and one is
+    /// killed. So the final reads can succeed only if the data was copied.
+    #[test]
+    fn a_replaced_disk_and_a_new_member_get_all_records() {
+        let mut cluster = Cluster::found(setup(4), 3);
+        let mut writer = client(&cluster, &[2]);
+        writer.create_topic(TOPIC, 1, &[]);
+        let mut producer = writer.producer(TOPIC, 0);
+        let sent = Vec::from_iter((0..40).map(|number| format!("{number:04}").repeat(16 << 10)));
+        sent.chunks(2).for_each(|values| _ = producer.send(&mut writer, values));
+        assert_eq!(writer.commit("readers", TOPIC, 0, 7), Code::NONE);
+        wait_until!(blocks(&cluster, 1) >= 2, TIMEOUT, "the records are not offloaded");
+
+        cluster.kill(1);
+        std::fs::remove_dir_all(cluster.data_dir(1)).expect("removed");
+        cluster.launch_among(1, &[0, 1, 2], &["--replace-lost-disk"]);
+        cluster.await_ready(1);
+        cluster.retry(&[2], &["node", "can-stop", "m0"], TIMEOUT);
+        wait_until!(blocks(&cluster, 1) >= 2, TIMEOUT, "the new disk gets no segments");
+
+        let peer_url = cluster.peer_url(3);
+        cluster.retry(&[2], &["member", "add", "m3", "--peer-urls", &peer_url], TIMEOUT);
+        cluster.launch_with(3, &["--initial-cluster-state=existing"]);
+        cluster.await_ready(3);
+        let drained = cluster.id(0, 2);
+        cluster.ok(2, &["node", "drain", &drained]);
+        assert_eq!(blocks(&cluster, 0), 0);
+        cluster.retry(&[2], &["member", "remove", &drained], TIMEOUT);
+        cluster.ends_as_removed(0);
+        cluster.retry(&[1], &["node", "can-stop", "m2"], TIMEOUT);
+        cluster.kill(2);
+
+        for at in [1, 3] {
+            let mut reader = client(&cluster, &[at]);
+            assert!(reader.values(TOPIC, 0) == sent, "m{at} has other records");
+            assert_eq!(reader.committed("readers", TOPIC, 0), 7);
+        }
+        assert_eq!(producer.send(&mut client(&cluster, &[3]), &["next"]), 40);
+    }
 }

@@ -163,44 +163,50 @@ async fn has_no_doubts(members: &[Raw]) -> bool {
     true
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_and_records_change_together_while_members_are_killed() {
-    let mut cluster = start(MEMBERS);
-    cluster.ok(0, &["topic", "create", "events", "--partitions=2", "--command-timeout=30s"]);
-    check_command(&cluster);
+mod long {
+    use super::*;
 
-    let members = Vec::from_iter((0..MEMBERS).map(|at| cluster.raw(at).with_timeout(Duration::from_secs(3))));
-    let progress = Arc::new(Progress::default());
-    let writers = [1, 2, 3].map(|seed| tokio::spawn(write(members.clone(), seed, Arc::clone(&progress))));
-    let reader = tokio::spawn(read(members.clone(), Arc::clone(&progress)));
-    let advance = async || {
-        let checked = || progress.checked.load(Ordering::Relaxed);
-        let goal = checked() + 10;
-        wait_until!(checked() >= goal || reader.is_finished(), TIMEOUT, "transactions stand still");
-    };
-    for at in [0, 1] {
-        advance().await;
-        cluster.kill(at);
-        advance().await;
-        cluster.restart(at);
-    }
-    advance().await;
-    (0..MEMBERS).for_each(|at| cluster.kill(at));
-    cluster.start_all();
-    advance().await;
-    progress.is_over.store(true, Ordering::Relaxed);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn keys_and_records_change_together_while_members_are_killed() {
+        let mut cluster = start(MEMBERS);
+        cluster.ok(0, &["topic", "create", "events", "--partitions=2", "--command-timeout=30s"]);
+        check_command(&cluster);
 
-    let mut told = 0;
-    for writer in writers {
-        told += writer.await.expect("a writer's checks");
+        let members =
+            Vec::from_iter((0..MEMBERS).map(|at| cluster.raw(at).with_timeout(Duration::from_secs(3))));
+        let progress = Arc::new(Progress::default());
+        let writers = [1, 2, 3].map(|seed| tokio::spawn(write(members.clone(), seed, Arc::clone(&progress))));
+        let reader = tokio::spawn(read(members.clone(), Arc::clone(&progress)));
+        let advance = async || {
+            let checked = || progress.checked.load(Ordering::Relaxed);
+            let goal = checked() + 10;
+            wait_until!(checked() >= goal || reader.is_finished(), TIMEOUT, "transactions stand still");
+        };
+        for at in [0, 1] {
+            advance().await;
+            cluster.kill(at);
+            advance().await;
+            cluster.restart(at);
+        }
+        advance().await;
+        (0..MEMBERS).for_each(|at| cluster.kill(at));
+        cluster.start_all();
+        advance().await;
+        progress.is_over.store(true, Ordering::Relaxed);
+
+        let mut told = 0;
+        for writer in writers {
+            told += writer.await.expect("a writer's checks");
+        }
+        assert!(told > 0, "no transaction has returned an offset");
+        let mut ends = reader.await.expect("the reader's checks");
+        let mut is_complete = async || {
+            let is_read =
+                has_no_doubts(&members).await && follow(&members[0], &mut ends, &progress).await.is_ok();
+            let versions =
+                [version(&members[0], KEYS[0]).await.ok(), version(&members[0], KEYS[1]).await.ok()];
+            is_read && ends.values().copied().map(Some).eq(versions)
+        };
+        wait_until!(is_complete().await, TIMEOUT, "a key was changed without its record");
     }
-    assert!(told > 0, "no transaction has returned an offset");
-    let mut ends = reader.await.expect("the reader's checks");
-    let mut is_complete = async || {
-        let is_read =
-            has_no_doubts(&members).await && follow(&members[0], &mut ends, &progress).await.is_ok();
-        let versions = [version(&members[0], KEYS[0]).await.ok(), version(&members[0], KEYS[1]).await.ok()];
-        is_read && ends.values().copied().map(Some).eq(versions)
-    };
-    wait_until!(is_complete().await, TIMEOUT, "a key was changed without its record");
 }

@@ -68,49 +68,53 @@ fn used_bytes(cluster: &Cluster, at: usize) -> u64 {
     (disk.f_blocks - disk.f_bfree) * disk.f_frsize
 }
 
-#[test]
-fn a_full_disk_stops_only_producers_until_records_expire() {
-    let mut cluster = Cluster::prepare(setup(3));
-    let disks = (0..3).map(|at| Tmpfs::mount(&cluster.data_dir(at), DISK_BYTES[at]));
-    let Some(disks) = disks.collect::<Option<Vec<_>>>() else { return };
-    cluster.start_all();
-    let cluster = &cluster;
-    let kafka = &mut client(cluster, &[2]);
-    let commit = begin_transaction(kafka);
-    kafka.create_topic("t", PRODUCERS, &[]);
-    fill(cluster, "t", PRODUCERS);
-    assert!(blocks(cluster, 0) > blocks(cluster, 2), "the smallest disk limits the others");
-    for (at, bytes) in DISK_BYTES.into_iter().enumerate() {
-        assert!(used_bytes(cluster, at) + RESERVE_BYTES <= bytes, "m{at} has used its reserve");
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_stops_only_producers_until_records_expire() {
+        let mut cluster = Cluster::prepare(setup(3));
+        let disks = (0..3).map(|at| Tmpfs::mount(&cluster.data_dir(at), DISK_BYTES[at]));
+        let Some(disks) = disks.collect::<Option<Vec<_>>>() else { return };
+        cluster.start_all();
+        let cluster = &cluster;
+        let kafka = &mut client(cluster, &[2]);
+        let commit = begin_transaction(kafka);
+        kafka.create_topic("t", PRODUCERS, &[]);
+        fill(cluster, "t", PRODUCERS);
+        assert!(blocks(cluster, 0) > blocks(cluster, 2), "the smallest disk limits the others");
+        for (at, bytes) in DISK_BYTES.into_iter().enumerate() {
+            assert!(used_bytes(cluster, at) + RESERVE_BYTES <= bytes, "m{at} has used its reserve");
+        }
+
+        let end = kafka.offset("t", 0, LATEST).expect("the end");
+        assert_eq!(kafka.fetch_all("t", 0).len() as i64, end);
+        assert_eq!(kafka.commit("readers", "t", 0, end), Code::NONE);
+        assert_eq!(kafka.committed("readers", "t", 0), end);
+        assert_eq!(kafka.retry(5, &commit, |it| it.error).error, Code::NONE);
+        assert_eq!(cluster.retry(&[2], &["topic", "read", "open"], TIMEOUT).matches("value").count(), 1);
+        cluster.retry(&[2], &["put", "key", "stored"], TIMEOUT);
+        assert!(cluster.ok(2, &["get", "key"]).contains("stored"));
+
+        cluster.retry(&[0], &["topic", "set", "t", "--config=retention.ms=1"], TIMEOUT);
+        let sweep = || cluster.retry(&[0], &["files", "sweep"], TIMEOUT);
+        wait_until!((sweep(), blocks(cluster, 0)).1 < 2, TIMEOUT, "the segments stay");
+        assert_eq!(kafka.offset("t", 0, EARLIEST), Ok(end));
+        // Produce more than a shard's tail can hold. This succeeds only if offloading works again.
+        for _ in 0..10 {
+            wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
+        }
+
+        // Shrink one member's disk, as if other files had used half of its reserve of free space. That member
+        // has to store whatever the other members commit, so they must refuse producers, too.
+        let kafka = &mut client(cluster, &[0]);
+        let mut send = || {
+            let request = production("open", 0, batch(&["small"], 0, None));
+            kafka.call(12, &request).topics[0].partitions[0].error
+        };
+        disks[2].resize(used_bytes(cluster, 2) + RESERVE_BYTES / 2);
+        wait_until!(send() == Code::KAFKA_STORAGE_ERROR, TIMEOUT, "producers go on");
+        disks[2].resize(DISK_BYTES[2]);
+        wait_until!(send() == Code::NONE, TIMEOUT, "producers stay refused");
     }
-
-    let end = kafka.offset("t", 0, LATEST).expect("the end");
-    assert_eq!(kafka.fetch_all("t", 0).len() as i64, end);
-    assert_eq!(kafka.commit("readers", "t", 0, end), Code::NONE);
-    assert_eq!(kafka.committed("readers", "t", 0), end);
-    assert_eq!(kafka.retry(5, &commit, |it| it.error).error, Code::NONE);
-    assert_eq!(cluster.retry(&[2], &["topic", "read", "open"], TIMEOUT).matches("value").count(), 1);
-    cluster.retry(&[2], &["put", "key", "stored"], TIMEOUT);
-    assert!(cluster.ok(2, &["get", "key"]).contains("stored"));
-
-    cluster.retry(&[0], &["topic", "set", "t", "--config=retention.ms=1"], TIMEOUT);
-    let sweep = || cluster.retry(&[0], &["files", "sweep"], TIMEOUT);
-    wait_until!((sweep(), blocks(cluster, 0)).1 < 2, TIMEOUT, "the segments stay");
-    assert_eq!(kafka.offset("t", 0, EARLIEST), Ok(end));
-    // Produce more than a shard's tail can hold. This succeeds only if offloading works again.
-    for _ in 0..10 {
-        wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
-    }
-
-    // Shrink one member's disk, as if other files had used half of its reserve of free space. That member has
-    // to store whatever the other members commit, so they must refuse producers, too.
-    let kafka = &mut client(cluster, &[0]);
-    let mut send = || {
-        let request = production("open", 0, batch(&["small"], 0, None));
-        kafka.call(12, &request).topics[0].partitions[0].error
-    };
-    disks[2].resize(used_bytes(cluster, 2) + RESERVE_BYTES / 2);
-    wait_until!(send() == Code::KAFKA_STORAGE_ERROR, TIMEOUT, "producers go on");
-    disks[2].resize(DISK_BYTES[2]);
-    wait_until!(send() == Code::NONE, TIMEOUT, "producers stay refused");
 }

@@ -115,48 +115,6 @@ fn read(cluster: &Cluster, at: usize, topic: &str) -> String {
     cluster.retry(&[at], &["topic", "read", topic], TIMEOUT)
 }
 
-#[test]
-fn transactions_outlive_their_coordinator_and_compaction_keeps_what_they_commit() {
-    let mut cluster = start(3);
-    let kafka = &mut client(&cluster, &[0, 1, 2]);
-    kafka.create_topic("t", 2, &[]);
-    let compacted = fill_compacted_topic(kafka);
-    let mut writer = Writer::new(kafka, "id");
-    writer.write(kafka, "aborted", 1);
-    assert_eq!(writer.end(kafka, false), Code::NONE);
-    assert_eq!(stable_commit(kafka), (Code::NONE, -1));
-    writer.write(kafka, "committed", 2);
-    assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka).0), (2, Code::UNSTABLE_OFFSET_COMMIT));
-    assert_eq!(read(&cluster, 0, "t"), "");
-
-    let find = find_coordinator::Request { key: "id".into(), key_type: 1, ..Default::default() };
-    let coordinator = member_at(&cluster, kafka.retry(3, &find, |it| it.error).port);
-    cluster.kill(coordinator);
-    let left = (coordinator + 1) % 3;
-    assert_eq!(writer.end(kafka, true), Code::NONE);
-    assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka)), (4, (Code::NONE, 2)));
-
-    writer.write(kafka, "fenced", 3);
-    Writer::new(kafka, "id");
-    assert_eq!(
-        writer.send_batch(kafka, "t", 0, writer.batch(&[("key", None)])),
-        Code::INVALID_PRODUCER_EPOCH
-    );
-    assert_eq!(writer.end(kafka, true), Code::PRODUCER_FENCED);
-    assert_eq!(stable_commit(kafka), (Code::NONE, 2));
-    assert_eq!(read(&cluster, left, "t"), "committed\ncommitted\n");
-    let mut request = fetching("t", 0, 0);
-    request.isolation_level = READ_COMMITTED;
-    let mut aborted = || {
-        let answer = kafka.retry(12, &request, |it| it.topics[0].partitions[0].error);
-        let listed = answer.topics[0].partitions[0].aborted_transactions.iter().flatten();
-        Vec::from_iter(listed.map(|it| it.first_offset))
-    };
-    wait_until!(aborted() == [0, 4], TIMEOUT, "{:?}", aborted());
-
-    wait_until!(read(&cluster, left, "c") == compacted, TIMEOUT, "{:.200}", read(&cluster, left, "c"));
-}
-
 /// Writes batches to the compacted topic `c`. The first is compressed, and the last is large enough to push
 /// the others out of the tail. Returns the values that should remain after compaction, one per line.
 fn fill_compacted_topic(kafka: &mut Client) -> String {
@@ -180,4 +138,50 @@ fn fill_compacted_topic(kafka: &mut Client) -> String {
         assert_eq!(writer.end(kafka, is_commit), Code::NONE);
     }
     format!("kept\nnew\n{large}\n")
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn transactions_outlive_their_coordinator_and_compaction_keeps_what_they_commit() {
+        let mut cluster = start(3);
+        let kafka = &mut client(&cluster, &[0, 1, 2]);
+        kafka.create_topic("t", 2, &[]);
+        let compacted = fill_compacted_topic(kafka);
+        let mut writer = Writer::new(kafka, "id");
+        writer.write(kafka, "aborted", 1);
+        assert_eq!(writer.end(kafka, false), Code::NONE);
+        assert_eq!(stable_commit(kafka), (Code::NONE, -1));
+        writer.write(kafka, "committed", 2);
+        assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka).0), (2, Code::UNSTABLE_OFFSET_COMMIT));
+        assert_eq!(read(&cluster, 0, "t"), "");
+
+        let find = find_coordinator::Request { key: "id".into(), key_type: 1, ..Default::default() };
+        let coordinator = member_at(&cluster, kafka.retry(3, &find, |it| it.error).port);
+        cluster.kill(coordinator);
+        let left = (coordinator + 1) % 3;
+        assert_eq!(writer.end(kafka, true), Code::NONE);
+        assert_eq!((stable_offset(kafka, "t"), stable_commit(kafka)), (4, (Code::NONE, 2)));
+
+        writer.write(kafka, "fenced", 3);
+        Writer::new(kafka, "id");
+        assert_eq!(
+            writer.send_batch(kafka, "t", 0, writer.batch(&[("key", None)])),
+            Code::INVALID_PRODUCER_EPOCH
+        );
+        assert_eq!(writer.end(kafka, true), Code::PRODUCER_FENCED);
+        assert_eq!(stable_commit(kafka), (Code::NONE, 2));
+        assert_eq!(read(&cluster, left, "t"), "committed\ncommitted\n");
+        let mut request = fetching("t", 0, 0);
+        request.isolation_level = READ_COMMITTED;
+        let mut aborted = || {
+            let answer = kafka.retry(12, &request, |it| it.topics[0].partitions[0].error);
+            let listed = answer.topics[0].partitions[0].aborted_transactions.iter().flatten();
+            Vec::from_iter(listed.map(|it| it.first_offset))
+        };
+        wait_until!(aborted() == [0, 4], TIMEOUT, "{:?}", aborted());
+
+        wait_until!(read(&cluster, left, "c") == compacted, TIMEOUT, "{:.200}", read(&cluster, left, "c"));
+    }
 }

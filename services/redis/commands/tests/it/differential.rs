@@ -48,12 +48,6 @@ fn replies_and_data_are_those_of_redis() {
 }
 
 #[test]
-fn replies_and_data_are_those_of_valkey() {
-    let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
-    assert_agrees(&mut Quorate::new(), &mut oracle, Some(valkey_has_changed));
-}
-
-#[test]
 fn arities_keys_and_flags_are_those_of_redis() {
     let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
     let mut subject = Quorate::new();
@@ -145,4 +139,14 @@ fn planted_differences_are_all_found_and_shrunk() {
     let found: Vec<_> =
         findings.iter().map(|it| (it.split(' ').next().unwrap(), it.matches("> ").count())).collect();
     assert_eq!(found, [("setex", 1), ("strlen", 2)], "{findings:#?}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn replies_and_data_are_those_of_valkey() {
+        let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
+        assert_agrees(&mut Quorate::new(), &mut oracle, Some(valkey_has_changed));
+    }
 }

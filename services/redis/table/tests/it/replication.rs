@@ -54,11 +54,6 @@ fn loads_equal(seed: u64, planted: bool) -> bool {
 }
 
 #[test]
-fn a_rewrite_among_mutations_loads_equal() {
-    assert_eq!((0..300).find(|seed| !loads_equal(*seed, false)), None);
-}
-
-#[test]
 fn uncopied_renames_are_found() {
     assert!((0..20).any(|seed| !loads_equal(seed, true)));
 }
@@ -104,4 +99,13 @@ fn a_volatile_table_logs_and_rewrites_only_the_hidden_database() {
     let mut loaded = Table::loading(SEED);
     loaded.replay(&leader.take_log()).unwrap();
     assert_eq!((loaded.len(1), loaded.len(SYSTEM)), (0, 1));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_rewrite_among_mutations_loads_equal() {
+        assert_eq!((0..300).find(|seed| !loads_equal(*seed, false)), None);
+    }
 }
