@@ -3,11 +3,12 @@
 
 # free_port COUNT: prints the first of COUNT free ports, ten apart, each with the free ports of a `quorate dev` after it.
 free_port() {
-    local base tries at port
+    local base tries at offset port
     for tries in $(seq 100); do
-        base=$((20000 + RANDOM % 10000))
+        base=$((22000 + RANDOM % 6000))
         for at in $(seq 0 $(($1 - 1))); do
-            for port in $((base + at * 10)) $((base + at * 10 + 1)) $((base + at * 10 + 5)) $((base + at * 10 + 7)); do
+            for offset in 0 1 5 7 8 4000; do
+                port=$((base + at * 10 + offset))
                 ! (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null || continue 3
             done
         done

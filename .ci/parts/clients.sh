@@ -117,7 +117,7 @@ redis_clients() {
     stop_dev redis
 }
 
-# The gate has the first seed.
+# `cargo xtask test --long` has the first seed.
 redis_differential() {
     local tests
     tests=$(grep -F services/redis/commands/tests/it/main.rs "$scratch/artifacts" | grep -oP '"executable":"\K[^"]+')
