@@ -75,7 +75,7 @@ def warnings(name: str, result: Result) -> Iterator[str]:
             if key.endswith(".failed") and any(values):
                 yield f"In `{name}`, {sum(values):,.0f} writes to {side} failed. Rates and latencies leave them out."
             if key == "warmup.is_capped" and any(values):
-                yield f"{side} reached the limit of its warm-up. Its rate may rise further."
+                yield f"{side} was still getting faster when its warm-up ended, so the ratios beside it may be too high."
 
 
 def table(name: str, result: Result) -> str:

@@ -325,7 +325,7 @@ SECTIONS = {
     "keyspaces": Section(idle_keyspaces, None, 75),
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
-    "kafka": Section(topics, "Kafka", 630, 90),
+    "kafka": Section(topics, "Kafka", 810, 90),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),

@@ -11,8 +11,9 @@ from proof.clients.kafka.servers import Cluster, Kafka
 from proof.clients.processes import SERVERS, progress
 
 WINDOW_SECONDS = 10
-MOST_WINDOWS = 18
-COMPARED_WINDOWS = 3
+MOST_WINDOWS = 60
+# The rate can stay level for a minute while the JVMs compile, and then triple.
+COMPARED_WINDOWS = 6
 LEAST_RISE = 1.03
 
 
