@@ -2,83 +2,27 @@
 //! clients write, watch and keep leases alive. Some tests use a genuine etcd as the source or the target.
 //! They look for it in `$ETCD_BIN` and on PATH. If there is none, they print a note and pass.
 
+mod busy;
 mod limits;
+mod long;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use etcd_client::{LeaseGrantOptions, PutOptions, Txn, TxnOp};
 use quorate_api::proto::etcdserverpb::StatusResponse;
 use quorate_harness::cluster::connect;
 use quorate_harness::etcd::{self, Etcd};
-use quorate_harness::follow::{self, Watcher};
 use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
-use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::common::{free_ports, ok, quorate, refused, run, setup, start};
 
-/// The environment variable that sets how many keys are written before the data first moves to another
-/// cluster. With 50000 keys the test takes a minute.
-const KEYS: &str = "QUORATE_TEST_MOVED_KEYS";
-
-/// The longest time allowed between two acknowledged writes of one writer. It includes a margin for busy
-/// machines.
-const MAX_PAUSE: Duration = Duration::from_secs(5);
-
-const WRITERS: usize = 4;
+/// The number of revisions by which writers may be ahead of the target. Writers without any limit can be
+/// faster than the target, which then never catches up.
+const MAX_AHEAD: i64 = 200;
 
 /// The lease that a client keeps alive through all moves of the data between clusters.
 const KEPT: i64 = 7;
-
-/// A writer's result: a map from the revision of each acknowledged put to its key, and the longest time
-/// between two acknowledgements.
-type Written = (BTreeMap<i64, String>, Duration);
-
-/// Puts and deletes keys, one after the other, at the endpoint in `place`. Ends when `place` becomes empty.
-async fn write(number: usize, mut place: watch::Receiver<String>) -> Written {
-    let (mut written, mut pause, mut last) = (BTreeMap::new(), Duration::ZERO, Instant::now());
-    for count in 0.. {
-        let at = place.borrow_and_update().clone();
-        if at.is_empty() {
-            break;
-        }
-        let mut client = connect(&at).await;
-        for step in 0.. {
-            if place.has_changed().expect("the test goes on") {
-                break;
-            }
-            let key = format!("w/{number}/{}", (count + step) % 50);
-            let answer = if step % 10 == 9 {
-                client
-                    .delete(key.as_str(), None)
-                    .await
-                    .map(|answer| answer.header().map(|header| header.revision()))
-            } else {
-                let options = (step % 7 == 0).then(|| PutOptions::new().with_lease(KEPT));
-                let put = client.put(key.as_str(), format!("{number} {count} {step}"), options).await;
-                put.map(|answer| answer.header().map(|header| header.revision()))
-            };
-            match answer {
-                Ok(revision) => {
-                    // Deletions are not recorded, because a deletion that finds no key creates no revision.
-                    if step % 10 != 9 {
-                        written.insert(revision.expect("a header"), key);
-                    }
-                    pause = pause.max(last.elapsed());
-                    last = Instant::now();
-                }
-                Err(error) => {
-                    assert!(error.to_string().contains("corrupt cluster"), "{error}");
-                    place.changed().await.expect("the test goes on");
-                    break;
-                }
-            }
-        }
-    }
-    (written, pause)
-}
 
 /// Keeps renewing the lease `KEPT` at the endpoint in `place`, until `place` becomes empty.
 async fn keep_alive(mut place: watch::Receiver<String>) {
@@ -95,49 +39,6 @@ async fn keep_alive(mut place: watch::Receiver<String>) {
             assert_eq!(ttl, 5, "the lease is there, at {at}");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-    }
-}
-
-struct Clients {
-    place: watch::Sender<String>,
-    writers: Vec<JoinHandle<Written>>,
-    keeper: JoinHandle<()>,
-}
-
-impl Clients {
-    fn start(endpoint: &str) -> Clients {
-        let place = watch::Sender::new(endpoint.to_owned());
-        let writers = (0..WRITERS).map(|number| tokio::spawn(write(number, place.subscribe()))).collect();
-        let keeper = tokio::spawn(keep_alive(place.subscribe()));
-        Clients { place, writers, keeper }
-    }
-
-    /// Stops the clients. Returns all acknowledged puts, and the longest pause of any writer.
-    async fn end(self) -> Written {
-        self.place.send_replace(String::new());
-        self.keeper.await.expect("the lease was always there");
-        let mut all = (BTreeMap::new(), Duration::ZERO);
-        for writer in self.writers {
-            let (written, pause) = writer.await.expect("a writer");
-            all.0.extend(written);
-            all.1 = all.1.max(pause);
-        }
-        all
-    }
-
-    /// Runs `quorate follow --switch` while the clients work, and then redirects the clients from the
-    /// endpoint `from` to the endpoint `to`. Asserts that both clusters have the same history up to the last
-    /// revision of `from`.
-    async fn go(&self, from: &str, to: &str) {
-        let due = self.place.borrow().clone();
-        assert_eq!(due, from);
-        ok(&["follow", "--from", from, "--to", to, "--switch"]);
-        self.place.send_replace(to.to_owned());
-        let (_, revision, compacted) = raw::hash_kv(from, 0).await.expect("a hash");
-        let [theirs, ours] = [raw::hash_kv(from, revision).await, raw::hash_kv(to, revision).await];
-        let [theirs, ours] = [theirs, ours].map(|hash| hash.expect("a hash"));
-        assert_eq!((theirs.0, compacted), (ours.0, ours.2), "revision {revision} of {from} and {to}");
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -196,6 +97,11 @@ async fn level(from: &str, to: &str) {
         assert!(Instant::now() < deadline, "{theirs:?} {ours:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Returns the revision of a member, or 0 if it does not answer.
+async fn revision(endpoint: &str) -> i64 {
+    raw::status(endpoint).await.and_then(|status| status.header).map_or(0, |header| header.revision)
 }
 
 /// Returns the ids of the leases.
@@ -297,6 +203,29 @@ async fn a_lease_that_is_kept_alive_does_not_expire_at_the_target() {
     level(&from, &to).await;
     assert_eq!(connect(&to).await.get("kept", None).await.expect("get").count(), 0);
     follower.stop();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_that_is_granted_again_does_not_expire_too_early_at_the_target() {
+    let [old, new] = [0, 1].map(|_| start(1));
+    let [from, to] = [&old, &new].map(|cluster| cluster.endpoint(0));
+    let mut source = connect(&from).await;
+    let with_id = || Some(LeaseGrantOptions::new().with_id(9));
+    source.lease_grant(300, with_id()).await.expect("a lease");
+    source.put("k", "", None).await.expect("put");
+    Follower::start(&from, &to).stop();
+    source.lease_revoke(9).await.expect("revoked");
+    source.lease_grant(600, with_id()).await.expect("a lease");
+    source.put("k", "", Some(PutOptions::new().with_lease(9))).await.expect("put");
+    let switch = ["follow", "--from", &from, "--to", &to, "--switch"];
+    let said = refused(&switch, 1);
+    assert!(said.contains("600 s at the source, but of 300 s at the target"), "{said}");
+
+    // The source is open. Without keys, the lease can be replaced.
+    source.put("k", "", None).await.expect("put");
+    ok(&switch);
+    let lease = connect(&to).await.lease_time_to_live(9, None).await.expect("a lease");
+    assert_eq!(lease.granted_ttl(), 600);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -405,70 +334,4 @@ async fn an_interrupted_move_opens_the_source_again() {
         ok(&["alarm", "disarm", "--endpoints", &from]);
     }
     panic!("no move was interrupted");
-}
-
-mod long {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
-        let Some(binary) = etcd::find().into_iter().next() else { return };
-        let keys = std::env::var(KEYS).map_or(2000, |keys| keys.parse().expect("a number"));
-        let old = Etcd::start(&binary);
-        fill(&old.endpoint(), keys).await;
-        // Keep the leader stable, since an election would make writes fail. The writers tolerate only one
-        // error: that the source is closed to writes.
-        let cluster = Cluster::start(setup(3).with_stable_leader());
-        let keyspace = free_ports(1);
-        grant_kept(&old.endpoint()).await;
-        let clients = Clients::start(&old.endpoint());
-        let port = keyspace.to_string();
-        cluster.ok(0, &["keyspace", "create", "t", "--port", &port]);
-        let keyspace = format!("http://127.0.0.1:{keyspace}");
-
-        // The watcher moves on to the next endpoint at each call of `cut`.
-        let (first, second) = (old.endpoint(), cluster.endpoint(1));
-        let places = vec![first.clone(), second.clone(), keyspace.clone()];
-        let mut watcher = Watcher::start(&Handle::current(), places, 0, 1);
-        clients.go(&first, &second).await;
-        watcher.cut();
-        clients.go(&second, &keyspace).await;
-        watcher.cut();
-        tokio::time::sleep(Duration::from_millis(500)).await;
-
-        let saved = tempfile::NamedTempFile::new().expect("a file");
-        raw::save_snapshot(&keyspace, "", saved.path()).await.expect("a snapshot");
-        let back = Etcd::start_restored(&binary, Some(saved.path()));
-        clients.go(&keyspace, &back.endpoint()).await;
-        let (written, pause) = clients.end().await;
-        let last = connect(&back.endpoint()).await.get("w", None).await.expect("get");
-        let last = last.header().expect("a header").revision();
-
-        // The events that the watcher has seen at all endpoints form one history.
-        let stream = watcher.finish(1).await.expect("a watcher");
-        let seen_until = follow::events(&stream).last().expect("some").revision as i64;
-        let mut changes: Vec<(i64, Vec<u8>)> =
-            follow::events(&stream).iter().map(|event| (event.revision as i64, event.key.to_vec())).collect();
-        let mut client = connect(&back.endpoint()).await;
-        let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(seen_until + 1);
-        let mut rest = client.watch("", Some(options)).await.expect("a watch");
-        while changes.last().expect("some").0 < last {
-            let response = rest.message().await.expect("a message").expect("a message");
-            let of = |event: &etcd_client::Event| event.kv().map(|kv| (kv.mod_revision(), kv.key().to_vec()));
-            changes.extend(response.events().iter().filter_map(of));
-        }
-        assert!(changes.is_sorted_by_key(|(revision, _)| *revision), "in order");
-        let mut revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
-        revisions.dedup();
-        assert!(revisions.into_iter().eq(2..=last), "each revision once");
-        let changes: BTreeSet<(i64, Vec<u8>)> = changes.into_iter().collect();
-        for (revision, key) in &written {
-            let is_there = changes.contains(&(*revision, key.clone().into_bytes()));
-            assert!(is_there, "{key} was acknowledged at revision {revision}");
-        }
-        let users = client.user_list().await.expect("users");
-        assert_eq!(users.users(), ["u"]);
-        println!("{} writes, {last} revisions, longest pause {pause:?}", written.len());
-        assert!(pause < MAX_PAUSE, "{pause:?}");
-    }
 }

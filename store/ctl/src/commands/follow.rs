@@ -4,8 +4,8 @@
 //! Everything goes through the API, so either side may be etcd or Quorate. A target that has never been
 //! written is filled from a snapshot ([`fill`]). From then on each revision of the source becomes the same
 //! revision of the target ([`change`], [`copy`]), and the target gets the same [`leases`] and the same
-//! [`compaction`]. With `--switch`, the source is made to refuse writes once the target has caught up, so
-//! that the clients can move ([`switch`]).
+//! [`compaction`]. With `--switch`, the source is made to refuse writes once the target's [`lag`] is small,
+//! so that the clients can move ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
 //! revision.
@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::io::IsTerminal;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -22,6 +22,7 @@ use quorate_client::side::{From, To};
 use quorate_client::{Client, ClientError, Options, Watcher};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
 use tonic::Code;
 
 use super::{ZERO, interrupted};
@@ -30,13 +31,17 @@ mod change;
 mod compaction;
 mod copy;
 mod fill;
+mod lag;
 mod leases;
+mod progress;
 mod switch;
 
 use change::{Change, changes};
 use compaction::Compaction;
 use copy::Copier;
+use lag::Sample;
 use leases::Leases;
+use progress::Progress;
 
 /// Copy a live cluster to another cluster or keyspace, so that clients can move; either side can be etcd
 ///
@@ -57,21 +62,15 @@ pub struct Follow {
 /// The interval between checks of the source cluster's revision.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The interval between progress lines if there is no terminal.
-const LINE_INTERVAL: Duration = Duration::from_secs(10);
-
 /// The delay before an unreachable server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// `--switch` closes the source cluster to writes only when the target lags by at most this many revisions.
-const MAX_BEHIND: i64 = 64;
 
 /// The maximum number of retries of a revision while the target cluster's quota is used up. A compaction
 /// needs a moment to free space.
 const MAX_FULL_RETRIES: u32 = 10;
 
 /// The maximum number of revisions that are read ahead from the source cluster.
-const MAX_READ: usize = 256;
+const MAX_READ: usize = 32;
 
 type Changes = Receiver<Result<Change, ClientError>>;
 
@@ -171,12 +170,13 @@ impl Following {
         let applied = watch::Sender::new(at);
         let mut keeping = pin!(Arc::clone(&self.leases).keep(applied.subscribe()));
         let mut stopped = pin!(interrupted());
+        let mut progress = Progress::start(Sample::now(revision(&self.source).await?, at));
         let mut lost_at = None;
         let mut full_at = None;
         let mut full_retries = 0;
         loop {
             let ended = tokio::select! {
-                ended = self.session(&applied) => ended,
+                ended = self.session(&applied, &mut progress) => ended,
                 error = &mut keeping => self.break_off(Err(error)).await,
                 () = &mut stopped => {
                     let at = *applied.borrow();
@@ -230,13 +230,17 @@ impl Following {
     }
 
     /// Copies revisions until the clients have switched to the target cluster, or an error occurs.
-    async fn session(&self, applied: &watch::Sender<i64>) -> Result<(), ClientError> {
+    async fn session(
+        &self,
+        applied: &watch::Sender<i64>,
+        progress: &mut Progress,
+    ) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
         let reading = tokio::spawn(read(self.source.clone(), at + 1, sender));
         let connection = self.target.connect().await?;
         let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
-        let ended = self.copy(&mut copier, &mut changes).await;
+        let ended = self.copy(&mut copier, &mut changes, progress).await;
         reading.abort();
         match (copier.end().await, ended) {
             // Both the clients' switch to the target and the copier have failed. Print the copier's error,
@@ -250,45 +254,56 @@ impl Following {
         }
     }
 
-    async fn copy(&self, copier: &mut Copier, changes: &mut Changes) -> Result<(), ClientError> {
+    async fn copy(
+        &self,
+        copier: &mut Copier,
+        changes: &mut Changes,
+        progress: &mut Progress,
+    ) -> Result<(), ClientError> {
+        let observing = self.observe(copier.applied(), progress);
+        tokio::select! {
+            copied = copier.copy_until(i64::MAX, changes) => copied?,
+            () = observing => {}
+        }
+        switch::switch(self, copier, changes).await
+    }
+
+    /// Watches the lag, and compacts the target. Returns when it is time for the switch, so never without
+    /// `--switch`.
+    async fn observe(&self, applied: watch::Receiver<i64>, progress: &mut Progress) {
+        let applied = || *applied.borrow();
+        if self.is_switching {
+            // The switch repeats this and acts on the result. It is quicker if most leases are compared here.
+            let _ = self.leases.compare_ttls().await;
+        }
         let mut check = tokio::time::interval(CHECK_INTERVAL);
-        let (mut was_level, mut progress) = (false, Progress::default());
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut was_level = false;
         // The target cluster counts as caught up once it reaches this revision. It is set to the source's
-        // revision when the lag first falls to `MAX_BEHIND` or less.
+        // revision when the lag first is small.
         let mut goal = None;
         loop {
-            tokio::select! {
-                change = changes.recv() => copier.copy(next(change)?).await?,
-                _ = check.tick() => {
-                    copier.check()?;
-                    // Ignore an error here: if the source is unreachable, the task that reads the source's
-                    // changes reports the error.
-                    let Ok(newest) = revision(&self.source).await else { continue };
-                    self.compact(copier.applied()).await;
-                    let behind = newest - copier.applied();
-                    progress.show(copier.applied(), newest);
-                    if behind > MAX_BEHIND {
-                        continue;
-                    }
-                    if self.is_switching {
-                        return switch::switch(self, copier, changes).await;
-                    }
-                    let goal = *goal.get_or_insert(newest);
-                    if copier.applied() >= goal && !std::mem::replace(&mut was_level, true) {
-                        say(&format!(
-                            "the target has caught up with the source at revision {goal}, and follows it; the same command with \
-                             --switch moves the clients"
-                        ));
-                    }
-                }
+            check.tick().await;
+            self.compact(applied()).await;
+            // Ignore an error here: if the source is unreachable, the task that reads the source's changes
+            // reports the error.
+            let Ok(newest) = revision(&self.source).await else { continue };
+            progress.observe(Sample::now(newest, applied()));
+            if !progress.lag.is_small() {
+                continue;
+            }
+            if self.is_switching {
+                return;
+            }
+            let goal = *goal.get_or_insert(newest);
+            if applied() >= goal && !std::mem::replace(&mut was_level, true) {
+                say(&format!(
+                    "the target has caught up with the source at revision {goal}, and follows it; the same command with \
+                     --switch moves the clients"
+                ));
             }
         }
     }
-}
-
-/// Unwraps a change that was received from the [`read`] task. A closed channel becomes an error.
-fn next(change: Option<Result<Change, ClientError>>) -> Result<Change, ClientError> {
-    change.unwrap_or_else(|| Err(ClientError::Input("the source's changes have ended".into())))
 }
 
 /// Watches the source cluster from `start_revision` on, and sends its changes to `changes_to`.
@@ -310,38 +325,6 @@ async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Resu
         if is_over {
             return;
         }
-    }
-}
-
-/// The progress display. On a terminal it is a single line. Otherwise it prints an occasional line while the
-/// target is behind.
-struct Progress {
-    shown: Instant,
-    revision: i64,
-}
-
-impl Default for Progress {
-    fn default() -> Self {
-        Progress { shown: Instant::now(), revision: 0 }
-    }
-}
-
-impl Progress {
-    fn show(&mut self, applied: i64, newest: i64) {
-        let (is_terminal, is_level) = (std::io::stderr().is_terminal(), newest - applied <= MAX_BEHIND);
-        if !is_terminal && (is_level || self.shown.elapsed() < LINE_INTERVAL) {
-            return;
-        }
-        let seconds = self.shown.elapsed().as_secs_f64().max(0.001);
-        let rate = if self.revision == 0 { 0.0 } else { (applied - self.revision) as f64 / seconds };
-        let behind = (newest - applied).max(0);
-        let text = format!("revision {applied}, {behind} behind the source, {rate:.0} per second");
-        if is_terminal {
-            eprint!("\r\x1b[K{text}");
-        } else {
-            say(&text);
-        }
-        (self.shown, self.revision) = (Instant::now(), applied);
     }
 }
 

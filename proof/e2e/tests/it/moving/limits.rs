@@ -1,10 +1,10 @@
 //! Tests `quorate follow` with a target that has a quota, or a limit on its rate of writes.
 
 use quorate_api::proto::etcdserverpb as pb;
-use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
+use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
 
 use super::{Follower, level};
-use crate::common::{free_ports, run, start};
+use crate::common::{free_ports, quorate, run, start};
 
 const VALUE_BYTES: usize = 100_000;
 
@@ -61,4 +61,26 @@ async fn the_target_has_caught_up_when_that_is_said() {
     let follower = Follower::start(&from, &to);
     assert_eq!(raw::hash_kv(&to, 0).await.expect("a hash").1, last);
     follower.stop();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_does_not_catch_up_is_reported_and_the_source_stays_open() {
+    let (cluster, to) = with_target(&[]);
+    let from = cluster.endpoint(0);
+    Follower::start(&from, &to).stop();
+    cluster.ok(0, &["keyspace", "set", "t", "--writes-per-second", "1"]);
+    overwrite(&cluster, 200, 1).await;
+    let mut moving = Process::start(quorate().args(["follow", "--from", &from, "--to", &to, "--switch"]));
+    wait_until!(
+        {
+            overwrite(&cluster, 1, 1).await;
+            moving.said().contains("the target is not catching up")
+        },
+        TIMEOUT,
+        "{}",
+        moving.everything()
+    );
+    cluster.ok(0, &["keyspace", "set", "t", "--writes-per-second", "0"]);
+    moving.ends_with(0, &["moved at revision"]);
+    level(&from, &to).await;
 }

@@ -62,7 +62,7 @@ impl Operation {
     }
 
     /// Returns the size of the operation's key and value.
-    pub(super) fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         match self {
             Operation::Put { key, value, .. } => key.len() + value.len(),
             Operation::Delete { key, end } => key.len() + end.len(),
@@ -103,6 +103,11 @@ fn compare(key: &Bytes, result: CompareResult, target: CompareTarget, operand: T
 }
 
 impl Change {
+    /// Returns the size of all keys and values.
+    pub(super) fn bytes(&self) -> usize {
+        self.operations.iter().map(Operation::bytes).sum()
+    }
+
     /// Returns the last key that this revision has put.
     fn put_key(&self) -> Option<&Bytes> {
         let put = self.operations.iter().rev().find(|operation| matches!(operation, Operation::Put { .. }));

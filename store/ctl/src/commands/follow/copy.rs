@@ -4,7 +4,8 @@
 //!
 //! A batch is sent in order, and a Quorate target executes it in that order. An etcd target handles calls
 //! concurrently, so a call may run before its predecessor. Its guard then fails, as do the guards of all
-//! later calls, and these revisions are sent again in the next batch.
+//! later calls, and these revisions are sent again in the next batch. A failed call costs the target as much
+//! as any other, so the next batch is only twice as long as the part of this one that took effect.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,17 +13,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{ClientError, Connection};
-use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
 use super::change::{Change, Operation};
 use super::leases::Leases;
-use super::revision_of;
+use super::{Changes, revision_of};
 
-/// The maximum number of revisions in flight to the target cluster.
-const WINDOW: usize = 64;
+/// The maximum number of revisions in flight to the target cluster. A batch takes a round trip and an fsync,
+/// so this limits the rate of copying. It must be at least as large as the batches of a busy source.
+const WINDOW: usize = 512;
+
+/// The number of revisions in the first batch.
+const FIRST_BATCH: usize = 64;
+
+/// No further revision is queued while those that the target lacks have keys and values of this size.
+const WINDOW_BYTES: usize = 8 << 20;
 
 /// The writer tries to replace consecutive deletions by one range deletion only if there are at least this
 /// many.
@@ -34,20 +42,26 @@ const LARGE_BYTES: usize = 512 << 10;
 
 /// Writes the source cluster's revisions to the target cluster, in order.
 pub(super) struct Copier {
-    changes: Sender<Change>,
+    /// Bounded by `sizes` and `bytes`.
+    changes: UnboundedSender<Change>,
     writing: JoinHandle<Result<(), ClientError>>,
     applied: watch::Receiver<i64>,
     /// The last revision that was queued for the target cluster.
     last: i64,
+    /// The sizes of the latest revisions up to `last`, and their sum. All earlier revisions are applied.
+    sizes: VecDeque<usize>,
+    bytes: usize,
 }
 
 struct Writer {
     connection: Connection,
     leases: Arc<Leases>,
     applied: watch::Sender<i64>,
-    changes: Receiver<Change>,
+    changes: UnboundedReceiver<Change>,
     /// The source cluster's revisions that were received but are not applied at the target cluster yet.
     waiting: VecDeque<Change>,
+    /// The maximum number of revisions in the next batch.
+    batch_limit: usize,
 }
 
 impl Copier {
@@ -60,25 +74,63 @@ impl Copier {
         applied: watch::Sender<i64>,
     ) -> Copier {
         applied.send_replace(at);
-        let (sender, changes) = mpsc::channel(WINDOW);
+        let (sender, changes) = mpsc::unbounded_channel();
         let receiver = applied.subscribe();
-        let writer = Writer { connection, leases, applied, changes, waiting: VecDeque::new() };
-        Copier { changes: sender, writing: tokio::spawn(writer.run()), applied: receiver, last: at }
+        let writer = Writer {
+            connection,
+            leases,
+            applied,
+            changes,
+            waiting: VecDeque::new(),
+            batch_limit: FIRST_BATCH,
+        };
+        Copier {
+            changes: sender,
+            writing: tokio::spawn(writer.run()),
+            applied: receiver,
+            last: at,
+            sizes: VecDeque::new(),
+            bytes: 0,
+        }
     }
 
-    /// Returns the last revision that the target cluster has for certain.
-    pub(super) fn applied(&self) -> i64 {
-        *self.applied.borrow()
+    /// Returns a receiver of the last revision that the target cluster has for certain.
+    pub(super) fn applied(&self) -> watch::Receiver<i64> {
+        self.applied.clone()
     }
 
-    /// Returns the last revision that was passed to [`Copier::copy`].
-    pub(super) fn last(&self) -> i64 {
-        self.last
+    /// Copies the source's changes until the target cluster has applied the revision `last`. No change is lost
+    /// if this future is dropped. If the task that writes to the target has stopped, this fails, and
+    /// [`Copier::end`] says why.
+    pub(super) async fn copy_until(&mut self, last: i64, source: &mut Changes) -> Result<(), ClientError> {
+        let queue = self.changes.clone();
+        let copying = async {
+            while self.last < last {
+                self.queue_next(source).await?;
+            }
+            self.wait_for(last).await
+        };
+        tokio::select! {
+            copied = copying => copied,
+            () = queue.closed() => Err(stopped()),
+        }
     }
 
-    /// Queues the next revision for the task that writes to the target cluster, and waits while the queue is
-    /// full. If that task has stopped, this fails, and [`Copier::end`] says why.
-    pub(super) async fn copy(&mut self, change: Change) -> Result<(), ClientError> {
+    async fn wait_for(&mut self, revision: i64) -> Result<(), ClientError> {
+        self.applied.wait_for(|at| *at >= revision).await.map(drop).map_err(|_| stopped())
+    }
+
+    /// Waits for room, and passes the source's next change to the task that writes to the target cluster.
+    async fn queue_next(&mut self, source: &mut Changes) -> Result<(), ClientError> {
+        while let Some(&oldest_bytes) = self.sizes.front()
+            && (self.bytes >= WINDOW_BYTES || self.sizes.len() >= 2 * WINDOW)
+        {
+            self.wait_for(self.last + 1 - self.sizes.len() as i64).await?;
+            self.sizes.pop_front();
+            self.bytes -= oldest_bytes;
+        }
+        let ended = || Err(ClientError::Input("the source's changes have ended".into()));
+        let change = source.recv().await.unwrap_or_else(ended)?;
         if change.revision != self.last + 1 {
             return Err(ClientError::Input(format!(
                 "the source has no changes for revision {}, so revisions cannot stay the same",
@@ -86,18 +138,9 @@ impl Copier {
             )));
         }
         self.last = change.revision;
-        self.changes.send(change).await.map_err(|_| stopped())
-    }
-
-    /// Returns an error if the task that writes to the target cluster has stopped.
-    pub(super) fn check(&self) -> Result<(), ClientError> {
-        if self.writing.is_finished() { Err(stopped()) } else { Ok(()) }
-    }
-
-    /// Waits until the target cluster has applied every queued revision.
-    pub(super) async fn settle(&mut self) -> Result<(), ClientError> {
-        let last = self.last;
-        self.applied.wait_for(|at| *at >= last).await.map(drop).map_err(|_| stopped())
+        self.sizes.push_back(change.bytes());
+        self.bytes += change.bytes();
+        self.changes.send(change).map_err(|_| stopped())
     }
 
     /// Waits until every request has an answer, so that none is carried out later. Returns the error that
@@ -113,7 +156,7 @@ fn stopped() -> ClientError {
 }
 
 fn is_large(change: &Change) -> bool {
-    change.operations.iter().map(Operation::bytes).sum::<usize>() > LARGE_BYTES
+    change.bytes() > LARGE_BYTES
 }
 
 impl Writer {
@@ -131,27 +174,22 @@ impl Writer {
                 if first.operations.len() >= MANY {
                     first.operations = self.condensed(first.operations).await?;
                 }
-                self.take(first).await?;
+                self.waiting.push_back(first);
             }
             while held.is_none()
-                && self.waiting.len() < WINDOW
+                && self.waiting.len() < self.batch_limit
                 && let Ok(change) = self.changes.try_recv()
             {
                 match change.operations.len() {
                     MANY.. => held = Some(change),
-                    _ => self.take(change).await?,
+                    _ => self.waiting.push_back(change),
                 }
             }
+            let leases = self.waiting.iter().flat_map(Change::puts).map(|(_, lease)| lease);
+            let leases = leases.filter(|lease| *lease != 0).collect();
+            self.leases.prepare_for_keys(&leases).await?;
             self.write().await?;
         }
-    }
-
-    async fn take(&mut self, change: Change) -> Result<(), ClientError> {
-        for (_, lease) in change.puts().filter(|(_, lease)| *lease != 0) {
-            self.leases.ensure(lease).await?;
-        }
-        self.waiting.push_back(change);
-        Ok(())
     }
 
     /// Writes the next batch of waiting changes to the target cluster.
@@ -162,6 +200,7 @@ impl Writer {
             }
             _ => self.guarded().await,
         };
+        let sent = answers.len();
         let mut done = 0;
         for (change, answer) in self.waiting.iter().zip(answers) {
             match answer.map_err(|status| self.connection.refused(&status))? {
@@ -172,6 +211,8 @@ impl Writer {
             self.applied.send_replace(change.revision);
         }
         self.waiting.drain(..done);
+        let least = if done == sent { self.batch_limit } else { 1 };
+        self.batch_limit = (2 * done).clamp(least, WINDOW);
         if done == 0 { self.skip().await } else { Ok(()) }
     }
 
@@ -181,7 +222,7 @@ impl Writer {
     async fn guarded(&self) -> Vec<Result<Option<i64>, Status>> {
         let mut calls = Vec::new();
         let mut before = None;
-        for (at, change) in self.waiting.iter().enumerate() {
+        for (at, change) in self.waiting.iter().take(self.batch_limit).enumerate() {
             if at > 0 && (before.is_none() || is_large(change)) {
                 break;
             }

@@ -3,19 +3,28 @@
 //!
 //! A lease must not expire at the target while a client renews it at the source. So this module renews each
 //! lease at the target whenever a third of its time to live has passed, until the clients have moved to the
-//! target. When a lease ends at the source, the deletion of its keys creates a revision, which is copied to
-//! the target like any other. The lease then has no keys at the target, so revoking it there creates no
-//! revision.
+//! target. Renewals never wait for the other work on leases.
+//!
+//! When a lease ends at the source, the deletion of its keys creates a revision, which is copied to the
+//! target like any other. The lease then has no keys at the target, so revoking it there creates no revision.
+//! A busy source is always ahead of the target, so the revocation waits only for the revision that the source
+//! had when the lease was found to have ended.
+//!
+//! Grants are not part of the history. So a client that chooses its own ids can revoke a lease and grant it
+//! again, with another time to live, without this being noticed. [`Leases::correct_ttls`] looks for such
+//! leases before the clients move.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
+use parking_lot::Mutex;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
-use super::{may_pass, revision_of};
+use super::{may_pass, revision, say};
 
 /// The interval between listings of the source cluster's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,22 +40,55 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lease must stay alive at the target until the deletion of its keys has been copied.
 const UNKNOWN_TTL: i64 = 600;
 
+/// The number of leases that are looked up, granted, renewed or revoked at once.
+const BATCH: usize = 128;
+
 pub(super) struct Leases {
     source: Client,
     target: Client,
-    /// The target cluster's leases by id, with the time of their next renewal.
-    known: Mutex<BTreeMap<i64, Renewal>>,
+    /// The target cluster's leases by id.
+    known: Mutex<BTreeMap<i64, Lease>>,
+    /// Held during a batch of grants or revocations, so that a revocation cannot overtake a grant of its id.
+    changing: tokio::sync::Mutex<()>,
 }
 
-struct Renewal {
+struct Lease {
+    state: State,
+    /// The time of the next renewal.
     due: Instant,
     ttl: i64,
+    /// The number of batches of revisions that have attached a key to the lease.
+    uses: u64,
+    /// What `uses` was when the source last had the same time to live.
+    confirmed_uses: Option<u64>,
 }
 
-impl Renewal {
-    fn of(ttl: i64) -> Renewal {
-        Renewal { due: Instant::now() + Duration::from_secs(ttl.clamp(1, 1 << 32) as u64) / 3, ttl }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Live,
+    /// The lease had ended at the source by this revision.
+    Ended(i64),
+    /// The target may have revoked the lease already, so it is not renewed.
+    Revoking,
+}
+
+impl Lease {
+    /// Creates a lease that is due for renewal.
+    fn new(ttl: i64) -> Lease {
+        Lease { state: State::Live, due: Instant::now(), ttl, uses: 0, confirmed_uses: None }
     }
+
+    fn can_be_revoked(&self, applied: i64) -> bool {
+        match self.state {
+            State::Live => false,
+            State::Ended(revision) => revision <= applied,
+            State::Revoking => true,
+        }
+    }
+}
+
+fn next_renewal(ttl: i64) -> Instant {
+    Instant::now() + Duration::from_secs(ttl.clamp(1, 1 << 32) as u64) / 3
 }
 
 fn ended(id: i64) -> ClientError {
@@ -56,9 +98,9 @@ fn ended(id: i64) -> ClientError {
     ))
 }
 
-async fn list(client: &Client) -> Result<(Vec<i64>, i64), ClientError> {
+async fn list(client: &Client) -> Result<BTreeSet<i64>, ClientError> {
     let answer = client.read(&pb::LeaseLeasesRequest {}).await?;
-    Ok((answer.leases.iter().map(|lease| lease.id).collect(), revision_of(answer.header.as_ref())))
+    Ok(answer.leases.iter().map(|lease| lease.id).collect())
 }
 
 /// Looks up a lease, with its keys if they are requested. Returns `None` if the lease does not exist.
@@ -71,90 +113,219 @@ async fn look(
     Ok(Some(answer).filter(|answer| answer.granted_ttl > 0))
 }
 
+/// Makes a call for each id, [`BATCH`] at once. Returns the results in the order of the ids.
+async fn for_each<T, F>(ids: &[i64], call: impl Fn(i64) -> F) -> Result<Vec<T>, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let mut results = Vec::new();
+    for batch in ids.chunks(BATCH) {
+        let calls: Vec<F> = batch.iter().copied().map(&call).collect();
+        for result in join_all(calls).await {
+            results.push(result?);
+        }
+    }
+    Ok(results)
+}
+
 impl Leases {
     /// Starts tracking the leases that the target cluster already has, and renews them at once, so that none
     /// expires.
     pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
-        let leases = Leases { source: source.clone(), target: target.clone(), known: Mutex::default() };
-        let mut known = leases.known.lock().await;
-        for id in list(target).await?.0 {
-            match look(target, id, false).await? {
-                Some(lease) if lease.ttl < 0 => return Err(ended(id)),
-                Some(lease) => {
-                    known.insert(id, Renewal { due: Instant::now(), ttl: lease.granted_ttl });
+        let leases = Leases {
+            source: source.clone(),
+            target: target.clone(),
+            known: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
+        };
+        for batch in Vec::from_iter(list(target).await?).chunks(BATCH) {
+            for lease in for_each(batch, |id| look(target, id, false)).await?.into_iter().flatten() {
+                if lease.ttl < 0 {
+                    return Err(ended(lease.id));
                 }
-                None => {}
+                leases.known.lock().insert(lease.id, Lease::new(lease.granted_ttl));
             }
+            leases.renew().await?;
         }
-        drop(known);
-        leases.renew(false).await?;
         Ok(Arc::new(leases))
     }
 
-    /// Grants the lease `id` at the target cluster, unless the target already has it.
-    pub(super) async fn ensure(&self, id: i64) -> Result<(), ClientError> {
-        let mut known = self.known.lock().await;
-        if known.contains_key(&id) {
+    fn ids_where(&self, holds: impl Fn(i64, &Lease) -> bool) -> Vec<i64> {
+        self.known.lock().iter().filter(|(id, lease)| holds(**id, lease)).map(|(id, _)| *id).collect()
+    }
+
+    /// Changes a lease, if it is known.
+    fn update<T>(&self, id: i64, change: impl FnOnce(&mut Lease) -> T) -> Option<T> {
+        self.known.lock().get_mut(&id).map(change)
+    }
+
+    /// Makes sure that the target cluster has these leases, because keys are about to be attached to them.
+    pub(super) async fn prepare_for_keys(&self, ids: &BTreeSet<i64>) -> Result<(), ClientError> {
+        for id in ids {
+            self.update(*id, |lease| lease.uses += 1);
+        }
+        self.ensure(ids).await
+    }
+
+    /// Grants those of these leases that the target cluster may lack.
+    async fn ensure(&self, ids: &BTreeSet<i64>) -> Result<(), ClientError> {
+        let missing: Vec<i64> = ids.iter().copied().filter(|id| !self.mark_live(*id)).collect();
+        for batch in missing.chunks(BATCH) {
+            let _changing = self.changing.lock().await;
+            for_each(batch, |id| self.grant(id)).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a lease from being revoked. Returns false if it is unknown, or if it is too late for that.
+    fn mark_live(&self, id: i64) -> bool {
+        let mut known = self.known.lock();
+        let lease = known.get_mut(&id).filter(|lease| lease.state != State::Revoking);
+        lease.map(|lease| lease.state = State::Live).is_some()
+    }
+
+    async fn grant(&self, id: i64) -> Result<(), ClientError> {
+        if self.mark_live(id) {
             return Ok(());
         }
-        let ttl = look(&self.source, id, false).await?.map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
-        match self.target.write(&pb::LeaseGrantRequest { id, ttl }).await {
-            Err(error) if !error.says("lease already exists") => return Err(error),
-            _ => drop(known.insert(id, Renewal::of(ttl))),
-        }
+        let at_source = look(&self.source, id, false).await?;
+        let ttl = at_source.as_ref().map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
+        let lease = match self.target.write(&pb::LeaseGrantRequest { id, ttl }).await {
+            Ok(_) => {
+                Lease { due: next_renewal(ttl), confirmed_uses: at_source.map(|_| 0), ..Lease::new(ttl) }
+            }
+            Err(error) if error.says("lease already exists") => {
+                Lease::new(look(&self.target, id, false).await?.ok_or(error)?.granted_ttl)
+            }
+            Err(error) => return Err(error),
+        };
+        self.known.lock().insert(id, lease);
         Ok(())
     }
 
     /// Makes sure that the target cluster has all leases of the source cluster, and revokes those that have
     /// ended at the source. `applied` is the revision up to which changes have been copied to the target.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
-        let (ids, revision) = list(&self.source).await?;
-        for id in &ids {
-            self.ensure(*id).await?;
+        let listed = list(&self.source).await?;
+        self.ensure(&listed).await?;
+        self.mark_ended(&listed).await?;
+        for batch in self.ids_where(|_, lease| lease.can_be_revoked(applied)).chunks(BATCH) {
+            let _changing = self.changing.lock().await;
+            for_each(batch, |id| self.revoke_if_unused(id, move |lease| lease.can_be_revoked(applied)))
+                .await?;
         }
-        if applied < revision {
+        Ok(())
+    }
+
+    async fn mark_ended(&self, listed: &BTreeSet<i64>) -> Result<(), ClientError> {
+        let unlisted = self.ids_where(|id, lease| lease.state == State::Live && !listed.contains(&id));
+        if unlisted.is_empty() {
             return Ok(());
         }
-        let mut known = self.known.lock().await;
-        let gone: Vec<i64> = known.keys().filter(|id| !ids.contains(id)).copied().collect();
-        for id in gone {
-            // Look the lease up again: the source cluster's list of leases may have come from a lagging
-            // member.
-            let is_there = look(&self.source, id, false).await?.is_some();
-            if is_there || look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
-                continue;
-            }
-            match self.target.write(&pb::LeaseRevokeRequest { id }).await {
-                Err(error) if !error.says("lease not found") => return Err(error),
-                _ => drop(known.remove(&id)),
+        // Look the leases up: the source cluster's list may have come from a lagging member.
+        let uses_if_ended = |id| async move {
+            let uses = self.update(id, |lease| lease.uses);
+            let at_source = look(&self.source, id, false).await?;
+            Ok(uses.filter(|_| at_source.is_none()))
+        };
+        let found = for_each(&unlisted, uses_if_ended).await?;
+        let revision = revision(&self.source).await?;
+        for (id, uses) in unlisted.into_iter().zip(found) {
+            // A lease that has got a key in the meantime may have been granted again.
+            self.update(id, |lease| {
+                if lease.state == State::Live && uses == Some(lease.uses) {
+                    lease.state = State::Ended(revision);
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// Revokes a lease at the target cluster if it has no keys there, and if `is_due` still holds once that
+    /// is known. Returns true if it is gone. The caller must hold `changing`.
+    async fn revoke_if_unused(&self, id: i64, is_due: impl Fn(&Lease) -> bool) -> Result<bool, ClientError> {
+        if look(&self.target, id, true).await?.is_some_and(|lease| !lease.keys.is_empty()) {
+            return Ok(false);
+        }
+        let begin = |lease: &mut Lease| is_due(lease).then(|| lease.state = State::Revoking);
+        if self.update(id, begin).flatten().is_none() {
+            return Ok(false);
+        }
+        match self.target.write(&pb::LeaseRevokeRequest { id }).await {
+            Err(error) if !error.says("lease not found") => Err(error),
+            _ => Ok(self.known.lock().remove(&id).is_some()),
+        }
+    }
+
+    /// Returns the leases whose time to live differs at the source cluster: each id, and its time there and
+    /// at the target. A lease that has agreed before is compared again only if it has got a key since.
+    pub(super) async fn compare_ttls(&self) -> Result<Vec<(i64, i64, i64)>, ClientError> {
+        let compare = |id| async move {
+            let uses = self.update(id, |lease| lease.uses);
+            let Some(at_source) = look(&self.source, id, false).await? else { return Ok(None) };
+            let ttl = self.update(id, |lease| {
+                lease.confirmed_uses = uses.filter(|_| lease.ttl == at_source.granted_ttl);
+                lease.ttl
+            });
+            Ok(ttl.filter(|ttl| *ttl != at_source.granted_ttl).map(|ttl| (id, at_source.granted_ttl, ttl)))
+        };
+        let unconfirmed = self.ids_where(|_, lease| lease.confirmed_uses != Some(lease.uses));
+        Ok(for_each(&unconfirmed, compare).await?.into_iter().flatten().collect())
+    }
+
+    /// Replaces the target cluster's leases that have another time to live than at the source. Call it only
+    /// while no revision is being copied.
+    ///
+    /// # Errors
+    /// A lease with keys cannot be replaced. This fails if such a lease would expire too early.
+    pub(super) async fn correct_ttls(&self) -> Result<(), ClientError> {
+        for (id, at_source, at_target) in self.compare_ttls().await? {
+            let _changing = self.changing.lock().await;
+            let difference = format!(
+                "lease {id:016x} has a time to live of {at_source} s at the source, but of {at_target} s at the target"
+            );
+            if self.revoke_if_unused(id, |_| true).await? {
+                self.grant(id).await?;
+            } else if at_target > at_source {
+                say(&difference);
+            } else {
+                return Err(ClientError::Input(format!(
+                    "{difference}, where its keys would expire too early: its id was granted twice. Repeat this once the lease \
+                     has ended, or fill the target again"
+                )));
             }
         }
         Ok(())
     }
 
-    /// Renews the target cluster's leases that are due, or all of them if `all` is true.
-    pub(super) async fn renew(&self, all: bool) -> Result<(), ClientError> {
-        let mut known = self.known.lock().await;
+    /// Renews the target cluster's leases that are due.
+    async fn renew(&self) -> Result<(), ClientError> {
         let now = Instant::now();
-        let mut due = known.iter_mut().filter(|(_, renewal)| all || renewal.due <= now);
-        let Some((id, renewal)) = due.next() else { return Ok(()) };
-        let request = |id: i64| pb::LeaseKeepAliveRequest { id };
+        let due = self.ids_where(|_, lease| lease.due <= now && lease.state != State::Revoking);
+        for batch in due.chunks(BATCH) {
+            self.renew_batch(batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends all renewals on one stream, which answers them in order.
+    async fn renew_batch(&self, ids: &[i64]) -> Result<(), ClientError> {
+        let [first, others @ ..] = ids else { return Ok(()) };
         let connection = self.target.connect().await?;
         let refused = |status| connection.refused(&status);
-        let mut answers = connection.converse(&request(*id)).await.map_err(refused)?;
-        let mut current = Some((id, renewal));
-        while let Some((id, renewal)) = current {
+        let mut answers =
+            connection.converse(&pb::LeaseKeepAliveRequest { id: *first }).await.map_err(refused)?;
+        for &id in others {
+            answers.send(&pb::LeaseKeepAliveRequest { id }).await;
+        }
+        for &id in ids {
             // A timeout means that the lease has expired. etcd answers the renewal of an expired lease only
             // after revoking it, and cannot revoke it while the alarm `CORRUPT` is raised.
-            let answer =
-                tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(*id))?;
-            if answer.map_err(refused)?.is_none_or(|answer| answer.ttl <= 0) {
-                return Err(ended(*id));
-            }
-            *renewal = Renewal::of(renewal.ttl);
-            current = due.next();
-            if let Some((id, _)) = &current {
-                answers.send(&request(**id)).await;
+            let answer = tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(id))?;
+            if answer.map_err(refused)?.is_some_and(|answer| answer.ttl > 0) {
+                self.update(id, |lease| lease.due = next_renewal(lease.ttl));
+            } else if self.update(id, |lease| lease.state != State::Revoking) == Some(true) {
+                return Err(ended(id));
             }
         }
         Ok(())
@@ -163,18 +334,21 @@ impl Leases {
     /// Periodically renews the target cluster's leases, and [aligns](Self::align) them with those of the
     /// source. Runs until an error occurs that is not transient, and returns that error.
     pub(super) async fn keep(self: Arc<Self>, applied: watch::Receiver<i64>) -> ClientError {
-        let mut listed = Instant::now();
+        tokio::select! {
+            error = self.repeat(RENEW_INTERVAL, || self.renew()) => error,
+            error = self.repeat(LIST_INTERVAL, || self.align(*applied.borrow())) => error,
+        }
+    }
+
+    async fn repeat<F>(&self, interval: Duration, step: impl Fn() -> F) -> ClientError
+    where
+        F: Future<Output = Result<(), ClientError>>,
+    {
         loop {
-            tokio::time::sleep(RENEW_INTERVAL).await;
-            let mut result = self.renew(false).await;
-            if result.is_ok() && listed.elapsed() >= LIST_INTERVAL {
-                let at = *applied.borrow();
-                result = self.align(at).await;
-                listed = Instant::now();
-            }
+            tokio::time::sleep(interval).await;
             // After a transient error, reconnect to any of the target cluster's servers and continue, so that
             // no lease expires.
-            match result {
+            match step().await {
                 Err(error) if may_pass(&error) => self.target.start_over(),
                 Err(error) => return error,
                 Ok(()) => {}

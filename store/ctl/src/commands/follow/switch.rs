@@ -18,7 +18,7 @@ use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_client::{Client, ClientError};
 
 use super::copy::Copier;
-use super::{Changes, Following, Move, endpoints, next, revision, say};
+use super::{Changes, Following, Move, endpoints, revision, say};
 
 /// The member id in the alarm that closes the source cluster to writes. No member has this id: it is the word
 /// "moved" in ASCII.
@@ -143,11 +143,9 @@ pub(super) async fn switch(
         }
         loop {
             let last = last_revision(source).await?;
-            while copier.last() < last {
-                copier.copy(next(changes.recv().await)?).await?;
-            }
-            copier.settle().await?;
+            copier.copy_until(last, changes).await?;
             leases.align(last).await?;
+            leases.correct_ttls().await?;
             check_users(following).await?;
             if revision(source).await? == last {
                 return Ok(last);
