@@ -7,7 +7,7 @@ use quorate_harness::{Process, TIMEOUT, raw, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::{Follower, KEPT, MAX_AHEAD, grant_kept, keep_alive, leases, level, revision};
@@ -58,15 +58,18 @@ async fn forward(mut client: TcpStream, mut server: TcpStream) -> std::io::Resul
 /// Writes to the source as fast as the target copies, until the source refuses a write.
 fn keep_ahead(from: &str, to: &str) -> JoinHandle<()> {
     let source = raw::at(from);
-    let to = to.to_owned();
+    let [from, to] = [from, to].map(str::to_owned);
     tokio::spawn(async move {
-        let mut limit = 0;
-        while let Ok(answer) = source.call(raw::put("busy", "")).await {
-            let written = answer.header.expect("a header").revision;
-            while written >= limit {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-                limit = revision(&to).await + MAX_AHEAD;
+        loop {
+            let mut puts = JoinSet::new();
+            for _ in revision(&from).await..revision(&to).await + MAX_AHEAD {
+                let source = source.clone();
+                puts.spawn(async move { source.call(raw::put("busy", "")).await.is_ok() });
             }
+            if puts.join_all().await.contains(&false) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
 }

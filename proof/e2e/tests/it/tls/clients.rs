@@ -2,10 +2,10 @@
 
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use quorate_harness::{TIMEOUT, run_async};
+use quorate_harness::run_async;
 use quorate_tls::ClientSettings;
 use quorate_tls::issue::Subject;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -124,14 +124,6 @@ fn each_port_speaks_what_its_urls_say() {
     assert!(!socket.exists(), "the socket's file is left");
 }
 
-/// Retries until a handshake succeeds: on a busy machine, some exceed the server's handshake timeout.
-async fn dial(port: u16, settings: ClientSettings) {
-    let begun = Instant::now();
-    while let Err(error) = secure(port, settings.clone()).await {
-        assert!(begun.elapsed() < TIMEOUT, "no handshake: {error}");
-    }
-}
-
 #[test]
 fn dev_makes_certificates_and_says_how_to_use_them() {
     let (temporary, port) = (tempfile::tempdir().expect("a directory"), free_ports(3));
@@ -184,62 +176,111 @@ fn a_certificate_of_its_own_making() {
 }
 
 mod long {
+    use quorate_tls::rustls::ClientConnection;
+    use tokio::task::JoinSet;
+    use tokio_rustls::client::TlsStream;
+
     use super::*;
 
-    /// A thousand clients do their handshakes at once, and another thousand connect but send nothing.
+    const CLIENTS: usize = 1000;
+
+    /// The operating system can delay a read during one burst of handshakes, but hardly during all.
+    const BURSTS: usize = 5;
+
+    /// Returns the first message of a TLS client.
+    fn client_hello(settings: ClientSettings) -> Vec<u8> {
+        let config = quorate_tls::Client::new(settings).expect("settings").config();
+        let name = "localhost".try_into().expect("a name");
+        let mut hello = Vec::new();
+        ClientConnection::new(config, name).expect("a client").write_tls(&mut hello).expect("written");
+        hello
+    }
+
+    /// An established connection of each protocol, since different threads serve them.
+    struct Reader {
+        grpc: etcd_client::Client,
+        http1: TlsStream<TcpStream>,
+    }
+
+    impl Reader {
+        async fn connect(port: u16, settings: ClientSettings) -> Reader {
+            let grpc = connect(port, settings.clone()).await.expect("a client");
+            let settings = ClientSettings { protocols: &["http/1.1"], ..settings };
+            Reader { grpc, http1: secure(port, settings).await.expect("a connection") }
+        }
+
+        async fn read(&mut self) {
+            self.grpc.get("a", None).await.expect("a read");
+            self.http1.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n").await.expect("sent");
+            while self.http1.read_u8().await.expect("an answer") != b'}' {}
+        }
+    }
+
+    async fn open_sockets(port: u16) -> Vec<TcpStream> {
+        let mut sockets = Vec::new();
+        for _ in 0..CLIENTS {
+            sockets.push(TcpStream::connect(("127.0.0.1", port)).await.expect("a connection"));
+        }
+        sockets
+    }
+
+    /// Begins a handshake on each socket, and counts the server's answers. Each costs the server a key
+    /// exchange and a signature. The clients compute nothing, so that they are faster than the server.
+    async fn begin_handshakes(sockets: Vec<TcpStream>, hello: Vec<u8>, answered: Arc<AtomicUsize>) {
+        let record_type = hello[0];
+        let mut answers = JoinSet::new();
+        for mut socket in sockets {
+            socket.write_all(&hello).await.expect("sent");
+            let answered = Arc::clone(&answered);
+            answers.spawn(async move {
+                assert_eq!(socket.read_u8().await.expect("an answer"), record_type);
+                answered.fetch_add(1, Ordering::Relaxed);
+                socket
+            });
+        }
+        answers.join_all().await;
+    }
+
+    /// Reads during a burst of handshakes. Returns the most handshakes that were answered during one read.
+    async fn most_handshakes_during_a_read(port: u16, reader: &mut Reader, hello: &[u8]) -> usize {
+        let _silent = open_sockets(port).await;
+        let sockets = open_sockets(port).await;
+        let answered = Arc::new(AtomicUsize::new(0));
+        let burst = tokio::spawn(begin_handshakes(sockets, hello.to_vec(), Arc::clone(&answered)));
+        let mut most = 0;
+        let mut before = 0;
+        while !burst.is_finished() {
+            reader.read().await;
+            let after = answered.load(Ordering::Relaxed);
+            most = most.max(after - before);
+            before = after;
+        }
+        burst.await.expect("all handshakes are answered");
+        most.max(CLIENTS - before)
+    }
+
+    /// A thousand clients begin their handshakes at once, and another thousand connect but send nothing.
     /// Meanwhile an established client must still be served.
     #[test]
     fn handshakes_do_not_stall_the_serving_of_others() {
-        const CLIENTS: usize = 1000;
         let (office, port) = (Office::new(), free_ports(1));
         office.server();
         let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &office.flags(&SERVER));
-        let is_over = Arc::new(AtomicBool::new(false));
-        let handshakes = Arc::new(AtomicUsize::new(0));
-        let over = Arc::clone(&is_over);
-        let completed = Arc::clone(&handshakes);
-        let settings = office.trusting(None);
-        let (report_ready, ready) = std::sync::mpsc::channel();
-        // The reader has a runtime of its own, so that the handshake work of the new clients does not delay
-        // it.
-        let reader = std::thread::spawn(move || {
-            let mut most = 0;
-            run_async(async {
-                let mut client = connect(port, settings).await.expect("a client");
-                client.get("a", None).await.expect("a read");
-                report_ready.send(()).expect("the test waits");
-                while !over.load(Ordering::Relaxed) {
-                    let before = completed.load(Ordering::Relaxed);
-                    client.get("a", None).await.expect("a read");
-                    most = most.max(completed.load(Ordering::Relaxed) - before);
-                }
-            });
-            most
-        });
-        ready.recv().expect("the reader is connected");
+        let hello = client_hello(office.trusting(None));
         run_async(async {
-            let mut silent = Vec::new();
-            for _ in 0..CLIENTS {
-                silent.push(TcpStream::connect(("127.0.0.1", port)).await.expect("a connection"));
+            let mut reader = Reader::connect(port, office.trusting(None)).await;
+            let mut counts = Vec::new();
+            for _ in 0..BURSTS {
+                // If a read had to queue behind the handshakes, a large part of them would be answered during
+                // that read. Unlike a duration, this count does not depend on the speed of the machine.
+                let most = most_handshakes_during_a_read(port, &mut reader, &hello).await;
+                println!("at most {most} handshakes were answered during one read");
+                if most < CLIENTS / 10 {
+                    return;
+                }
+                counts.push(most);
             }
-            let counted = |_| {
-                let handshake = dial(port, office.trusting(None));
-                let completed = Arc::clone(&handshakes);
-                tokio::spawn(async move {
-                    handshake.await;
-                    completed.fetch_add(1, Ordering::Relaxed);
-                })
-            };
-            let dialled: Vec<_> = (0..CLIENTS).map(counted).collect();
-            for task in dialled {
-                task.await.expect("a handshake");
-            }
+            panic!("so many handshakes were answered during one read: {counts:?}");
         });
-        is_over.store(true, Ordering::Relaxed);
-        // If a read had to queue behind the handshakes, most of them would complete during that read. Unlike
-        // a duration, this count does not depend on the speed of the machine.
-        let most = reader.join().expect("no panic");
-        println!("at most {most} handshakes completed during one read");
-        assert!(most < CLIENTS / 2, "{most} handshakes completed during one read");
     }
 }
