@@ -229,6 +229,26 @@ async fn a_lease_that_is_granted_again_does_not_expire_too_early_at_the_target()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn clients_move_although_the_first_endpoint_of_the_source_hangs() {
+    let old = Cluster::start(setup(3).with_stable_leader());
+    let new = start(1);
+    let to = new.endpoint(0);
+    let leader = old.leader().await;
+    let hung = (leader + 1) % 3;
+    let serving = old.endpoint(leader);
+    let from = format!("{},{serving}", old.endpoint(hung));
+    grant_kept(&serving).await;
+    let place = watch::Sender::new(serving.clone());
+    let keeper = tokio::spawn(keep_alive(place.subscribe()));
+    connect(&serving).await.put("kept", "", Some(PutOptions::new().with_lease(KEPT))).await.expect("put");
+    old.hang(hung, true);
+    ok(&["follow", "--from", &from, "--to", &to, "--switch"]);
+    assert_eq!(connect(&to).await.get("kept", None).await.expect("get").count(), 1);
+    place.send_replace(String::new());
+    keeper.await.expect("the lease was always there");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_come_along_is_said() {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let from = cluster.endpoint(0);

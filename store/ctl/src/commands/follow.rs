@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::io::IsTerminal;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb as pb;
@@ -22,6 +22,7 @@ use quorate_client::side::{From, To};
 use quorate_client::{Client, ClientError, Options, Watcher};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use tonic::Code;
 
@@ -30,6 +31,7 @@ use super::{ZERO, interrupted};
 mod change;
 mod compaction;
 mod copy;
+mod endpoints;
 mod fill;
 mod lag;
 mod leases;
@@ -39,6 +41,7 @@ mod switch;
 use change::{Change, changes};
 use compaction::Compaction;
 use copy::Copier;
+use endpoints::{Source, responsive_first};
 use lag::Sample;
 use leases::Leases;
 use progress::Progress;
@@ -64,6 +67,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The delay before an unreachable server is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The shortest time between two reports of a transient error.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of retries of a revision while the target cluster's quota is used up. A compaction
 /// needs a moment to free space.
@@ -122,7 +128,7 @@ enum Move {
 }
 
 struct Following {
-    source: Client,
+    source: Source,
     target: Client,
     leases: Arc<Leases>,
     compaction: Compaction,
@@ -133,13 +139,17 @@ struct Following {
 impl Follow {
     async fn run(&self, options: &Options) -> Result<(), ClientError> {
         let (source, target) = (self.from.over(options).client()?, self.to.over(options).client()?);
+        let shared_source = Source::new(source);
+        let source = shared_source.responsive().await;
         revision(&source).await?;
+        let target = responsive_first(&target).await;
         fill::wait_for(&target).await?;
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
             fill::load(&source, &target).await?;
         }
         // From now on this command renews the target cluster's leases, so that none of them expires there.
-        let leases = Leases::take_over(&source, &target).await?;
+        let leases = Leases::take_over(&shared_source, &target).await?;
+        let renewing = tokio::spawn(Arc::clone(&leases).keep_renewed());
         if switch::open(&target).await? {
             say("the target was closed by an earlier move, and is open again");
         }
@@ -154,30 +164,34 @@ impl Follow {
         fill::check_history(&source, &target, at).await?;
         say(&format!("the target has revision {at}, and goes on from there"));
         let following = Following {
-            source,
+            source: shared_source,
             target,
             leases,
             compaction: Compaction::default(),
             is_switching: self.switch,
             moving: Cell::new(Move::NotBegun),
         };
-        following.run(at).await
+        following.run(at, renewing).await
     }
 }
 
 impl Following {
-    async fn run(&self, at: i64) -> Result<(), ClientError> {
+    async fn run(&self, at: i64, mut renewing: JoinHandle<ClientError>) -> Result<(), ClientError> {
         let applied = watch::Sender::new(at);
-        let mut keeping = pin!(Arc::clone(&self.leases).keep(applied.subscribe()));
+        let mut aligning = pin!(self.leases.keep_aligned(applied.subscribe()));
         let mut stopped = pin!(interrupted());
-        let mut progress = Progress::start(Sample::now(revision(&self.source).await?, at));
-        let mut lost_at = None;
+        let mut progress = Progress::default();
+        let mut reported: Option<Instant> = None;
         let mut full_at = None;
         let mut full_retries = 0;
         loop {
             let ended = tokio::select! {
                 ended = self.session(&applied, &mut progress) => ended,
-                error = &mut keeping => self.break_off(Err(error)).await,
+                error = &mut aligning => return self.break_off(Err(error)).await,
+                error = &mut renewing => {
+                    let error = error.unwrap_or_else(|panic| ClientError::Input(panic.to_string()));
+                    return self.break_off(Err(error)).await;
+                }
                 () = &mut stopped => {
                     let at = *applied.borrow();
                     if self.moving.get() != Move::Done {
@@ -188,10 +202,9 @@ impl Following {
             };
             match ended {
                 Err(error) if may_pass(&error) => {
-                    // Report an outage once. Report again only if a revision was copied since then.
-                    let at = Some(*applied.borrow());
-                    if std::mem::replace(&mut lost_at, at) != at {
+                    if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
                         say(&format!("{error}; trying until it works"));
+                        reported = Some(Instant::now());
                     }
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     self.target.start_over();
@@ -213,7 +226,7 @@ impl Following {
     /// Compacts the target cluster as far as the source cluster is compacted. Errors are ignored: the code
     /// that copies revisions reports an unreachable server, and the next call of this function tries again.
     async fn compact(&self, applied: i64) {
-        let _ = self.compaction.follow(&self.source, &self.target, applied).await;
+        let _ = self.compaction.follow(&self.source.client(), &self.target, applied).await;
     }
 
     /// Ends the command early. Returns `result`, or success if the clients have already switched to the
@@ -237,7 +250,7 @@ impl Following {
     ) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
-        let reading = tokio::spawn(read(self.source.clone(), at + 1, sender));
+        let reading = tokio::spawn(read(self.source.responsive().await, at + 1, sender));
         let connection = self.target.connect().await?;
         let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
         let ended = self.copy(&mut copier, &mut changes, progress).await;
@@ -272,10 +285,6 @@ impl Following {
     /// `--switch`.
     async fn observe(&self, applied: watch::Receiver<i64>, progress: &mut Progress) {
         let applied = || *applied.borrow();
-        if self.is_switching {
-            // The switch repeats this and acts on the result. It is quicker if most leases are compared here.
-            let _ = self.leases.compare_ttls().await;
-        }
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut was_level = false;
@@ -284,12 +293,12 @@ impl Following {
         let mut goal = None;
         loop {
             check.tick().await;
+            let source = self.source.responsive().await;
             self.compact(applied()).await;
             // Ignore an error here: if the source is unreachable, the task that reads the source's changes
             // reports the error.
-            let Ok(newest) = revision(&self.source).await else { continue };
-            progress.observe(Sample::now(newest, applied()));
-            if !progress.lag.is_small() {
+            let Ok(newest) = revision(&source).await else { continue };
+            if !progress.observe(Sample::now(newest, applied())).is_small() {
                 continue;
             }
             if self.is_switching {

@@ -1,9 +1,12 @@
 //! Tests `quorate follow` with a target that has a quota, or a limit on its rate of writes.
 
+use std::time::Duration;
+
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_harness::{Cluster, Process, TIMEOUT, raw, wait_until};
 
-use super::{Follower, level};
+use super::{Follower, leases, level};
 use crate::common::{free_ports, quorate, run, start};
 
 const VALUE_BYTES: usize = 100_000;
@@ -83,4 +86,25 @@ async fn a_target_that_does_not_catch_up_is_reported_and_the_source_stays_open()
     cluster.ok(0, &["keyspace", "set", "t", "--writes-per-second", "0"]);
     moving.ends_with(0, &["moved at revision"]);
     level(&from, &to).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_that_a_full_target_refuses_is_granted_once_there_is_room() {
+    let [old, new] = [0, 1].map(|_| start(1));
+    let [from, to] = [&old, &new].map(|cluster| cluster.endpoint(0));
+    old.ok(0, &["put", "k", "v"]);
+    let follower = Follower::start(&from, &to);
+    let alarm = |action: AlarmAction| pb::AlarmRequest {
+        action: action.into(),
+        member_id: 1,
+        alarm: pb::AlarmType::Nospace.into(),
+    };
+    new.raw(0).call(alarm(AlarmAction::Activate)).await.expect("an alarm");
+    old.raw(0).call(pb::LeaseGrantRequest { id: 8, ttl: 600 }).await.expect("a lease");
+    // The source's leases are listed every second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(leases(&to).await.is_empty());
+    new.raw(0).call(alarm(AlarmAction::Deactivate)).await.expect("no alarm");
+    wait_until!(leases(&to).await == [8], TIMEOUT, "{}", follower.0.everything());
+    follower.stop();
 }

@@ -1,6 +1,7 @@
 //! Moves clients from etcd to a cluster, on into a keyspace, and back to etcd, while they write and watch.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use etcd_client::PutOptions;
@@ -152,6 +153,20 @@ impl Clients {
     }
 }
 
+/// Returns the revision and the key of each change in these revisions.
+async fn watch_range(endpoint: &str, revisions: RangeInclusive<i64>) -> Vec<(i64, Vec<u8>)> {
+    let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(*revisions.start());
+    let mut client = connect(endpoint).await;
+    let mut stream = client.watch("", Some(options)).await.expect("a watch");
+    let mut changes: Vec<(i64, Vec<u8>)> = Vec::new();
+    while changes.last().map_or(revisions.start() - 1, |change| change.0) < *revisions.end() {
+        let response = stream.message().await.expect("a message").expect("a message");
+        let of = |event: &etcd_client::Event| event.kv().map(|kv| (kv.mod_revision(), kv.key().to_vec()));
+        changes.extend(response.events().iter().filter_map(of));
+    }
+    changes
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let Some(binary) = etcd::find().into_iter().next() else { return };
@@ -192,14 +207,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
     let seen_until = follow::events(&stream).last().expect("some").revision as i64;
     let mut changes: Vec<(i64, Vec<u8>)> =
         follow::events(&stream).iter().map(|event| (event.revision as i64, event.key.to_vec())).collect();
-    let mut client = connect(&back.endpoint()).await;
-    let options = etcd_client::WatchOptions::new().with_all_keys().with_start_revision(seen_until + 1);
-    let mut rest = client.watch("", Some(options)).await.expect("a watch");
-    while changes.last().expect("some").0 < last {
-        let response = rest.message().await.expect("a message").expect("a message");
-        let of = |event: &etcd_client::Event| event.kv().map(|kv| (kv.mod_revision(), kv.key().to_vec()));
-        changes.extend(response.events().iter().filter_map(of));
-    }
+    changes.extend(watch_range(&back.endpoint(), seen_until + 1..=last).await);
     assert!(changes.is_sorted_by_key(|(revision, _)| *revision), "in order");
     let mut revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
     revisions.dedup();
@@ -209,7 +217,7 @@ async fn clients_move_from_etcd_to_a_cluster_to_a_keyspace_and_back() {
         let is_there = changes.contains(&(*revision, key.clone().into_bytes()));
         assert!(is_there, "{key} was acknowledged at revision {revision}");
     }
-    let users = client.user_list().await.expect("users");
+    let users = connect(&back.endpoint()).await.user_list().await.expect("users");
     assert_eq!(users.users(), ["u"]);
     println!("{} writes, {last} revisions, longest pause {pause:?}", written.len());
     assert!(pause < MAX_PAUSE, "{pause:?}");

@@ -99,8 +99,8 @@ impl Copier {
         self.applied.clone()
     }
 
-    /// Copies the source's changes until the target cluster has applied the revision `last`. No change is lost
-    /// if this future is dropped. If the task that writes to the target has stopped, this fails, and
+    /// Copies the source's changes until the target cluster has applied the revision `last`. No change is
+    /// lost if this future is dropped. If the task that writes to the target has stopped, this fails, and
     /// [`Copier::end`] says why.
     pub(super) async fn copy_until(&mut self, last: i64, source: &mut Changes) -> Result<(), ClientError> {
         let queue = self.changes.clone();

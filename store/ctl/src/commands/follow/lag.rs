@@ -17,6 +17,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The period over which rates are measured.
 pub(super) const PERIOD: Duration = Duration::from_secs(5);
 
+/// A target that takes no revision for this long is not merely slow.
+const STALL_TIME: Duration = Duration::from_secs(2);
+
 /// A longer gap between two samples is an outage, across which no rate is measured.
 const MAX_GAP: Duration = Duration::from_secs(2);
 
@@ -87,6 +90,12 @@ impl Lag {
         self.age(oldest) >= PERIOD && self.latest.behind() >= oldest.behind() && !self.is_small()
     }
 
+    /// Returns true if the target has taken no revision for [`STALL_TIME`].
+    pub(super) fn is_stalled(&self) -> bool {
+        let is_unchanged = |sample: &&Sample| sample.target == self.latest.target;
+        self.earlier.iter().find(is_unchanged).is_some_and(|since| self.age(since) >= STALL_TIME)
+    }
+
     pub(super) fn rates(&self) -> Rates {
         let oldest = self.earlier.front().unwrap_or(&self.latest);
         let seconds = self.age(oldest).as_secs_f64().max(0.001);
@@ -143,6 +152,12 @@ mod tests {
     fn an_old_backlog_is_waited_for_although_the_target_is_fast() {
         // In the last second the target has copied 2,000 revisions, and the lag has fallen to 1,900.
         assert!(!after(6000, |time| 7900 + time, |time| 2 * time).is_small());
+    }
+
+    #[test]
+    fn a_hung_target_is_told_from_a_slow_one() {
+        assert!(after(6000, |time| time, |time| time.min(3000)).is_stalled());
+        assert!(!after(6000, |time| time, |time| time / 1000).is_stalled());
     }
 
     #[test]

@@ -15,6 +15,7 @@
 //! leases before the clients move.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,7 +25,8 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
 use tokio::sync::watch;
 
-use super::{may_pass, revision, say};
+use super::endpoints::Source;
+use super::{compaction, may_pass, revision, say};
 
 /// The interval between listings of the source cluster's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +46,7 @@ const UNKNOWN_TTL: i64 = 600;
 const BATCH: usize = 128;
 
 pub(super) struct Leases {
-    source: Client,
+    source: Source,
     target: Client,
     /// The target cluster's leases by id.
     known: Mutex<BTreeMap<i64, Lease>>,
@@ -54,13 +56,13 @@ pub(super) struct Leases {
 
 struct Lease {
     state: State,
+    /// When this command granted the lease, or found it at the target.
+    known_since: Instant,
     /// The time of the next renewal.
     due: Instant,
     ttl: i64,
     /// The number of batches of revisions that have attached a key to the lease.
     uses: u64,
-    /// What `uses` was when the source last had the same time to live.
-    confirmed_uses: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,7 +77,12 @@ enum State {
 impl Lease {
     /// Creates a lease that is due for renewal.
     fn new(ttl: i64) -> Lease {
-        Lease { state: State::Live, due: Instant::now(), ttl, uses: 0, confirmed_uses: None }
+        Lease { state: State::Live, known_since: Instant::now(), due: Instant::now(), ttl, uses: 0 }
+    }
+
+    /// Returns true if this command has not revoked the lease since `time`.
+    fn is_held_since(&self, time: Instant) -> bool {
+        self.state != State::Revoking && self.known_since <= time
     }
 
     fn can_be_revoked(&self, applied: i64) -> bool {
@@ -84,6 +91,36 @@ impl Lease {
             State::Ended(revision) => revision <= applied,
             State::Revoking => true,
         }
+    }
+}
+
+/// A lease with different times to live, in seconds.
+struct Mismatch {
+    id: i64,
+    at_source: i64,
+    at_target: i64,
+}
+
+impl Mismatch {
+    fn expires_early(&self) -> bool {
+        self.at_target < self.at_source
+    }
+
+    fn refusal(&self) -> ClientError {
+        ClientError::Input(format!(
+            "{self}, where its keys would expire too early: its id was granted twice. Repeat this once the lease has ended, or fill \
+             the target again"
+        ))
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Mismatch { id, at_source, at_target } = self;
+        write!(
+            f,
+            "lease {id:016x} has a time to live of {at_source} s at the source, but of {at_target} s at the target"
+        )
     }
 }
 
@@ -131,7 +168,7 @@ where
 impl Leases {
     /// Starts tracking the leases that the target cluster already has, and renews them at once, so that none
     /// expires.
-    pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
+    pub(super) async fn take_over(source: &Source, target: &Client) -> Result<Arc<Leases>, ClientError> {
         let leases = Leases {
             source: source.clone(),
             target: target.clone(),
@@ -188,12 +225,10 @@ impl Leases {
         if self.mark_live(id) {
             return Ok(());
         }
-        let at_source = look(&self.source, id, false).await?;
-        let ttl = at_source.as_ref().map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
+        let at_source = look(&self.source.client(), id, false).await?;
+        let ttl = at_source.map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
         let lease = match self.target.write(&pb::LeaseGrantRequest { id, ttl }).await {
-            Ok(_) => {
-                Lease { due: next_renewal(ttl), confirmed_uses: at_source.map(|_| 0), ..Lease::new(ttl) }
-            }
+            Ok(_) => Lease { due: next_renewal(ttl), ..Lease::new(ttl) },
             Err(error) if error.says("lease already exists") => {
                 Lease::new(look(&self.target, id, false).await?.ok_or(error)?.granted_ttl)
             }
@@ -206,7 +241,7 @@ impl Leases {
     /// Makes sure that the target cluster has all leases of the source cluster, and revokes those that have
     /// ended at the source. `applied` is the revision up to which changes have been copied to the target.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
-        let listed = list(&self.source).await?;
+        let listed = list(&self.source.client()).await?;
         self.ensure(&listed).await?;
         self.mark_ended(&listed).await?;
         for batch in self.ids_where(|_, lease| lease.can_be_revoked(applied)).chunks(BATCH) {
@@ -225,11 +260,11 @@ impl Leases {
         // Look the leases up: the source cluster's list may have come from a lagging member.
         let uses_if_ended = |id| async move {
             let uses = self.update(id, |lease| lease.uses);
-            let at_source = look(&self.source, id, false).await?;
+            let at_source = look(&self.source.client(), id, false).await?;
             Ok(uses.filter(|_| at_source.is_none()))
         };
         let found = for_each(&unlisted, uses_if_ended).await?;
-        let revision = revision(&self.source).await?;
+        let revision = revision(&self.source.client()).await?;
         for (id, uses) in unlisted.into_iter().zip(found) {
             // A lease that has got a key in the meantime may have been granted again.
             self.update(id, |lease| {
@@ -257,20 +292,27 @@ impl Leases {
         }
     }
 
-    /// Returns the leases whose time to live differs at the source cluster: each id, and its time there and
-    /// at the target. A lease that has agreed before is compared again only if it has got a key since.
-    pub(super) async fn compare_ttls(&self) -> Result<Vec<(i64, i64, i64)>, ClientError> {
-        let compare = |id| async move {
-            let uses = self.update(id, |lease| lease.uses);
-            let Some(at_source) = look(&self.source, id, false).await? else { return Ok(None) };
-            let ttl = self.update(id, |lease| {
-                lease.confirmed_uses = uses.filter(|_| lease.ttl == at_source.granted_ttl);
-                lease.ttl
-            });
-            Ok(ttl.filter(|ttl| *ttl != at_source.granted_ttl).map(|ttl| (id, at_source.granted_ttl, ttl)))
+    /// Returns the leases whose time to live differs between the clusters.
+    async fn compare_ttls(&self) -> Result<Vec<Mismatch>, ClientError> {
+        let source = self.source.client();
+        let found = for_each(&self.ids_where(|_, _| true), |id| look(&source, id, false)).await?;
+        let mismatch = |lease: pb::LeaseTimeToLiveResponse| {
+            let at_target =
+                self.update(lease.id, |known| known.ttl).filter(|ttl| *ttl != lease.granted_ttl)?;
+            Some(Mismatch { id: lease.id, at_source: lease.granted_ttl, at_target })
         };
-        let unconfirmed = self.ids_where(|_, lease| lease.confirmed_uses != Some(lease.uses));
-        Ok(for_each(&unconfirmed, compare).await?.into_iter().flatten().collect())
+        Ok(found.into_iter().flatten().filter_map(mismatch).collect())
+    }
+
+    /// Fails if [`Leases::correct_ttls`] is bound to fail, so that the source is not closed in vain.
+    pub(super) async fn check_ttls(&self) -> Result<(), ClientError> {
+        for mismatch in self.compare_ttls().await?.into_iter().filter(Mismatch::expires_early) {
+            let at_source = look(&self.source.client(), mismatch.id, true).await?;
+            if at_source.is_some_and(|lease| !lease.keys.is_empty()) {
+                return Err(mismatch.refusal());
+            }
+        }
+        Ok(())
     }
 
     /// Replaces the target cluster's leases that have another time to live than at the source. Call it only
@@ -279,20 +321,14 @@ impl Leases {
     /// # Errors
     /// A lease with keys cannot be replaced. This fails if such a lease would expire too early.
     pub(super) async fn correct_ttls(&self) -> Result<(), ClientError> {
-        for (id, at_source, at_target) in self.compare_ttls().await? {
+        for mismatch in self.compare_ttls().await? {
             let _changing = self.changing.lock().await;
-            let difference = format!(
-                "lease {id:016x} has a time to live of {at_source} s at the source, but of {at_target} s at the target"
-            );
-            if self.revoke_if_unused(id, |_| true).await? {
-                self.grant(id).await?;
-            } else if at_target > at_source {
-                say(&difference);
+            if self.revoke_if_unused(mismatch.id, |_| true).await? {
+                self.grant(mismatch.id).await?;
+            } else if mismatch.expires_early() {
+                return Err(mismatch.refusal());
             } else {
-                return Err(ClientError::Input(format!(
-                    "{difference}, where its keys would expire too early: its id was granted twice. Repeat this once the lease \
-                     has ended, or fill the target again"
-                )));
+                say(&mismatch.to_string());
             }
         }
         Ok(())
@@ -311,6 +347,7 @@ impl Leases {
     /// Sends all renewals on one stream, which answers them in order.
     async fn renew_batch(&self, ids: &[i64]) -> Result<(), ClientError> {
         let [first, others @ ..] = ids else { return Ok(()) };
+        let sent = Instant::now();
         let connection = self.target.connect().await?;
         let refused = |status| connection.refused(&status);
         let mut answers =
@@ -324,20 +361,21 @@ impl Leases {
             let answer = tokio::time::timeout(ANSWER_TIMEOUT, answers.next()).await.map_err(|_| ended(id))?;
             if answer.map_err(refused)?.is_some_and(|answer| answer.ttl > 0) {
                 self.update(id, |lease| lease.due = next_renewal(lease.ttl));
-            } else if self.update(id, |lease| lease.state != State::Revoking) == Some(true) {
+            } else if self.update(id, |lease| lease.is_held_since(sent)) == Some(true) {
                 return Err(ended(id));
             }
         }
         Ok(())
     }
 
-    /// Periodically renews the target cluster's leases, and [aligns](Self::align) them with those of the
-    /// source. Runs until an error occurs that is not transient, and returns that error.
-    pub(super) async fn keep(self: Arc<Self>, applied: watch::Receiver<i64>) -> ClientError {
-        tokio::select! {
-            error = self.repeat(RENEW_INTERVAL, || self.renew()) => error,
-            error = self.repeat(LIST_INTERVAL, || self.align(*applied.borrow())) => error,
-        }
+    /// Periodically renews the target cluster's leases. Returns the first error that is not transient.
+    pub(super) async fn keep_renewed(self: Arc<Self>) -> ClientError {
+        self.repeat(RENEW_INTERVAL, || self.renew()).await
+    }
+
+    /// Periodically [aligns](Self::align) the leases. Returns the first error that is not transient.
+    pub(super) async fn keep_aligned(&self, applied: watch::Receiver<i64>) -> ClientError {
+        self.repeat(LIST_INTERVAL, || self.align(*applied.borrow())).await
     }
 
     async fn repeat<F>(&self, interval: Duration, step: impl Fn() -> F) -> ClientError
@@ -350,6 +388,8 @@ impl Leases {
             // no lease expires.
             match step().await {
                 Err(error) if may_pass(&error) => self.target.start_over(),
+                // A compaction may free space. If it does not, the next revision or the switch reports that.
+                Err(error) if error.says(compaction::FULL) => {}
                 Err(error) => return error,
                 Ok(()) => {}
             }

@@ -10,40 +10,49 @@ use super::say;
 /// The interval between progress lines if there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Warning {
+    Slow,
+    Stalled,
+}
+
+#[derive(Default)]
 pub(super) struct Progress {
-    pub(super) lag: Lag,
-    shown: Instant,
-    /// Whether the operator has been told that the target does not catch up, since it last did.
-    has_warned: bool,
+    lag: Option<Lag>,
+    shown: Option<Instant>,
+    /// The last warning since the lag was small.
+    warned: Option<Warning>,
 }
 
 impl Progress {
-    pub(super) fn start(first: Sample) -> Progress {
-        Progress { lag: Lag::new(first), shown: Instant::now(), has_warned: false }
-    }
-
-    pub(super) fn observe(&mut self, sample: Sample) {
-        self.lag.observe(sample);
-        let lag = &self.lag;
+    /// Shows the progress up to this sample, and returns the lag.
+    pub(super) fn observe(&mut self, sample: Sample) -> &Lag {
+        let lag = self.lag.get_or_insert_with(|| Lag::new(sample));
+        lag.observe(sample);
         let Rates { source, target } = lag.rates();
-        self.has_warned &= !lag.is_small();
-        if lag.is_persistent() && !std::mem::replace(&mut self.has_warned, true) {
-            say(&if target > 0.0 {
-                format!(
+        let warning = if lag.is_stalled() { Warning::Stalled } else { Warning::Slow };
+        if lag.is_small() {
+            self.warned = None;
+        } else if lag.is_persistent() && self.warned.replace(warning) != Some(warning) {
+            say(&match warning {
+                Warning::Slow => format!(
                     "the target is not catching up: in the last {PERIOD:?} the source has had {source:.0} revisions per second, \
                      and the target {target:.0}. This goes on copying; slow the source's writers down, or wait for a quieter time"
-                )
-            } else {
-                format!("no revision has reached the target in the last {PERIOD:?}; this goes on trying")
+                ),
+                Warning::Stalled => {
+                    "no revision reaches the target at the moment; this goes on trying".to_owned()
+                }
             });
         }
         let behind = sample.behind();
         let text = format!("revision {}, {behind} behind the source, {target:.0} per second", sample.target);
+        let shown = self.shown.get_or_insert(sample.at);
         if std::io::stderr().is_terminal() {
             eprint!("\r\x1b[K{text}");
-        } else if !lag.is_small() && self.shown.elapsed() >= LINE_INTERVAL {
+        } else if !lag.is_small() && shown.elapsed() >= LINE_INTERVAL {
             say(&text);
-            self.shown = Instant::now();
+            *shown = sample.at;
         }
+        lag
     }
 }

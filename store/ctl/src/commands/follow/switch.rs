@@ -18,6 +18,7 @@ use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_client::{Client, ClientError};
 
 use super::copy::Copier;
+use super::endpoints::Source;
 use super::{Changes, Following, Move, endpoints, revision, say};
 
 /// The member id in the alarm that closes the source cluster to writes. No member has this id: it is the word
@@ -59,7 +60,8 @@ pub(super) async fn open(client: &Client) -> Result<bool, ClientError> {
 
 /// Lets the source accept writes again after a failed attempt to move its clients to the target. Returns a
 /// message for the operator, which says whether the source is open again, and what to do if it is not.
-pub(super) async fn reopen(source: &Client) -> String {
+pub(super) async fn reopen(source: &Source) -> String {
+    let source = &source.responsive().await;
     match open(source).await {
         Ok(_) => "the clients are still at the source, which takes writes again; nothing was lost".to_owned(),
         Err(_) => {
@@ -104,7 +106,7 @@ async fn last_revision(source: &Client) -> Result<i64, ClientError> {
 /// the initial snapshot, because the API does not return passwords.
 async fn check_users(following: &Following) -> Result<(), ClientError> {
     let mut found = Vec::new();
-    for client in [&following.source, &following.target] {
+    for client in [&following.source.client(), &following.target] {
         match client.read(&pb::AuthStatusRequest {}).await {
             Ok(status) => found.push((status.enabled && !status.cluster_users, status.auth_revision)),
             // etcd 3.4 does not report the auth status.
@@ -130,11 +132,13 @@ pub(super) async fn switch(
     copier: &mut Copier,
     changes: &mut Changes,
 ) -> Result<(), ClientError> {
-    let Following { source, target, leases, .. } = following;
+    let Following { target, leases, .. } = following;
     // Drop the connections to the source, because the endpoint used so far may be gone. The next call
     // then finds a live one.
-    source.start_over();
+    following.source.client().start_over();
+    leases.check_ttls().await?;
     check_users(following).await?;
+    let source = &following.source.responsive().await;
     following.moving.set(Move::Begun);
     let moved = async {
         alarm(source, AlarmAction::Activate).await?;
@@ -159,7 +163,7 @@ pub(super) async fn switch(
     let last = match moved {
         Ok(last) => last,
         Err(error) => {
-            let why = reopen(source).await;
+            let why = reopen(&following.source).await;
             following.moving.set(Move::NotBegun);
             return Err(ClientError::Explained(Box::new(error), why));
         }
