@@ -33,6 +33,7 @@ for protocol in raft paxos zab; do step simulate 600 --protocol "$protocol"; don
 # Atomic commit, among single processes and among groups.
 for protocol in two-phase three-phase; do step simulate 150 --protocol "$protocol"; done
 step simulate 300 --protocol consensus --set keyspaces=3
+step simulate 100 --protocol consensus --set sickness=3
 step simulate 40 --protocol consensus --set operations=30,buckets=2
 step simulate 1000 --protocol chord
 step simulate 800 --protocol files

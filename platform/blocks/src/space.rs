@@ -34,6 +34,11 @@ pub fn has_room(path: &Path) -> bool {
     Capacity::of(path).is_none_or(|capacity| capacity.spare_bytes.is_some())
 }
 
+/// Returns true if less than a quarter of the [reserve](has_room) is free on the file system of `path`.
+pub fn is_nearly_exhausted(path: &Path) -> bool {
+    total_and_free_bytes(path).is_some_and(|(total, free)| free < reserve_bytes(total) / 4)
+}
+
 /// The size and the free space of a file system. The [reserve](has_room) is subtracted from both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
@@ -46,15 +51,17 @@ impl Capacity {
     /// Measures the file system of `path`, or of its nearest existing ancestor. Returns `None` if it does not
     /// report its size.
     pub fn of(path: &Path) -> Option<Capacity> {
-        let mut ancestors = path.ancestors().chain([Path::new(".")]);
-        let space = ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok())?;
-        let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
-        let reserve = reserve_bytes(bytes(space.f_blocks));
-        (space.f_blocks > 0).then(|| Capacity {
-            usable_bytes: bytes(space.f_blocks).saturating_sub(reserve),
-            spare_bytes: bytes(space.f_bavail).checked_sub(reserve),
-        })
+        let (total, free) = total_and_free_bytes(path)?;
+        let reserve = reserve_bytes(total);
+        Some(Capacity { usable_bytes: total.saturating_sub(reserve), spare_bytes: free.checked_sub(reserve) })
     }
+}
+
+fn total_and_free_bytes(path: &Path) -> Option<(u64, u64)> {
+    let mut ancestors = path.ancestors().chain([Path::new(".")]);
+    let space = ancestors.find_map(|ancestor| rustix::fs::statvfs(ancestor).ok())?;
+    let bytes = |fragments: u64| fragments.saturating_mul(space.f_frsize);
+    (space.f_blocks > 0).then(|| (bytes(space.f_blocks), bytes(space.f_bavail)))
 }
 
 fn reserve_bytes(total_bytes: u64) -> u64 {

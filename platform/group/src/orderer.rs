@@ -83,6 +83,7 @@ pub struct Orderer<C: Consensus> {
     quiescence: Quiescence,
     is_machine_active: bool,
     is_suspended: bool,
+    is_priority_withdrawn: bool,
     /// A buffer for the consensus core's effects, reused to avoid allocations.
     effects: Vec<Effect<C::Message>>,
 }
@@ -111,6 +112,7 @@ impl<C: Consensus> Orderer<C> {
             quiescence: Quiescence::new(limits.resting),
             is_machine_active: false,
             is_suspended: false,
+            is_priority_withdrawn: false,
             effects: Vec::new(),
         }
     }
@@ -119,8 +121,16 @@ impl<C: Consensus> Orderer<C> {
         &self.core
     }
 
+    /// Changes the election priority, unless it has been withdrawn.
+    pub fn set_priority(&mut self, priority: u8) {
+        if !self.is_priority_withdrawn {
+            self.core.set_priority(priority);
+        }
+    }
+
     /// Makes leaders stop preferring this replica for leadership. See [`Consensus::withdraw_priority`].
     pub fn withdraw_priority(&mut self) {
+        self.is_priority_withdrawn = true;
         self.core.withdraw_priority();
     }
 

@@ -5,6 +5,7 @@
 //! commands to the first group.
 
 mod announcement;
+pub(crate) mod detection;
 mod history;
 mod levels;
 mod members;
@@ -25,6 +26,7 @@ use quorate_protocol::NodeId;
 use quorate_volumes::Volumes;
 use quorate_wire::{PeerRequest, PeerResponse};
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 use crate::node::groups::GroupId;
 use crate::node::rpc::Rpc;
@@ -78,6 +80,8 @@ pub struct Cluster {
     surveys: survey::Surveys,
     stop_notices: stopping::Notices,
     samples: Mutex<history::Samples>,
+    /// Signals that the failure detector may have changed its verdict on this member.
+    condition_changed: Notify,
 }
 
 impl Cluster {
@@ -94,6 +98,7 @@ impl Cluster {
             surveys: survey::Surveys::default(),
             stop_notices: stopping::Notices::default(),
             samples: Mutex::default(),
+            condition_changed: Notify::new(),
         })
     }
 
@@ -178,6 +183,8 @@ impl Cluster {
         vec![
             ("promotions", Box::pin(members::run_promotions(Arc::clone(self)))),
             ("announcement", Box::pin(announcement::run(Arc::clone(self)))),
+            ("disk-probes", Box::pin(detection::run_probes(Arc::clone(self)))),
+            ("handovers", Box::pin(detection::run_handovers(Arc::clone(self)))),
             ("history", Box::pin(history::run(Arc::clone(self)))),
             ("levels", Box::pin(levels::run(Arc::clone(self)))),
         ]

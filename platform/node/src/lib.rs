@@ -21,6 +21,7 @@
 //! | clients (tokio) | listeners, the tasks of requests, most background tasks | [`ports`] |
 //! | files (tokio) | the repair of blocks, and the threads that do blocking I/O on the blocks' disk | [`volumes`] |
 //! | clock | the ticks of the first group | [`replica::clock`] |
+//! | detector | the failure detector | [`cluster`] |
 //! | consensus, one of the [`pools`] | the ticks of other groups; under load, it also runs cores | [`replica::consensus`] |
 //! | apply, a pool | large batches for the state machines | [`replica::apply`] |
 //! | checkpoint, a pool | the writing of state files | [`replica::checkpoint`] |

@@ -7,6 +7,7 @@
 
 pub mod descriptors;
 pub mod disk_limits;
+pub mod disk_watch;
 pub mod groups;
 pub mod identity;
 
@@ -39,6 +40,7 @@ pub use quorate_pool::{combiner, mailbox};
 
 use descriptors::Descriptors;
 use disk_limits::DiskLimits;
+use disk_watch::DiskWatch;
 use groups::Groups;
 use identity::Identity;
 use quorate_config::Config;
@@ -115,6 +117,7 @@ pub struct NodeContext {
     pub shutdown: Arc<Shutdown>,
     pub descriptors: Descriptors,
     pub disk_limits: Arc<DiskLimits>,
+    pub disk_watch: DiskWatch,
     pub pools: Pools,
     /// The memory budgets for the requests of all ports.
     pub memory: Memory,

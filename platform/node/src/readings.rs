@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, detection};
 use crate::node::metrics::family::{Family, Labels, Value, one};
 use crate::node::workers::WorkerStatus;
 use crate::node::{NodeContext, process};
@@ -27,6 +27,7 @@ pub fn of_member(node: &NodeContext) -> Vec<Family> {
 pub fn of_services(cluster: &Cluster) -> Vec<Family> {
     let mut families = workers(&cluster.node);
     families.push(quiescent_replicas(cluster));
+    families.push(faults(&cluster.node));
     families.extend(assessment::families(cluster));
     families.extend(volumes::families(cluster));
     families.extend(cluster.services().iter().flat_map(|service| service.metrics()));
@@ -41,6 +42,14 @@ fn quiescent_replicas(cluster: &Cluster) -> Family {
         "Replicas of idle groups, which send no heartbeats",
         count as i64,
     )
+}
+
+fn faults(node: &NodeContext) -> Family {
+    let faults = detection::faults(node.peers.detector().condition());
+    let samples =
+        faults.map(|(name, _, is_on)| (vec![("fault", name.to_owned())], Value::Number(is_on.into())));
+    let help = "Whether the failure detector has found this fault in this member";
+    Family { name: "quorate_member_fault", help, kind: Gauge, samples: samples.into() }
 }
 
 fn log(node: &NodeContext) -> Vec<Family> {

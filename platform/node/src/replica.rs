@@ -23,6 +23,7 @@ pub mod conditions;
 pub mod consensus;
 pub mod consensus_handle;
 mod error;
+mod fitness;
 pub mod handles;
 pub mod leadership;
 mod links;
@@ -45,6 +46,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_group::Replicated;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_kv::{Meta, State};
+use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 use tokio::sync::Notify;
 
@@ -56,6 +58,7 @@ use crate::node::shutdown::Shutdown;
 use checkpoint::Progress;
 use cluster_view::ClusterView;
 pub use error::RequestError;
+use fitness::Fitness;
 use handles::{AnyMachine, AnyOrderer};
 use leadership::Leadership;
 use unsaved::Unsaved;
@@ -101,6 +104,7 @@ pub struct Replica {
     handles: OnceLock<(Box<dyn AnyOrderer>, Weak<dyn AnyMachine>)>,
     pub view: ClusterView,
     pub leadership: Leadership,
+    fitness: Fitness,
     /// Index of the last entry applied.
     pub applied: AtomicU64,
     /// Index of the last entry known to be committed.
@@ -145,6 +149,7 @@ impl Replica {
             handles: OnceLock::new(),
             view: ClusterView::new(meta, first.map(|first| &first.view), peers),
             leadership: Leadership::default(),
+            fitness: Fitness::default(),
             applied: meta.applied_index.into(),
             committed: meta.applied_index.into(),
             orderer_needs_ticks: true.into(),
@@ -198,7 +203,9 @@ impl Replica {
     /// Returns this replica's part of the member's status report, or `None` until the replica has received
     /// its group's state.
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
-        self.view.report(self.leadership.is_leader())
+        let mut report = self.view.report(self.leadership.is_leader())?;
+        report.lagging.extend((self.is_withdrawn() || self.is_diverged()).then_some(NodeId(self.member())));
+        Some(report)
     }
 
     /// Returns true if the group is quiescent here, so that its consensus core gets no ticks.
@@ -214,6 +221,7 @@ impl Replica {
     /// Fails all current and future requests.
     pub fn fail_requests(&self) {
         self.shutdown.stop();
+        self.node.peers.detector.write().set_diverged(self.id, false);
         self.reads.close();
         self.changed.notify_waiters();
         self.machine().inspect(|machine| machine.fail_requests());

@@ -73,6 +73,11 @@ pub enum PeerRequest {
     Progress,
     /// Tells a keyspace to refuse new transactions across groups, before its deletion. Needs cluster level 6.
     Retire,
+    /// Announces what the sender's failure detector has found. Needs cluster level 7.
+    Condition {
+        /// The encoded condition, opaque to this crate.
+        condition: Bytes,
+    },
     /// Addresses the request `ask` to a group other than the first. `ask` must not be an `InGroup` itself.
     InGroup {
         group: u32,
@@ -216,6 +221,7 @@ layout!(enum PeerRequest "question: unknown kind" {
     13 => Room,
     14 => Progress,
     15 => Retire,
+    16 => Condition { condition },
 });
 
 fn take_inner(input: &mut Reader) -> Result<Box<PeerRequest>, Malformed> {

@@ -438,6 +438,8 @@ fn an_encoding_never_changes() {
         &asks,
         [PeerRequest::Room, PeerRequest::Progress, PeerRequest::Retire],
     );
+    let condition = PeerRequest::Condition { condition: "opaque".into() };
+    encodings::check("tests/encodings/questions-level-7.txt", &asks, [condition]);
     let room = PeerResponse::Room { lacks_descriptors: true, lacks_threads: false };
     let progress =
         PeerResponse::Progress { cluster: 1, member: 2, chosen: 3, round: 4, last: 5, has_leader: true };

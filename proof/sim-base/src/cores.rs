@@ -167,8 +167,8 @@ impl Consensus for AnyCore {
         self.0.config()
     }
 
-    fn withdraw_priority(&mut self) {
-        self.0.withdraw_priority();
+    fn set_priority(&mut self, priority: u8) {
+        self.0.set_priority(priority);
     }
 
     fn broken(&self) -> Option<Violation> {
@@ -186,7 +186,7 @@ trait DynCore {
     fn entries(&self, from: Index, upto: Index) -> Vec<Entry>;
     fn status(&self) -> Status;
     fn config(&self) -> &Config;
-    fn withdraw_priority(&mut self);
+    fn set_priority(&mut self, priority: u8);
     fn broken(&self) -> Option<Violation>;
     fn check(&self) -> Result<(), Violation>;
 }
@@ -215,8 +215,8 @@ impl<C: Consensus<Message: Variant>> DynCore for Adapter<C> {
         self.core.config()
     }
 
-    fn withdraw_priority(&mut self) {
-        self.core.withdraw_priority();
+    fn set_priority(&mut self, priority: u8) {
+        self.core.set_priority(priority);
     }
 
     fn broken(&self) -> Option<Violation> {

@@ -129,6 +129,11 @@ impl Plant {
         (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
     }
 
+    /// Returns true if the bug shows only under a lasting fault.
+    pub fn needs_sickness(self) -> bool {
+        (Plant::SickLeaderStays..=Plant::NeededReplicaWithdraws).contains(&self)
+    }
+
     /// Returns true if the bug can occur only in a world with keyspaces. These bugs must stay adjacent in the
     /// table.
     pub fn needs_keyspaces(self) -> bool {

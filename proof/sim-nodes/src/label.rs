@@ -52,6 +52,9 @@ fn of_packet(read: fn(Bytes) -> Option<Label>, bytes: &Bytes) -> Option<Label> {
             Ok(Packet::Message { group: NOTICES, body }) => return of_notice(body),
             Ok(Packet::Message { group, body }) => return Some(in_group(group, read(body)?)),
             Ok(Packet::SnapshotChunk(found)) => chunk = Some(of_chunk(&found)),
+            Ok(packet @ (Packet::Ping { .. } | Packet::Pong { .. })) => {
+                return Some(Label::of_debug(&packet));
+            }
             _ => {}
         }
     }

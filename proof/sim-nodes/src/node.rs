@@ -23,6 +23,7 @@
 pub mod bucket;
 pub mod call;
 mod config;
+mod detection;
 pub mod directory;
 pub mod disk_faults;
 mod durable;

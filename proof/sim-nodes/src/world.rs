@@ -22,3 +22,4 @@ mod keyspaces;
 pub mod operations;
 mod operator;
 mod recovery;
+mod sickness;

@@ -276,9 +276,14 @@ pub trait Consensus: Sized {
     /// Returns the replica's settings.
     fn config(&self) -> &Config;
 
-    /// Sets [`Config::priority`] to 0, so that leaders stop preferring this replica. A host calls this before
-    /// a graceful stop. The default does nothing, which suits a core that ignores priorities.
-    fn withdraw_priority(&mut self) {}
+    /// Changes [`Config::priority`]. The default does nothing, which suits a core that ignores priorities.
+    fn set_priority(&mut self, _priority: u8) {}
+
+    /// Sets the priority to 0, so that leaders stop preferring this replica. A host calls this before a
+    /// graceful stop.
+    fn withdraw_priority(&mut self) {
+        self.set_priority(0);
+    }
 
     /// Returns the violation of the protocol that a step has detected, if any. The call is cheap: a host
     /// makes it after every step, and stops the replica on a violation.

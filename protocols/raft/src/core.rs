@@ -93,8 +93,8 @@ impl<R: Rules> Consensus for Raft<R> {
         &self.node.config
     }
 
-    fn withdraw_priority(&mut self) {
-        self.node.config.priority = 0;
+    fn set_priority(&mut self, priority: u8) {
+        self.node.config.priority = priority;
     }
 
     fn status(&self) -> Status {

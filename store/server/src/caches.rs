@@ -66,7 +66,7 @@ async fn record_memory(cluster: &Cluster) -> Result<(), Status> {
     if !is_recorded(member) {
         propose(cluster, own).await?;
     }
-    let is_awaited = |member| !is_recorded(member) && cluster.node.peers.is_connected(NodeId(member));
+    let is_awaited = |member| !is_recorded(member) && cluster.node.peers.is_responsive(NodeId(member));
     let begun = Instant::now();
     while begun.elapsed() < RECORD_TIMEOUT && cluster.members().voters().any(is_awaited) {
         tokio::time::sleep(CHECK_INTERVAL).await;

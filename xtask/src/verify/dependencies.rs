@@ -21,6 +21,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("chord", &["protocol"]),
     ("commit", &["protocol"]),
     ("mirror", &["protocol", "chord"]),
+    ("detector", &["protocol"]),
     ("directory", &["protocol"]),
     ("kv", &["protocol", "directory"]),
     ("volumes", &["protocol", "directory", "kv", "group"]),
@@ -28,8 +29,8 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "blocks", "budget", "config", "group", "kv", "pool", "protocol", "storage", "tls", "volumes",
-            "wal", "wire",
+            "blocks", "budget", "config", "detector", "group", "kv", "pool", "protocol", "storage", "tls",
+            "volumes", "wal", "wire",
         ],
     ),
     ("crc", &[]),
@@ -134,8 +135,8 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "sim-nodes",
         &[
-            "checker", "chord", "commit", "files", "group", "keyspace", "kv", "paxos", "protocol", "raft",
-            "sim-base", "storage", "streams", "wal", "wire", "zab",
+            "checker", "chord", "commit", "detector", "files", "group", "keyspace", "kv", "paxos",
+            "protocol", "raft", "sim-base", "storage", "streams", "wal", "wire", "zab",
         ],
     ),
     (
@@ -200,8 +201,9 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 22] = [
+const PURE: [&str; 23] = [
     "protocol",
+    "detector",
     "synod",
     "raft",
     "paxos",

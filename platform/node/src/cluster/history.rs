@@ -128,7 +128,7 @@ impl Cluster {
             return self.own_history();
         }
         let peers = &self.node.peers;
-        if !peers.is_connected(NodeId(member)) || peers.is_silent(NodeId(member)) {
+        if !peers.is_reachable(NodeId(member)) {
             return None;
         }
         if self.node.level.get() < LEVEL {

@@ -116,7 +116,7 @@ impl Cluster {
             let id = member.id;
             let name = table.name_of(id);
             let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
-            if ready && self.node.peers.is_connected(NodeId(id)) {
+            if ready && self.node.peers.is_responsive(NodeId(id)) {
                 match self.promote(id).await {
                     Ok(()) => tracing::info!(
                         "member {name} ({id:x}), which came back after a lost disk, votes again"

@@ -55,7 +55,7 @@ impl Cluster {
         if member == self.member() {
             return node.shortage_for_new_group();
         }
-        if node.level.get() < LEVEL || !node.peers.is_connected(NodeId(member)) {
+        if node.level.get() < LEVEL || !node.peers.is_reachable(NodeId(member)) {
             return None;
         }
         match node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Room, TIMEOUT).await? {

@@ -37,7 +37,8 @@ impl Cluster {
         group: &DirectoryEntry,
         request: &I::Request,
     ) -> Result<Answer<I>, CallError> {
-        for member in by_preference(group, self.member()) {
+        let mut members = by_preference(group, self.member());
+        while let Some(member) = self.node.peers.take_replica(group.id, &mut members) {
             match self.rpc.call::<I>(member.0, request).await {
                 Err(CallError::NotSent) => {}
                 result => return result,
@@ -57,7 +58,8 @@ impl Cluster {
             let Some((_, entry)) = directory.iter().find(|(_, entry)| entry.id == to) else {
                 return to > directory.last_id();
             };
-            let own = self.first.other(to).filter(|_| entry.serving().any(|it| it == self.member()));
+            let is_listed = entry.serving().any(|it| it == self.member());
+            let own = self.first.other(to).filter(|replica| is_listed && !replica.is_withdrawn());
             if own.is_none() {
                 self.relay_commit(to, by_preference(entry, self.member()), message);
                 return true;
@@ -72,11 +74,11 @@ impl Cluster {
 
     /// Sends a transaction's message to the first of `members` that runs a replica of group `to`. The next
     /// member is tried only after a refusal, so the message arrives at most once.
-    pub fn relay_commit(&self, to: GroupId, members: Vec<NodeId>, message: Bytes) {
+    pub fn relay_commit(&self, to: GroupId, mut members: Vec<NodeId>, message: Bytes) {
         let peers = Arc::clone(&self.node.peers);
         let request = PeerRequest::Commit { message, to_leader: true };
         self.node.runtime.spawn(async move {
-            for member in members.into_iter().filter(|member| peers.is_connected(*member)) {
+            while let Some(member) = peers.take_replica(to, &mut members) {
                 let answer = peers.ask(to, member, &request, REFUSAL_TIMEOUT).await;
                 if !matches!(answer, Some(PeerResponse::Unsupported)) {
                     return;

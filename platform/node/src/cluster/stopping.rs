@@ -82,10 +82,11 @@ impl Cluster {
     /// Returns the peer to which this member transfers a group's leadership when it stops or leaves the
     /// group. Peers that are stopping are passed over, unless the group cannot commit without them anyway.
     pub fn successor(&self, group: &Replica) -> Option<NodeId> {
-        let own = NodeId(self.member());
-        let stays = |peer| peer != own && self.node.peers.is_connected(peer) && !self.is_peer_stopping(peer);
+        let is_replicating = |peer| self.node.peers.detector().is_replicating(peer, group.id);
+        let stays = |peer| is_replicating(peer) && !self.is_peer_stopping(peer);
+        let fit = || group.view.successor_among(|peer| self.can_lead(peer, group.id));
         match group.view.has_write_quorum(stays) {
-            true => group.view.successor_among(stays),
+            true => fit().or_else(|| group.view.successor_among(stays)),
             false => group.view.successor(),
         }
     }

@@ -59,7 +59,12 @@ pub trait GroupHandle: Send + Sync {
     /// Reports that a connection to this peer opened or closed, so messages in flight may be lost.
     fn link_reset(&self, peer: NodeId);
 
-    /// Reports that this peer is connected but has stopped answering pings.
+    /// Like [`link_reset`](Self::link_reset), for a thread that must not run the group's consensus core.
+    fn defer_link_reset(&self, peer: NodeId) {
+        self.link_reset(peer);
+    }
+
+    /// Reports that this peer is connected but has stopped answering. Must not block.
     fn peer_silent(&self, peer: NodeId);
 
     /// Reports whether a snapshot was delivered to this peer.
@@ -84,7 +89,7 @@ pub struct Groups {
     by_id: RwLock<BTreeMap<GroupId, Arc<dyn GroupHandle>>>,
     /// The kind and name of each group but the first, for log messages.
     names: RwLock<BTreeMap<GroupId, String>>,
-    /// Signals that a connection to a peer has been established.
+    /// Signals that a peer may have become available.
     pub connected: tokio::sync::Notify,
 }
 

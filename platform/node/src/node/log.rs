@@ -105,10 +105,12 @@ impl LogWriter {
                 self.take_arrived(&mut inputs);
             }
             if inputs.is_empty() {
-                self.wal.seal()?;
+                self.node.disk_watch.of_log(|| self.wal.seal())?;
                 self.inputs.take_all(&mut inputs, Some(scrubber.next_at()));
             }
-            scrubber.run_if_due(&mut self.wal, &self.node.metrics, inputs.is_empty());
+            self.node
+                .disk_watch
+                .of_log(|| scrubber.run_if_due(&mut self.wal, &self.node.metrics, inputs.is_empty()));
             let mut stop = false;
             for input in inputs.drain(..) {
                 stop |= self.take(input)?;
@@ -161,7 +163,7 @@ impl LogWriter {
             }
             LogInput::Rewrite { group, entries } => self.rewrite(group, entries)?,
             LogInput::Leave { group, kept } => {
-                let promises = self.wal.start_over(group)?;
+                let promises = self.node.disk_watch.of_log(|| self.wal.start_over(group))?;
                 self.pending.remove(&group);
                 // Sending fails only if the member is stopping, and then the answer is not needed.
                 let _ = kept.send(promises);
@@ -170,7 +172,7 @@ impl LogWriter {
             LogInput::Forget(group) => self.reset(group, DELETED)?,
             LogInput::Level(level) if level <= self.node.level.get() => {}
             LogInput::Level(level) => {
-                self.wal.raise_level(level)?;
+                self.node.disk_watch.of_log(|| self.wal.raise_level(level))?;
                 self.node.level.raise(level);
                 let release = quorate_protocol::level::release(level);
                 tracing::info!(
@@ -185,7 +187,7 @@ impl LogWriter {
     /// Resets a group's log durably, and forgets the sequence numbers of its writes.
     fn reset(&mut self, group: GroupId, id: LogId) -> Result<(), WalError> {
         self.wal.append(group, &[WriteOp::Reset { id }])?;
-        self.wal.commit()?;
+        self.node.disk_watch.of_log(|| self.wal.commit())?;
         self.pending.remove(&group);
         Ok(())
     }
@@ -203,9 +205,9 @@ impl LogWriter {
             return Ok(false);
         }
         self.rewrites.on_write(self.wal.buffered_bytes() as u64);
-        self.wal.write()?;
+        self.node.disk_watch.of_log(|| self.wal.write())?;
         let began = Instant::now();
-        self.wal.sync()?;
+        self.node.disk_watch.of_log(|| self.wal.sync())?;
         let took = began.elapsed();
         self.node.metrics.wal_fsync.observe(took.as_secs_f64());
         self.node.metrics.wal_syncs.fetch_add(1, Ordering::Relaxed);
@@ -276,7 +278,7 @@ impl LogWriter {
             return Ok(());
         }
         self.rewrites.on_rewrite(bytes);
-        match self.wal.rewrite(group, entries) {
+        match self.node.disk_watch.of_log(|| self.wal.rewrite(group, entries)) {
             // Rewriting the group's old entries was refused, so the log is unchanged. The group is asked for
             // its entries again when the log needs its next segment.
             Err(error @ WalError::Refused { .. }) => tracing::warn!("old segments are kept: {error}"),

@@ -7,6 +7,8 @@
 //! consensus protocols tolerate. A lost connection is reported to every group, so that the group resends the
 //! messages that were in flight.
 //!
+//! The [failure detector](registry::Peers::detector) closes the connections of a peer that has fallen silent.
+//!
 //! Members exchange four kinds of traffic:
 //! - messages of consensus cores;
 //! - queries (about leases, members, and promotions of learners) and their answers;
@@ -23,6 +25,7 @@
 pub mod any_group;
 pub mod images;
 pub mod link;
+mod liveness;
 pub mod names;
 pub mod question;
 mod rate_limit;

@@ -116,7 +116,7 @@ impl Rpc {
 
     /// Sends a request to another member, without retries. If a tunnel (a connection) to that member has to
     /// be opened, the tunnel's task runs in the caller's async runtime. Do not drop the future early: if the
-    /// other member hangs, only this future's timeout closes the tunnel.
+    /// tunnel alone hangs, only this future's timeout closes it.
     ///
     /// # Errors
     /// Fails if no answer is received. The error says whether the request may have been carried out.
@@ -159,17 +159,19 @@ impl Rpc {
         if let Some(connection) = known.as_ref().filter(|connection| connection.waiting.lock().is_some()) {
             return Ok(Arc::clone(connection));
         }
-        if !self.peers.is_connected(NodeId(member)) {
-            return Err(io::ErrorKind::NotConnected.into());
-        }
         let peers = Arc::clone(&self.peers);
-        let tunnel = tokio::task::spawn_blocking(move || peers.open_tunnel(NodeId(member), Purpose::Rpc));
-        let (incoming, outgoing) = frames::split(tunnel.await??)?;
+        let (tunnel, failure) = peers.open_watched_tunnel(NodeId(member), Purpose::Rpc).await?;
+        let (incoming, outgoing) = frames::split(tunnel)?;
         let ((queue, queued), waiting) =
             (mpsc::channel(MAX_SMALL), Arc::new(Mutex::new(Some(HashMap::new()))));
         let answered = Arc::clone(&waiting);
         let task = tokio::spawn(async move {
-            let ended = tokio::try_join!(outgoing.send_all(queued), take_replies(incoming, &answered));
+            let failed = async {
+                failure.await;
+                io::Result::<()>::Err(io::ErrorKind::ConnectionAborted.into())
+            };
+            let replies = take_replies(incoming, &answered);
+            let ended = tokio::try_join!(outgoing.send_all(queued), replies, failed);
             tracing::debug!(to = member, "a tunnel for calls ends: {ended:?}");
             *answered.lock() = None;
         });

@@ -27,6 +27,7 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         let read = |link: &Link| Value::Number(count(&link.traffic).load(Ordering::Relaxed) as i64);
         Family { name, help, kind: Counter, samples: each(labels, &read) }
     };
+    let is_active = |peer| Value::Number(node.peers.is_connected(peer).into());
     vec![
         counter("etcd_network_peer_sent_bytes", "Bytes sent to a peer", &one("To"), |of| &of.sent_bytes),
         counter("etcd_network_peer_received_bytes", "Bytes received from a peer", &one("From"), |of| {
@@ -43,9 +44,9 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         }),
         Family {
             name: "etcd_network_active_peers",
-            help: "Whether a peer is connected",
+            help: "Whether a peer is connected and answers",
             kind: Gauge,
-            samples: each(&both, &|link| Value::Number(link.connected().is_some().into())),
+            samples: links.iter().map(|(peer, _)| (both(*peer), is_active(*peer))).collect(),
         },
         Family {
             name: "etcd_network_peer_round_trip_time_seconds",

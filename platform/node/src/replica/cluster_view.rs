@@ -110,6 +110,19 @@ impl ClusterView {
         self.known.read().settled
     }
 
+    /// Returns the membership that the consensus core currently uses.
+    pub fn membership(&self) -> Membership {
+        self.known.read().in_force.clone()
+    }
+
+    /// Returns the voters that could take over from this leader at once. A quiescent group has them, too.
+    pub(crate) fn current_followers(&self) -> Vec<NodeId> {
+        let known = self.known.read();
+        let lagging = ReplicaReport::lagging(&known.progress, known.base, known.last.index);
+        let followers = known.progress.iter().map(|peer| peer.node).filter(|it| known.in_force.is_voter(*it));
+        followers.filter(|it| known.heard.contains(it) && !lagging.contains(it)).collect()
+    }
+
     /// Returns true if `node` belongs to the membership that the consensus core currently uses.
     pub fn is_configured(&self, node: NodeId) -> bool {
         self.known.read().in_force.contains(node)

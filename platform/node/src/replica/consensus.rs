@@ -58,6 +58,7 @@ pub enum ConsensusInput<M> {
     /// Rebuild the group with this replica as its only voter: see [`Orderer::rebuild`]. Ignored unless
     /// `Orderer::needs_rebuild` is true.
     Rebuild(Index),
+    Priority(u8),
     WithdrawPriority,
     Stop,
 }
@@ -115,6 +116,7 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Clock => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),
                 ConsensusInput::Rebuild(index) => self.rebuild = Some(index),
+                ConsensusInput::Priority(priority) => self.orderer.set_priority(priority),
                 ConsensusInput::WithdrawPriority => self.orderer.withdraw_priority(),
                 ConsensusInput::Stop => return false,
             }
@@ -229,8 +231,8 @@ impl<C: Core> Driver<C> {
     }
 
     fn reconcile(&mut self) {
-        let peers = &self.replica.node.peers;
-        if let Some(status) = self.orderer.reconcile(|peer| peers.is_connected(peer), &mut self.outputs) {
+        let is_replicating = |peer| self.replica.node.peers.detector().is_replicating(peer, self.replica.id);
+        if let Some(status) = self.orderer.reconcile(is_replicating, &mut self.outputs) {
             self.replica.update_status(&status, C::CAPS, self.orderer.settled());
             self.carry_out();
         }
@@ -334,7 +336,12 @@ impl<C: Core> Driver<C> {
 
     fn send(&self, to: NodeId, message: &C::Message, after: Seq) {
         let (node, group) = (&self.replica.node, self.replica.id);
-        match GroupMessage::encode(group, message, C::carries_snapshot(message).is_some()) {
+        let carries_snapshot = C::carries_snapshot(message).is_some();
+        // A staged snapshot is still sent, since the core waits for the outcome of that.
+        if self.replica.is_withdrawn() && !carries_snapshot {
+            return;
+        }
+        match GroupMessage::encode(group, message, carries_snapshot) {
             Ok(message) if after <= self.orderer.durable() => node.peers.send_message(group, to, message),
             Ok(message) => node.log.send(LogInput::Send { group, to, message, after }),
             Err(error) => tracing::error!(to = node.peers.name_of(to), "a message cannot be sent: {error}"),

@@ -110,6 +110,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn transfer_leadership(&self, to: NodeId) {
         self.submit(Event::Transfer(to).into());
     }
+    fn set_priority(&self, priority: u8) {
+        self.submit(ConsensusInput::Priority(priority));
+    }
     fn withdraw_priority(&self) {
         self.submit(ConsensusInput::WithdrawPriority);
     }
@@ -152,7 +155,9 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         if C::carries_snapshot(&message).is_some() {
             return Err(io::Error::other("a snapshot came without its image"));
         }
-        self.core.submit(Event::Receive { from, message }.into());
+        if !self.replica.is_withdrawn() {
+            self.core.submit(Event::Receive { from, message }.into());
+        }
         Ok(())
     }
 
@@ -186,8 +191,12 @@ impl<C: Core> GroupHandle for NodeHandle<C> {
         self.core.submit(Event::LinkReset(peer).into());
     }
 
+    fn defer_link_reset(&self, peer: NodeId) {
+        self.core.defer(Event::LinkReset(peer).into());
+    }
+
     fn peer_silent(&self, peer: NodeId) {
-        self.core.submit(ConsensusInput::Silent(peer));
+        self.core.defer(ConsensusInput::Silent(peer));
     }
 
     fn snapshot_sent(&self, peer: NodeId, ok: bool) {

@@ -32,6 +32,10 @@ pub trait AnyOrderer: Send + Sync {
 
     fn transfer_leadership(&self, to: NodeId);
 
+    /// Changes the election priority, unless it has been withdrawn.
+    fn set_priority(&self, _priority: u8) {}
+
+    /// Sets the election priority to 0 until the replica stops.
     fn withdraw_priority(&self);
 
     /// Reports that a snapshot is ready to be sent to a peer. `image` has the snapshot's last entry and

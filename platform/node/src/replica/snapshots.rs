@@ -27,7 +27,7 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
     let (asking, replica, machine) = (replica, Arc::clone(replica), Arc::clone(machine));
     let started = threads::spawn(move || {
         let name = replica.node.peers.name_of(to);
-        let pinned = if wait_connected(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
+        let pinned = if wait_until_sendable(&replica, to) { pin(&replica, &machine) } else { Ok(None) };
         match pinned {
             Ok(Some((image, id, membership))) => {
                 tracing::info!(to = name, group = replica.name(), index = id.index.0, "sending a snapshot");
@@ -47,11 +47,12 @@ pub fn prepare(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>, to: NodeId
     }
 }
 
-/// Waits briefly for a peer to connect, and returns true if it has. While a peer that needs a snapshot is
-/// down, the core requests one for every new entry. Without this check, each request would cost a checkpoint.
-fn wait_connected(replica: &Replica, to: NodeId) -> bool {
+/// Waits briefly until a peer can be sent a snapshot, and returns true if it can. While a peer that needs one
+/// is down, the core requests one for every new entry. Without this check, each would cost a checkpoint. A
+/// diverged replica sends none, since it would spread its damage.
+fn wait_until_sendable(replica: &Replica, to: NodeId) -> bool {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
-    while !replica.node.peers.is_connected(to) {
+    while replica.is_diverged() || !replica.node.peers.detector().is_replicating(to, replica.id) {
         if Instant::now() >= deadline || replica.is_stopping() {
             return false;
         }

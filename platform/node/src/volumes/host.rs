@@ -147,7 +147,7 @@ impl Host for VolumeHost {
     }
 
     fn is_connected(&self, member: u64) -> bool {
-        self.cluster.node.peers.is_connected(NodeId(member))
+        self.cluster.node.peers.is_up(NodeId(member))
     }
 
     fn call(&self, member: u64, request: Request) -> Task<'static, Result<Response, Error>> {

@@ -1,7 +1,7 @@
-//! The failure detector of the volumes. It also sends hints to the members that an upload has skipped.
+//! Finds members that are up but do not serve blocks, and sends hints to those that an upload has skipped.
 //!
-//! A member that hangs stays connected, so every request to it would wait for a timeout. Members therefore
-//! send each other a heartbeat twice a second, over the same path as requests.
+//! The member's failure detector says who is up. But blocks have threads, connections and perhaps a disk of
+//! their own. Members therefore send each other a heartbeat twice a second, over the same path as requests.
 //!
 //! | a member is | if | and then |
 //! |---|---|---|

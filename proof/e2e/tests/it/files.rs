@@ -19,7 +19,7 @@ mod lifecycle;
 mod listings;
 mod locks;
 mod lost_members;
-mod monitoring;
+pub mod monitoring;
 mod moves;
 pub mod outages;
 mod packs;

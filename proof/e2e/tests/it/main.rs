@@ -17,6 +17,7 @@ mod consistency;
 mod console;
 mod deletions;
 mod descriptors;
+mod detection;
 mod dev;
 mod differential;
 mod documents;

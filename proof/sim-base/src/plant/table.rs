@@ -268,6 +268,18 @@ bugs! {
     RestsThroughReset: "rests-through-reset", ANY,
         "docs/etcd/keyspaces.md: quiescence",
         "a dead leader is not replaced";
+    /// A member with a broken link keeps its leaderships.
+    SickLeaderStays: "sick-leader-stays", ANY,
+        "docs/operate/failures.md",
+        "a follower that is cut off from its leader";
+    /// The balancer does not ask the failure detector before it transfers a leadership.
+    SickLeaderReturns: "sick-leader-returns", ANY,
+        "docs/operate/failures.md",
+        "a leadership that goes back and forth";
+    /// A member with a sick disk counts all other members, not a group's replicas, before it withdraws.
+    NeededReplicaWithdraws: "needed-replica-withdraws", ANY,
+        "docs/operate/failures.md",
+        "a group loses its quorum";
     /// A quiescent group does not wake up when one of its members campaigns.
     RestsThroughCampaign: "rests-through-campaign", ANY,
         "docs/etcd/keyspaces.md: quiescence",

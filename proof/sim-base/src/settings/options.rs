@@ -76,8 +76,10 @@ impl Options {
         } else if swarm.operations > 0 {
             swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, self.nodes);
             self.plan.apply(&mut swarm);
-        } else if swarm.keyspaces > 0 {
-            swarm = Swarm::with_keyspaces(Random::new(!self.seed), swarm.keyspaces, self.nodes);
+        } else if swarm.keyspaces > 0 || swarm.sickness > 0 {
+            let keyspaces = if swarm.keyspaces > 0 { swarm.keyspaces } else { 3 };
+            swarm = Swarm::with_keyspaces(Random::new(!self.seed), keyspaces, self.nodes);
+            swarm.sickness = if self.plant.is_some_and(Plant::needs_sickness) { 3 } else { 0 };
             self.plan.apply(&mut swarm);
         }
         if !self.consensus().has_flexible_quorums() || self.sites() == Some(Sites::Processes) {

@@ -38,6 +38,9 @@ pub struct Swarm {
     pub operations: usize,
     /// The number of buckets in a run that tests operator commands. If it is not 0, the run also has a shard.
     pub buckets: usize,
+    /// The number of lasting faults that follow the recovery in a run with keyspaces. If it is not 0, the
+    /// nodes run the failure detector.
+    pub sickness: usize,
     /// The length of the fault phase, which is the first phase of a run.
     pub chaos_us: u64,
     /// The length of a tick of an accurate clock.
@@ -219,12 +222,13 @@ impl Swarm {
             faults.every_us = faults.every_us.max(chaos_us / random.between(30, 250));
             load.think_us = chaos_us / random.between(60, 300);
         }
-        let mut swarm = Swarm {
+        Swarm {
             nodes,
             groups: 1,
             keyspaces: 0,
             operations: 0,
             buckets: 0,
+            sickness: 0,
             chaos_us,
             tick_us,
             skew: random.percent(40) || lease_drift.is_some() && random.percent(60),
@@ -239,18 +243,15 @@ impl Swarm {
             retain_entries: one_of(random, &[1, 5, 20, 60, 300]),
             checkpoint_every: one_of(random, &[3, 10, 40, 150]),
             segment_bytes: one_of(random, &[8, 16, 32, 64]) * 1024,
-            write_quorum: 0,
-            limits: QueueLimits::ample(),
+            write_quorum: if random.percent(40) { random.between(1, 5) as u32 } else { 0 },
+            limits: if random.percent(20) { QueueLimits::tight(random) } else { QueueLimits::ample() },
             timing,
             faults: if faultless { Faults::default() } else { faults },
             load,
             commit: Commit::default(),
             ring: Ring::default(),
             files: Store::default(),
-        };
-        swarm.write_quorum = if random.percent(40) { random.between(1, 5) as u32 } else { 0 };
-        swarm.limits = if random.percent(20) { QueueLimits::tight(random) } else { swarm.limits };
-        swarm
+        }
     }
 
     /// Returns the longest time that a follower with an accurate clock waits before it campaigns.
@@ -262,6 +263,11 @@ impl Swarm {
     /// Returns the length of this run's ticks as a multiple of the normal tick of 10 ms.
     pub fn stretch(&self) -> u64 {
         self.tick_us / TICK_US
+    }
+
+    /// Returns true if the nodes run the failure detector.
+    pub fn has_detector(&self) -> bool {
+        self.sickness > 0 && self.keyspaces > 0 && self.operations == 0
     }
 
     /// Returns the maximum number of events in a run. It is far above what a correct run needs, and is meant

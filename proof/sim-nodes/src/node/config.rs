@@ -1,6 +1,7 @@
 //! Derives the product's settings from those of a run.
 
 use quorate_commit::SiteId;
+use quorate_detector::Detector;
 use quorate_group::cluster::{Timing, election_priority};
 use quorate_group::orderer::{Limits, Resting};
 use quorate_group::{FIRST_GROUP, GroupId};
@@ -19,7 +20,7 @@ pub fn config(id: NodeId, group: GroupId, env: &mut Env) -> Config {
         max_message_bytes: env.swarm.max_message_bytes,
         max_inflight: env.swarm.max_inflight,
         max_uncommitted_bytes: env.swarm.limits.uncommitted_bytes,
-        priority: if env.swarm.priorities { election_priority(group, (id.0 % 3) as u8) } else { 0 },
+        priority: priority(id, group, env),
         lease_drift_percent: env.swarm.lease_drift,
         // The configured membership is empty: a node takes it from its stored state or from the leader.
         ..Config::new(id, Vec::new())
@@ -33,6 +34,10 @@ pub fn config(id: NodeId, group: GroupId, env: &mut Env) -> Config {
         }
     }
     config
+}
+
+pub fn priority(id: NodeId, group: GroupId, env: &Env) -> u8 {
+    if env.swarm.priorities { election_priority(group, (id.0 % 3) as u8) } else { 0 }
 }
 
 pub fn limits(group: GroupId, leads_first: bool, env: &Env) -> Limits {
@@ -53,6 +58,12 @@ pub fn limits(group: GroupId, leads_first: bool, env: &Env) -> Limits {
     }
 }
 
+pub fn new_detector(own: NodeId, env: &Env) -> Option<Detector> {
+    let timeout_ms = env.swarm.election_us() / 1000;
+    let timing = quorate_detector::Timing { suspicion_ms: timeout_ms, timeout_ms };
+    env.swarm.has_detector().then(|| Detector::new(own, timing))
+}
+
 pub fn timing(env: &Env) -> Timing {
     let election = u64::from(env.swarm.election_ticks);
     Timing {
@@ -61,6 +72,8 @@ pub fn timing(env: &Env) -> Timing {
         transfer_ticks: 3 * election,
         dead_ticks: match env.swarm.has_files() {
             true => env.swarm.files.dead_ms * 1000 / env.swarm.tick_us,
+            // A lasting fault must be contained without the help of new replicas.
+            false if env.swarm.has_detector() => 1_000 * election,
             false => 8 * election,
         },
     }

@@ -105,6 +105,7 @@ impl Host {
     pub(super) fn tick_directory(&mut self, env: &mut Env) {
         if self.process.ticks.is_multiple_of(env.swarm.heartbeat_ticks.into()) {
             for peer in self.process.update_connections(env) {
+                self.process.on_connection_changed(peer, env);
                 self.each(env, |replica, cx| replica.handle(NodeEvent::LinkReset { peer }, cx));
             }
             self.rewrite_idle_logs(env);
@@ -270,7 +271,9 @@ impl Host {
             own: self.process.id(),
             members: &self.replicas[&FIRST_GROUP].meta().members,
             directory,
-            is_connected: &|peer| self.process.is_connected(peer),
+            is_connected: &|peer| {
+                self.process.ask(|it| it.is_alive(peer)).unwrap_or(self.process.is_connected(peer))
+            },
             leads: &|group| self.replicas.get(&group).is_some_and(|replica| replica.role == Role::Leader),
         };
         act(&cluster, &mut self.directory.balancer)
@@ -308,7 +311,10 @@ impl Host {
             self.propose(FIRST_GROUP, &Command::Keyspace(DirectoryChange::Place(moves.replicas)), env);
         }
         for (group, to) in moves.leaderships {
-            self.step(group, Event::Transfer(to).into(), env);
+            let can_lead = self.process.ask(|detector| detector.can_lead(to, group)) != Some(false);
+            if can_lead || env.plant == Some(Plant::SickLeaderReturns) {
+                self.step(group, Event::Transfer(to).into(), env);
+            }
         }
     }
 }

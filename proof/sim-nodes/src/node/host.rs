@@ -123,6 +123,9 @@ impl Host {
             _ if self.process.failed => return,
             NodeEvent::Tick => self.tick(env),
             NodeEvent::Packet { from, bytes, state } => self.receive_packet(from, &bytes, state, env),
+            NodeEvent::Synced if self.process.is_disk_stalled => {
+                self.process.schedule(env.swarm.tick_us, FIRST_GROUP, NodeEvent::Synced, env)
+            }
             NodeEvent::Synced => {
                 self.process.synced(env);
                 self.follow_directory(env);
@@ -154,6 +157,9 @@ impl Host {
         self.process.maintain_log(env);
         if env.swarm.has_directory() {
             self.tick_directory(env);
+            if env.swarm.has_detector() {
+                self.tick_detector(env);
+            }
             self.repeat_transactions(env);
         }
         self.raise_level(env);
@@ -214,6 +220,7 @@ impl Host {
         if !self.accepts_from(node_id(from)) {
             return;
         }
+        self.process.detect(|detector| detector.on_received(node_id(from)));
         let own = self.process.id();
         match (self.receive_frames(from, bytes, env), state) {
             (Ok(()), PacketState::Intact) => {}
@@ -249,7 +256,11 @@ impl Host {
                 Packet::Message { group: FILES, body } => {
                     env.notify(self.process.place, || Notice::Message { from, body })
                 }
-                Packet::Message { group: NOTICES, body } => self.receive_notice(Reader::whole(body)?, env)?,
+                Packet::Message { group: NOTICES, body } => {
+                    self.receive_notice(from, Reader::whole(body)?, env)?
+                }
+                Packet::Ping { token } => self.process.send_packet(from, &Packet::Pong { token }, env),
+                Packet::Pong { .. } => self.process.detect(|detector| detector.on_pong(node_id(from))),
                 Packet::Message { group, body } => {
                     self.receive(group, from, Reader::whole(body)?, image.take(), env)
                 }
@@ -261,6 +272,7 @@ impl Host {
 
     fn receive_notice(
         &mut self,
+        from: usize,
         (group, notice): (GroupId, PeerRequest),
         env: &mut Env,
     ) -> Result<(), Malformed> {
@@ -270,6 +282,10 @@ impl Host {
             }
             PeerRequest::Commit { message, to_leader } => {
                 self.receive_txn(group, Reader::whole(message)?, to_leader, env)
+            }
+            PeerRequest::Condition { condition } => {
+                let condition = Reader::whole(condition)?;
+                self.process.detect(|detector| detector.on_condition(node_id(from), condition));
             }
             _ => return Err(Malformed("an unexpected request")),
         }
@@ -286,6 +302,9 @@ impl Host {
         image: Option<Vec<Bytes>>,
         env: &mut Env,
     ) {
+        if self.process.is_withdrawn(group) {
+            return;
+        }
         self.with(group, env, |replica, cx| {
             if let Some(id) = message.carries_snapshot() {
                 let Some(chunks) = image else {

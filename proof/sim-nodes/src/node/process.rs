@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use quorate_detector::{Detector, Space};
 use quorate_group::{FIRST_GROUP, GroupId, Now};
 use quorate_keyspace::transactions::Outgoing;
 use quorate_kv::Command;
@@ -15,6 +16,7 @@ use quorate_protocol::{Entry, NodeId, ReadId, Seq, WriteOp};
 use quorate_wal::{Injection, MemoryDisk, Wal, WalError};
 use quorate_wire::{PeerRequest, encode_message};
 
+use super::config::new_detector;
 use super::disk_faults::DiskFaults;
 use super::durable::Durable;
 use super::ids::{NOTICES, node_id, place_of};
@@ -62,6 +64,11 @@ pub struct Process {
     /// The peers that the process believes to be connected, each with the number of its incarnation, which
     /// changes when the peer restarts. Maintained only in worlds with keyspaces.
     connections: BTreeMap<usize, u64>,
+    pub detector: Option<Detector>,
+    /// While this is true, no fsync returns.
+    pub is_disk_stalled: bool,
+    /// The free space that the detector sees. Writes do not depend on it.
+    pub space: Space,
     pub durable: Durable,
     pub wal: Wal<MemoryDisk>,
     /// For each running replica, a record of which writes it has made to the log, and which of them are
@@ -98,6 +105,9 @@ impl Process {
             numbers: life << 32,
             mail: VecDeque::new(),
             connections: BTreeMap::new(),
+            detector: new_detector(node_id(place), env),
+            is_disk_stalled: false,
+            space: Space::Ample,
             durable,
             wal,
             journals: BTreeMap::new(),
@@ -160,18 +170,24 @@ impl Process {
     }
 
     pub fn is_connected(&self, peer: NodeId) -> bool {
-        self.connections.contains_key(&place_of(peer))
+        self.ask(|it| it.is_up(peer)).unwrap_or_else(|| self.connections.contains_key(&place_of(peer)))
+    }
+
+    pub fn is_withdrawn(&self, group: GroupId) -> bool {
+        self.ask(|it| it.condition().has_withdrawn(group)) == Some(true)
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = usize> {
+        self.connections.keys().copied()
     }
 
     /// Updates the set of connected peers, as the server's pings would. Returns the peers whose connections
-    /// have begun or ended.
+    /// have begun or ended. A node with a failure detector has to find the cut links itself.
     pub fn update_connections(&mut self, env: &Env) -> Vec<usize> {
         let own = self.place;
         let has_changed = |&peer: &usize| {
-            let life = env
-                .lives
-                .get(&peer)
-                .filter(|_| !env.network.is_cut(own, peer) && !env.network.is_cut(peer, own));
+            let is_cut = env.network.is_cut(own, peer) || env.network.is_cut(peer, own);
+            let life = env.lives.get(&peer).filter(|_| !is_cut || self.detector.is_some());
             match life {
                 Some(&life) => self.connections.insert(peer, life) != Some(life),
                 None => self.connections.remove(&peer).is_some(),
@@ -201,6 +217,11 @@ impl Process {
     /// Returns true while a frame of the log is being synced.
     pub fn is_writing(&self) -> bool {
         self.in_flight.is_some()
+    }
+
+    /// Returns a number that identifies the frame that is being synced.
+    pub(super) fn frame_in_flight(&self) -> Option<u64> {
+        self.in_flight.map(|(segment, offset)| segment << 32 | offset)
     }
 
     /// Performs the periodic work on the log: seals the log if it is idle, and sometimes prepares the next

@@ -151,7 +151,10 @@ impl Replica {
         self.orderer.step(Input::MachineActive(self.service.is_active()), &mut outputs);
         self.orderer.step(input, &mut outputs);
         self.carry_out(&mut outputs, cx);
-        let before = self.orderer.reconcile(|peer| cx.process.is_connected(peer), &mut outputs);
+        let is_replicating = |peer| {
+            cx.process.ask(|it| it.is_replicating(peer, cx.group)).unwrap_or(cx.process.is_connected(peer))
+        };
+        let before = self.orderer.reconcile(is_replicating, &mut outputs);
         if let Some(before) = before.filter(|_| !outputs.is_empty()) {
             cx.env.checks.reconciled(&before, &self.status().membership, self.has_transferred);
             self.carry_out(&mut outputs, cx);
@@ -211,6 +214,7 @@ impl Replica {
         let frame = super::process::frame(cx.group, altered.as_ref().unwrap_or(message));
         match message.carries_snapshot() {
             Some(id) => self.images.send(place_of(to), id, frame, cx),
+            None if cx.process.is_withdrawn(cx.group) => {}
             None => cx.env.transmit(cx.process.place, place_of(to), frame, PacketState::Intact),
         }
     }

@@ -14,6 +14,7 @@ use quorate_group::{FIRST_GROUP, GroupId};
 use quorate_protocol::{NodeId, Role};
 
 use super::cluster::{Cluster, max_damaged};
+use super::sickness::Episode;
 use crate::base::event::Event;
 use crate::base::{SimNode, Stall};
 use crate::cores::CoreType;
@@ -49,6 +50,8 @@ enum Stage {
     Rest,
     /// Waits until every keyspace has a leader again after a leader has died.
     Failover,
+    /// Watches a [lasting fault](super::sickness).
+    Sickness,
 }
 
 #[derive(Debug, Default)]
@@ -59,12 +62,15 @@ pub struct Recovery {
     /// The time by which quiescent replicas must have noticed the death of their leader.
     wake_by: u64,
     stage: Stage,
+    /// The number of lasting faults so far, and the current one.
+    episodes: usize,
+    episode: Option<Episode>,
 }
 
 impl Recovery {
-    /// Returns true during the failover stage, in which operators do nothing.
+    /// Returns true once the check has begun to inject faults of its own. Operators then do nothing.
     pub fn is_in_failover(&self) -> bool {
-        self.stage == Stage::Failover
+        self.stage == Stage::Failover || self.episodes > 0
     }
 }
 
@@ -141,11 +147,10 @@ impl Cluster {
                 self.recovery.deadline += self.revocation_us();
             }
             Stage::Leases if self.lease_count() == 0 => self.recovery.stage = Stage::Convergence,
-            Stage::Convergence if self.has_converged(load) => {
-                let swarm = &self.base.env.swarm;
-                self.recovery.is_complete = swarm.keyspaces == 0 || swarm.lease_drift.is_some();
-                self.recovery.stage = Stage::Rest;
+            Stage::Convergence if self.has_converged(load) && self.are_all_healthy() => {
+                self.after_convergence()
             }
+            Stage::Sickness => self.watch_episode(),
             Stage::Rest if self.keyspace_replicas().all(|(_, replica)| replica.orderer.is_resting()) => {
                 self.stop_a_leader();
                 self.recovery.stage = Stage::Failover;
@@ -160,6 +165,29 @@ impl Cluster {
             return self.fail_recovery(load);
         }
         self.base.env.schedule(CHECK_TICKS * self.base.env.swarm.tick_us, Event::CheckRecovery);
+    }
+
+    fn after_convergence(&mut self) {
+        let swarm = &self.base.env.swarm;
+        if swarm.has_detector() && self.recovery.episodes < swarm.sickness {
+            let bound_us = (30 + 10 * swarm.keyspaces as u64) * swarm.election_us();
+            let episode = self.begin_episode();
+            self.recovery.deadline = episode.ends_at + bound_us;
+            self.recovery.episodes += 1;
+            self.recovery.episode = Some(episode);
+            self.recovery.stage = Stage::Sickness;
+        } else {
+            self.recovery.is_complete = swarm.keyspaces == 0 || swarm.lease_drift.is_some();
+            self.recovery.stage = Stage::Rest;
+        }
+    }
+
+    fn watch_episode(&mut self) {
+        let Some(mut episode) = self.recovery.episode.take() else { return };
+        match self.check_episode(&mut episode) {
+            true => self.recovery.stage = Stage::Convergence,
+            false => self.recovery.episode = Some(episode),
+        }
     }
 
     fn all_groups(&self, holds: impl Fn(&Self, usize) -> bool) -> bool {

@@ -19,6 +19,15 @@ fn the_first_seeds_violate_no_property() {
 }
 
 #[test]
+fn lasting_faults_are_contained() {
+    for (first, protocol) in [0, 2, 4].into_iter().zip(Protocol::CONSENSUS) {
+        let mut options = options(protocol, 0);
+        options.plan.set("sickness=3").expect("a valid setting");
+        assert_passes(first..first + 2, options);
+    }
+}
+
+#[test]
 fn the_same_seed_is_the_same_run() {
     let options = options(Protocol::Raft, 1);
     assert_eq!(run(&options, None), run(&options, None));

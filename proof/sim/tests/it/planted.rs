@@ -177,6 +177,9 @@ finds! {
     old_directory_followed: Raft OldDirectoryFollowed, &["ReplicaKept"], KEYSPACES;
     deleted_data_revived: Raft DeletedDataRevived, STATES, KEYSPACES;
     rests_through_reset: Raft RestsThroughReset, &["Liveness"], KEYSPACES;
+    sick_leader_stays: Raft SickLeaderStays, &["Containment"], KEYSPACES;
+    sick_leader_returns: Raft SickLeaderReturns, &["Containment"], KEYSPACES;
+    needed_replica_withdraws: Raft NeededReplicaWithdraws, &["Containment"], KEYSPACES;
     rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], IDLE;
     guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], OPERATIONS;
     unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], OPERATIONS;

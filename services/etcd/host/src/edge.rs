@@ -8,6 +8,7 @@
 //!                                        └─▶ batch: Range, Put, DeleteRange, Txn
 //! ```
 
+mod abortable;
 mod access;
 pub mod batch;
 pub mod closing;

@@ -107,6 +107,7 @@ impl KeyspaceReplica {
             Scope::Keyspace { quota_bytes, .. } => config.keyspace_quota_bytes(*quota_bytes),
         });
         capacity.update(&state);
+        corruption::follow_alarm(replica, state.meta());
         KeyspaceReplica {
             scope,
             node: Arc::clone(&replica.node),

@@ -9,6 +9,7 @@ use quorate_kv::Auth;
 use quorate_node::Cluster;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
+use quorate_protocol::NodeId;
 use quorate_streams::compaction::Job;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::{
@@ -47,7 +48,8 @@ impl MemberHost {
     }
 
     fn shard(&self, id: u32) -> Result<Arc<ShardReplica>, Error> {
-        self.cluster.upgrade().and_then(|cluster| cluster.host(id)).ok_or(Error::NotHere)
+        let shard = self.cluster.upgrade().and_then(|cluster| cluster.host::<ShardReplica>(id));
+        shard.filter(|shard| !shard.replica().is_withdrawn()).ok_or(Error::NotHere)
     }
 }
 
@@ -95,6 +97,15 @@ impl ShardHost for MemberHost {
 
     fn allowance(&self, member: u64) -> Option<u64> {
         self.allowances.get(member)
+    }
+
+    fn has_withdrawn(&self, member: u64, shard: u32) -> bool {
+        self.cluster.upgrade().is_some_and(|it| it.node.peers.detector().has_withdrawn(NodeId(member), shard))
+    }
+
+    fn was_alive_within(&self, member: u64, grace_ms: u64) -> bool {
+        let cluster = self.cluster.upgrade();
+        cluster.is_some_and(|it| it.node.peers.detector().was_alive_within(NodeId(member), grace_ms))
     }
 
     fn unsaved_log_bytes(&self, shard: u32) -> u64 {

@@ -16,7 +16,7 @@ use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::workers::{Worker, record_failure};
 use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
-use quorate_streams::{Address, Error, Options, ShardKind, Streams};
+use quorate_streams::{Address, CATALOG, Error, Options, ShardKind, Streams};
 use quorate_volumes::Owner;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -163,6 +163,9 @@ impl Service for KafkaService {
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
         let state = new.replica.files.restore(new.store)?;
+        if new.name != GroupKind::Shard.name(CATALOG) {
+            new.replica.withdraw_when_low_on_space();
+        }
         let shard = Arc::new(ShardReplica::new(&self.cluster, new.replica, state));
         let hosted = Hosted::new(&shard);
         Ok(Hosted { on_stop: Box::new(move || shard.stop()), ..hosted })

@@ -116,13 +116,14 @@ impl Planner {
         let allowance = measurement.allowance();
         let base = measurement.base_allowance();
         let before = self.recent.back().copied();
+        self.cluster.node.disk_watch.set_short_of_space(allowance < base && !measurement.states.is_empty());
         if allowance < base && before != Some(allowance) {
             let growth = |disk: Disk| measurement.growth_on(disk.device, base);
             let mib = growth(measurement.log_disk).max(growth(measurement.state_disk)).div_ceil(1 << 20);
             tracing::warn!(
                 allowance,
-                "large batches or all batches are refused: the log and the shards need {mib} MiB beyond the \
-                 disk's reserve. Free some space, or lower --wal-segment-bytes"
+                "this member has too little room for batches: the log and the shards need {mib} MiB beyond \
+                 the disk's reserve. Free some space, or lower --wal-segment-bytes"
             );
         }
         if self.recent.len() == REMEMBERED {

@@ -105,7 +105,7 @@ impl Call<'_> {
         let mut ids = BTreeMap::from([(host.member(), own)]);
         for &(member, number, address) in &listed {
             let id = *ids.entry(member).or_insert(id_at(address).unwrap_or(number));
-            alive.extend((is_cut_off || streams.is_alive(member)).then(|| (id, address.clone())));
+            alive.extend((is_cut_off || streams.is_listed(member)).then(|| (id, address.clone())));
         }
         let place = |(members, leader): (Vec<u64>, Option<u64>)| {
             let mut replicas: Vec<i32> =

@@ -56,6 +56,16 @@ pub trait ShardHost: Send + Sync {
         Some(u64::MAX)
     }
 
+    /// Returns true if a member's replica of a shard takes no entries for now, because of its disk.
+    fn has_withdrawn(&self, _member: u64, _shard: u32) -> bool {
+        false
+    }
+
+    /// Returns true if some member has reached `member` within this time, and it is not known to have ended.
+    fn was_alive_within(&self, _member: u64, _grace_ms: u64) -> bool {
+        false
+    }
+
     /// Returns the size of the entries that the replica has applied since its last checkpoint.
     fn unsaved_log_bytes(&self, _shard: u32) -> u64 {
         0

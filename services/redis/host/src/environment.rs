@@ -11,7 +11,6 @@ use quorate_protocol::NodeId;
 use quorate_scripts::Lua;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::link::is_alive;
 use crate::shared::Shared;
 use crate::time::monotonic_us;
 
@@ -38,7 +37,7 @@ impl MemberEnvironment {
             address: address(cluster.member()).unwrap_or_default(),
             replicas: others().filter_map(address).collect(),
             unreachable: others()
-                .filter(|it| !is_alive(&cluster.node, NodeId(*it)))
+                .filter(|it| !cluster.node.peers.is_responsive(NodeId(*it)))
                 .filter_map(address)
                 .collect(),
             not_listening: shared.not_listening(entry),

@@ -25,7 +25,6 @@ use crate::route::{Mail, Route, Target};
 use crate::shared::Shared;
 pub use message::Message;
 use multiplex::Outbox;
-pub use transport::is_alive;
 
 /// The value of `Address::link` for clients that are connected to this member itself.
 pub const LOCAL_LINK: u64 = 0;
@@ -79,18 +78,17 @@ async fn keep(shared: Arc<Shared>, member: u64) {
     let node = &shared.cluster.node;
     while !shared.cluster.members().is_removed(member) {
         let peers = Arc::clone(&node.peers);
-        let open = move || peers.open_tunnel(NodeId(member), Purpose::Sessions);
-        if is_alive(node, NodeId(member))
-            && let Ok(Ok(tunnel)) = tokio::task::spawn_blocking(open).await
+        if peers.is_responsive(NodeId(member))
+            && let Ok((tunnel, failure)) = peers.open_watched_tunnel(NodeId(member), Purpose::Sessions).await
         {
-            call(&shared, member, tunnel).await;
+            call(&shared, member, tunnel, failure).await;
         }
         tokio::time::sleep(REDIAL_INTERVAL).await;
     }
 }
 
 /// Runs the calling end of a link, over which this member's sessions reach the replicas on `member`.
-async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
+async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future<Output = ()>) {
     let link = Arc::new(Link::default());
     let target = || Target::Remote(Arc::clone(&link));
     let mut receive = |message| {
@@ -108,7 +106,10 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel) {
         }
         Ok(())
     };
-    let Err(error) = transport::run(&shared.cluster.node, &link, tunnel, &mut receive).await;
+    let Err(error) = tokio::select! {
+        ended = transport::run(&shared.cluster.node, &link, tunnel, &mut receive) => ended,
+        () = failure => Err(std::io::ErrorKind::ConnectionAborted.into()),
+    };
     tracing::debug!(to = member, "a link for caches ends: {error}");
     shared.health.lock().remove(&member);
     for route in shared.all_routes() {

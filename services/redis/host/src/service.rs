@@ -184,6 +184,9 @@ impl Service for RedisService {
         if let Some((_, entry)) = directory.of_kind(GroupKind::Cache).find(|(_, it)| it.id == route.group) {
             *route.holders.lock() = Holders::of(&directory, entry);
         }
+        if !directory.cache_settings(route.group).is_volatile {
+            new.replica.withdraw_when_low_on_space();
+        }
         let runner = Runner::new(&self.shared, &route, &journal);
         *route.runner.lock() = Some(Arc::clone(&runner));
         let home = self.shared.threads().get(route.home).clone();

@@ -108,7 +108,7 @@ impl Shared {
                 let folders = config.wal_dir.iter().chain([&config.data_dir]);
                 let is_full = folders.filter_map(|it| Capacity::of(it)).any(|it| it.spare_bytes.is_none());
                 if is_full && !shared.own_health().is_disk_full {
-                    tracing::warn!("the disk is nearly full: caches with a replica here take no new data");
+                    tracing::warn!("the disk is nearly full: caches that need this member take no new data");
                 }
                 shared.report(|health| health.is_disk_full = is_full);
                 shared.apply_disk_reports();

@@ -59,6 +59,7 @@ impl BucketReplica {
             return;
         }
         *known = verdict;
+        self.replica.set_diverged(verdict == Verdict::Diverged);
         drop(known);
         let group = self.replica.name();
         match verdict {
@@ -71,6 +72,10 @@ impl BucketReplica {
                 self.replica.files.directory.display()
             ),
         }
+    }
+
+    pub fn can_serve(&self) -> bool {
+        !self.replica.is_diverged() && !self.replica.is_withdrawn()
     }
 
     pub async fn query(&self, query: &Query) -> Result<Answer, Error> {

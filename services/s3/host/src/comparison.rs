@@ -1,8 +1,8 @@
 //! Finds the replicas of buckets whose records differ, with `--corrupt-check-time`.
 //!
 //! A bucket's leader takes a [census](quorate_node::replica::census), and sends each replica its verdict. A
-//! diverged replica still votes, but answers no request: neither a client's, nor the question which blocks
-//! are garbage. Its member uses the other replicas instead.
+//! diverged replica still votes, but does not lead, and answers no request: neither a client's, nor the
+//! question which blocks are garbage. Its member uses the other replicas instead.
 //!
 //! Verdicts are not stored, so that a comparison writes nothing and wakes no group. A member that restarts
 //! learns its verdicts again at the next comparison.
@@ -17,7 +17,7 @@ use quorate_node::metrics::family::{Family, one};
 use quorate_node::replica::Replica;
 
 use crate::bucket::{Verdict, buckets_with};
-use crate::reports::{LEVEL, Reports, Request, is_reachable};
+use crate::reports::{LEVEL, Reports, Request};
 
 /// Counts how often this member, as a bucket's leader, has compared that bucket's replicas.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Comparisons {
     /// Compares a bucket's replicas, and tells each member whether its replica agrees with the majority.
     /// Returns true if all replicas could be compared.
     async fn compare(reports: &Reports, replica: &Arc<Replica>) -> bool {
-        let census = replica.take_census(|node| is_reachable(&reports.cluster, node)).await;
+        let census = replica.take_census(|node| replica.node.peers.is_responsive(node)).await;
         let Some(census) = census else { return false };
         for member in census.compared() {
             let verdict = match census.majority() {

@@ -11,7 +11,7 @@ use quorate_node::cluster::VolumeAccess;
 use quorate_node::rpc::Interface;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
-use crate::bucket::{BucketReplica, Verdict};
+use crate::bucket::BucketReplica;
 
 /// A [`Request`] that concerns buckets: `Query`, `Execute` or `Dates`. The other variants of `Request` are
 /// for the volumes, which use the same tunnels.
@@ -58,7 +58,7 @@ impl MemberHost {
 
     fn bucket(&self, id: u32) -> Result<Arc<BucketReplica>, Error> {
         let bucket = self.cluster.host::<BucketReplica>(id);
-        bucket.filter(|bucket| *bucket.verdict.lock() != Verdict::Diverged).ok_or(Error::NotHere)
+        bucket.filter(|bucket| bucket.can_serve()).ok_or(Error::NotHere)
     }
 }
 

@@ -51,10 +51,6 @@ pub struct MemberReport {
 layout!(enum Request "request about buckets: unknown" { 1 => Report, 2 => Verdict { bucket, verdict } });
 layout!(struct MemberReport { diverged, disputed, master_keys, needs_master_keys });
 
-pub fn is_reachable(cluster: &Cluster, node: NodeId) -> bool {
-    cluster.node.peers.is_connected(node) && !cluster.node.peers.is_silent(node)
-}
-
 pub struct Reports {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) runtime: Handle,
@@ -85,7 +81,7 @@ impl Reports {
             None
         } else if member == self.cluster.member() {
             self.answer(request).await
-        } else if is_reachable(&self.cluster, NodeId(member)) {
+        } else if self.cluster.node.peers.is_reachable(NodeId(member)) {
             self.cluster.rpc.call::<ReportCalls>(member, &request).await.ok()?.ok()?
         } else {
             None

@@ -19,7 +19,7 @@ use quorate_volumes::Owner;
 use tokio::runtime::Handle;
 
 use crate::access_log::AccessLog;
-use crate::bucket::{BucketReplica, Verdict, buckets_with};
+use crate::bucket::BucketReplica;
 use crate::comparison::Comparisons;
 use crate::frontend::S3Frontend;
 use crate::host::{BucketCalls, BucketRequest, MemberHost};
@@ -154,10 +154,6 @@ impl Service for S3Service {
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
         Ok(Hosted::new(&Arc::new(BucketReplica::new(new.replica, new.store))))
-    }
-
-    fn unloaded_groups(&self) -> Vec<GroupId> {
-        buckets_with(&self.cluster, Verdict::Diverged).into_iter().map(|(_, id)| id).collect()
     }
 
     fn metrics(&self) -> Vec<Family> {

@@ -94,7 +94,7 @@ fn assemble(
     for (service, ports) in cluster.services().into_iter().zip(clients) {
         service.start(ports, &opener).into_iter().for_each(|(name, work)| threads.spawn(name, work));
     }
-    cluster.workers().into_iter().for_each(|worker| _ = node.workers.spawn(&node.runtime, worker));
+    start_workers(&mut threads, &cluster);
     let groups = Arc::new(Mutex::new(vec![first]));
     let mut manager = ReplicaManager::new(&cluster, found, unread, promises, &groups, start_group);
     manager.follow_or_fail();
@@ -186,6 +186,7 @@ fn context(
         log,
         manager,
         disk_limits: Arc::default(),
+        disk_watch: Default::default(),
         metrics: Metrics::default(),
         workers: Workers::default(),
         stop_signal: StopSignal::new(reasons),
@@ -242,6 +243,14 @@ fn start_log(threads: &mut Threads, node: &Arc<NodeContext>, wal: Wal<RealDisk>,
     threads.spawn("prepare", move || prepare_segments(&context, &preparer, &requested));
     let log = LogWriter::new(Arc::clone(node), wal, inputs, prepare);
     threads.spawn("log", move || log.run());
+}
+
+/// Starts the cluster's own background tasks, and the failure detector.
+fn start_workers(threads: &mut Threads, cluster: &Arc<Cluster>) {
+    let node = &cluster.node;
+    cluster.workers().into_iter().for_each(|worker| _ = node.workers.spawn(&node.runtime, worker));
+    let cluster = Arc::clone(cluster);
+    threads.spawn("detector", move || cluster.detect_failures());
 }
 
 /// Starts a thread for each listener. Returns the addresses they are bound to.

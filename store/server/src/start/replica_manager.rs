@@ -271,7 +271,7 @@ impl ReplicaManager {
     /// up. It has no connections yet, so otherwise every member would campaign in every group.
     fn first_leaders(&mut self) -> BTreeMap<GroupId, NodeId> {
         let here = Arc::clone(&self.cluster);
-        let is_connected = |peer| !here.node.readiness.is_set() || here.node.peers.is_connected(peer);
+        let is_connected = |peer| !here.node.readiness.is_set() || here.node.peers.is_up(peer);
         let mut leaders = self.in_cluster(|cluster, _| {
             let cluster = placement::Cluster { is_connected: &is_connected, ..*cluster };
             cluster.first_leaders(|peer| is_unfit_to_lead(&here, peer))
@@ -385,7 +385,7 @@ impl ReplicaManager {
             own: NodeId(first.member()),
             members: &first.view.table(),
             directory: &self.directory,
-            is_connected: &|peer| first.node.peers.is_connected(peer),
+            is_connected: &|peer| first.node.peers.detector().is_alive(peer),
             leads: &leads,
         };
         act(&cluster, &mut self.balancer)
@@ -409,7 +409,7 @@ impl ReplicaManager {
         // A group takes no writes during a transfer, which lasts an election timeout if the new leader is
         // still reading its state. A replica that has sent a message has finished reading.
         let can_lead = |id, peer| {
-            !is_unfit_to_lead(&here, peer) && here.first.other(id).is_some_and(|it| it.view.has_heard(peer))
+            here.can_lead(peer, id) && here.first.other(id).is_some_and(|it| it.view.has_heard(peer))
         };
         let moves = self.in_cluster(|cluster, balancer| {
             let has_witnesses = cluster.directory.caches().settings.values().any(|cache| cache.copies != 0);

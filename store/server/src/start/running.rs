@@ -180,8 +180,9 @@ impl Node {
     /// with the voters that are connected to it.
     fn can_elect_another(&self, group: &Replica) -> bool {
         let is_own = |voter: NodeId| voter.0 == self.id();
+        let is_replicating = |voter| self.node.peers.detector().is_replicating(voter, group.id);
         !group.view.has_election_quorum(is_own)
-            && group.view.has_election_quorum(|voter| is_own(voter) || self.node.peers.is_connected(voter))
+            && group.view.has_election_quorum(|voter| is_own(voter) || is_replicating(voter))
     }
 
     /// Refuses new connections, answers the requests in progress, and tells clients to go elsewhere.

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 
 use super::registry::Frame;
 use super::socket::{TIMEOUT, Waker, wait_for};
@@ -76,8 +77,10 @@ pub struct Link {
     announced: Mutex<Vec<String>>,
     /// When the link connected; `None` while it is disconnected.
     connected: Mutex<Option<Instant>>,
-    /// When the peer last answered a ping or a handshake.
-    pub(super) answered: Mutex<Option<Instant>>,
+    /// Signals each time that the calls to this peer must be aborted.
+    pub(super) failures: watch::Sender<()>,
+    /// Held while this member's condition is read and sent.
+    pub(super) announcing: Mutex<()>,
     /// The link has been closed permanently, and its thread must end.
     closed: AtomicBool,
     out: Mutex<Out>,
@@ -108,7 +111,8 @@ impl Link {
             addresses: Mutex::new(addresses),
             announced: Mutex::default(),
             connected: Mutex::default(),
-            answered: Mutex::default(),
+            failures: watch::Sender::new(()),
+            announcing: Mutex::default(),
             closed: AtomicBool::new(false),
             out: Mutex::default(),
             waker: Waker::new()?,
@@ -145,25 +149,25 @@ impl Link {
         if *known != addresses {
             *known = addresses.to_vec();
             drop(known);
-            self.hang_up();
+            self.hang_up("the members have changed");
         }
     }
 
     /// Closes the connection permanently.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        self.hang_up();
+        self.hang_up("the members have changed");
     }
 
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
 
-    fn hang_up(&self) {
+    pub(super) fn hang_up(&self, reason: &'static str) {
         let mut out = self.out.lock();
         if let Some(socket) = &out.socket {
             let _ = socket.shutdown(std::net::Shutdown::Both);
-            out.fail(io::Error::new(io::ErrorKind::NotConnected, "the members have changed"));
+            out.fail(io::Error::new(io::ErrorKind::NotConnected, reason));
         }
         drop(out);
         self.waker.wake();
@@ -191,7 +195,6 @@ impl Link {
     pub fn connect(&self, socket: &Arc<TcpStream>, seal: Seal) {
         *self.out.lock() = Out { socket: Some(Arc::clone(socket)), seal, ..Out::default() };
         *self.connected.lock() = Some(Instant::now());
-        *self.answered.lock() = Some(Instant::now());
     }
 
     /// Records that the connection is lost. Messages are dropped until the next [`connect`](Self::connect).

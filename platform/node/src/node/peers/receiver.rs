@@ -18,7 +18,7 @@ use quorate_protocol::{Levels, NodeId};
 use quorate_storage::{Image, ImageWriter};
 use quorate_wire::{FrameDecoder, Hello, HelloError, Packet, PeerRequest, PeerResponse, SnapshotChunk};
 
-use super::link::cork;
+use super::link::{Link, cork};
 use super::registry::{Peers, UNREQUESTED};
 use super::socket::{TIMEOUT, read_hello, read_some, write_all};
 use super::stream::Stream;
@@ -102,8 +102,8 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     }
     socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
     let mut connection = InboundConnection { peers, from, incoming: None, staged: None };
-    let count = |bytes| peers.count_received(from, bytes);
-    let end = for_each_packet(&mut socket, FrameDecoder::default(), count, |packet, socket| match packet {
+    let link = || peers.link(from);
+    let end = for_each_packet(&mut socket, FrameDecoder::default(), link, |packet, socket| match packet {
         Packet::Tunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Relay)),
         Packet::FileTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Rpc)),
         Packet::SessionTunnel => socket.write_all(&[1]).map(|()| ControlFlow::Break(Purpose::Sessions)),
@@ -115,15 +115,32 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Passes packets to `take` until the connection ends or `take` returns `Break`. Calls `count` with the
-/// number of bytes received.
+/// A guard that records, in a link's traffic, that this thread is handling bytes from the peer.
+struct Handling(Arc<Link>);
+
+impl Handling {
+    fn begin(link: Arc<Link>, bytes: usize) -> Handling {
+        link.traffic.begin_handling(bytes);
+        Handling(link)
+    }
+}
+
+impl Drop for Handling {
+    fn drop(&mut self) {
+        self.0.traffic.end_handling();
+    }
+}
+
+/// Passes packets to `take` until the connection ends or `take` returns `Break`. `link` returns the link to
+/// the sender, if there is one.
 fn for_each_packet(
     socket: &mut Stream,
     mut decoder: FrameDecoder,
-    count: impl Fn(usize),
+    link: impl Fn() -> Option<Arc<Link>>,
     mut take: impl FnMut(Packet, &mut Stream) -> io::Result<ControlFlow<Purpose>>,
 ) -> io::Result<ControlFlow<Purpose>> {
     let mut chunk = vec![0; READ_BYTES];
+    let mut handling: Option<Handling> = None;
     loop {
         let mut corked = None;
         while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
@@ -139,11 +156,11 @@ fn for_each_packet(
                 return Ok(ControlFlow::Break(purpose));
             }
         }
-        drop(corked);
+        drop((corked, handling));
         match read_some(socket, &mut chunk)? {
             0 => return Ok(ControlFlow::Continue(())),
             n => {
-                count(n);
+                handling = link().map(|link| Handling::begin(link, n));
                 decoder.feed(&chunk[..n]);
             }
         }
@@ -191,7 +208,7 @@ fn serve_unknown_peer(peers: &Peers, socket: &mut Stream) -> io::Result<()> {
     for_each_packet(
         socket,
         FrameDecoder::new(MAX_QUESTION_BYTES),
-        |_| (),
+        || None,
         |packet, socket| {
             let Packet::Request { token, body } = packet else {
                 return Err(io::Error::other("a node that is not a member may only ask questions"));
@@ -239,6 +256,11 @@ impl InboundConnection<'_> {
             Packet::SnapshotChunk(chunk) => self.take_chunk(&chunk),
             Packet::Request { token, body } => {
                 let ask = PeerRequest::decode(&mut Reader::new(body));
+                if let Ok(PeerRequest::Condition { condition }) = ask {
+                    let condition = Reader::whole(condition).map_err(io::Error::other)?;
+                    self.peers.detector.write().on_condition(self.from, condition);
+                    return Ok(());
+                }
                 if let Ok(ask) = &ask
                     && ask.is_long()
                 {
@@ -283,6 +305,9 @@ impl InboundConnection<'_> {
     fn take_chunk(&mut self, chunk: &SnapshotChunk) -> io::Result<()> {
         let unknown = || io::Error::other(Malformed("snapshot: no such group"));
         let group = GroupId::try_from(chunk.stream).map_err(|_| unknown())?;
+        if self.peers.detector().is_disk_full() {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a snapshot"));
+        }
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => {

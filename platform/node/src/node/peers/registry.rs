@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_config::Url;
+use quorate_detector::{Detector, Timing};
 use quorate_kv::Member;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Encode;
@@ -86,6 +87,7 @@ pub struct Peers {
     pub(super) tls: PeerTls,
     pub(super) groups: Arc<Groups>,
     names: MemberNames,
+    pub(crate) detector: RwLock<Detector>,
     pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// For each group, the addresses of the peers to which it needs links.
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
@@ -129,6 +131,7 @@ impl Peers {
     ) -> Self {
         Peers {
             next_token: AtomicU64::new(local.incarnation << 20),
+            detector: RwLock::new(Detector::new(local.node, Timing::new(0))),
             local,
             tls,
             groups,
@@ -243,16 +246,12 @@ impl Peers {
 
     /// Returns the number of peers that are connected.
     pub fn connected(&self) -> usize {
-        self.links.read().values().filter(|link| link.connected().is_some()).count()
+        self.links().iter().filter(|(peer, _)| self.is_connected(*peer)).count()
     }
 
     /// Returns when this peer connected, or `None` if it is not connected.
     pub fn connected_since(&self, to: NodeId) -> Option<Instant> {
-        self.links.read().get(&to)?.connected()
-    }
-
-    pub fn is_connected(&self, to: NodeId) -> bool {
-        self.connected_since(to).is_some()
+        self.link(to)?.connected().filter(|_| self.is_connected(to))
     }
 
     pub fn link_count(&self) -> usize {
@@ -317,8 +316,8 @@ impl Peers {
     /// Records the answer to a ping. `token` is the timestamp that [`ping`](Self::ping) has sent.
     pub(super) fn take_pong(&self, from: NodeId, token: u64) {
         let taken = self.started.elapsed().saturating_sub(Duration::from_nanos(token));
+        self.detector.write().on_pong(from);
         if let Some(link) = self.links.read().get(&from) {
-            *link.answered.lock() = Some(Instant::now());
             link.traffic.round_trip.observe(taken.as_secs_f64());
         }
     }
@@ -327,12 +326,6 @@ impl Peers {
     pub(super) fn count_sent(&self, to: NodeId, bytes: u64) {
         if let Some(link) = self.links.read().get(&to) {
             link.traffic.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn count_received(&self, from: NodeId, bytes: usize) {
-        if let Some(link) = self.links.read().get(&from) {
-            link.traffic.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 
@@ -370,7 +363,7 @@ impl Peers {
         }
     }
 
-    pub(super) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::SeqCst)
     }
 

@@ -26,17 +26,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a peer is sent a ping, to keep the connection alive and to measure the round-trip time.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A peer counts as *silent* (connected, but hanging) once it has left this many pings unanswered.
-const SILENT_PINGS: u32 = 2;
-
 impl Peers {
-    /// Returns true if a peer has been connected, but has answered no ping for more than two ping intervals.
-    /// This detects a peer that hangs while its connection stays open.
-    pub fn is_silent(&self, peer: NodeId) -> bool {
-        let answered = self.link(peer).and_then(|link| *link.answered.lock());
-        answered.is_some_and(|at| at.elapsed() > SILENT_PINGS * PING_INTERVAL)
-    }
-
     /// Sets the peers that this group needs. Then opens and closes links, so that there is a link to each
     /// peer that any group needs. If groups have different addresses for a peer, the addresses of the group
     /// with the lowest id are used.
@@ -83,6 +73,7 @@ impl Peers {
         for node in &unwanted {
             if let Some(link) = links.remove(node) {
                 link.close();
+                self.detector.write().remove_peer(*node);
             }
         }
         let mut new = Vec::new();
@@ -93,6 +84,7 @@ impl Peers {
                     let link = Link::new(addresses.clone()).expect("descriptors are kept for links");
                     let link = Arc::new(link);
                     links.insert(node, Arc::clone(&link));
+                    self.detector.write().add_peer(node);
                     new.push((node, link));
                 }
             }
@@ -129,11 +121,14 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
                 tracing::info!(to = peers.name_of(to), "connected to a peer");
                 let socket = Arc::new(socket);
                 link.connect(&socket, seal);
+                peers.report_on(link, |detector| detector.on_connected(to));
                 send_roster(peers, link);
+                peers.announce(to, link);
                 peers.groups.connected.notify_waiters();
                 report_reset();
                 let error = serve(peers, to, link, &socket).expect_err("a connection ends with a reason");
                 link.disconnect();
+                peers.report_on(link, |detector| detector.on_disconnected(to));
                 report_reset();
                 pause = RECONNECT_INTERVAL;
                 error
@@ -230,19 +225,10 @@ fn serve(
     socket: &TcpStream,
 ) -> io::Result<std::convert::Infallible> {
     let _tracked = peers.track(to, socket);
-    let mut last_answer = None;
-    let mut unanswered = 0_u64;
     loop {
         link.write_backlog(socket, PING_INTERVAL)?;
         if peers.is_stopping() || link.is_closed() {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the link is closed"));
-        }
-        // Count unanswered pings, not elapsed time, since no ping is sent while messages are queued.
-        let answer = *link.answered.lock();
-        unanswered = if answer == last_answer { unanswered + 1 } else { 0 };
-        last_answer = answer;
-        if unanswered == u64::from(SILENT_PINGS) {
-            peers.groups.all().iter().for_each(|group| group.peer_silent(to));
         }
         link.send(peers.ping().map_err(io::Error::other)?);
     }
@@ -255,23 +241,6 @@ mod tests {
 
     use super::*;
     use crate::node::peers::any_group::peers;
-
-    #[test]
-    fn a_peer_that_hangs_before_its_first_ping_is_silent() {
-        let peers = peers(8);
-        peers.follow(1, |_| [(NodeId(2), Vec::new())].into());
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let socket = TcpStream::connect(listener.local_addr().expect("an address")).expect("connected");
-        let link = peers.link(NodeId(2)).expect("a link");
-        let socket = Arc::new(socket);
-        link.connect(&socket, Seal::default());
-        std::thread::sleep((SILENT_PINGS + 1) * PING_INTERVAL);
-        assert!(peers.is_silent(NodeId(2)));
-        let restarted = std::time::Instant::now();
-        link.connect(&socket, Seal::default());
-        assert!(*link.answered.lock() >= Some(restarted), "a new handshake ends the silence");
-        peers.stop();
-    }
 
     #[test]
     fn links_follow_what_was_known_last() {

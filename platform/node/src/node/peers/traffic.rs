@@ -1,7 +1,7 @@
 //! Counters of the traffic with one peer. [`readings`](crate::readings) exports them under the names of
 //! etcd's metrics.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
@@ -15,6 +15,26 @@ pub struct Traffic {
     pub disconnects: AtomicU64,
     /// The round-trip times of pings, in seconds.
     pub round_trip: Histogram,
+    has_received: AtomicBool,
+    /// The number of threads that are handling what the peer has sent, and so are not reading.
+    handlers: AtomicUsize,
+}
+
+impl Traffic {
+    pub(super) fn begin_handling(&self, bytes: usize) {
+        self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.handlers.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn end_handling(&self) {
+        self.has_received.store(true, Ordering::Relaxed);
+        self.handlers.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Returns true if bytes have arrived since the last call, or if this member is too busy to read more.
+    pub(super) fn take_activity(&self) -> bool {
+        self.has_received.swap(false, Ordering::Relaxed) || self.handlers.load(Ordering::Relaxed) > 0
+    }
 }
 
 impl Default for Traffic {
@@ -25,6 +45,8 @@ impl Default for Traffic {
             dropped: 0.into(),
             disconnects: 0.into(),
             round_trip: Histogram::new(exponential_buckets(0.0001, 2.0, 16)),
+            has_received: false.into(),
+            handlers: 0.into(),
         }
     }
 }

@@ -13,20 +13,25 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use quorate_tls::rustls::Connection;
 use quorate_wire::Packet;
+use socket2::{SockRef, TcpKeepalive};
 
 use super::registry::Peers;
 use super::sender::dial;
 use super::socket::{read_some, write_all};
 use super::stream::Stream;
-use crate::node::threads;
+use crate::node::{Task, threads};
 
 /// The number of bytes encrypted or decrypted at a time, which is the maximum size of a TLS record.
 const PIECE_BYTES: usize = 16 << 10;
+
+/// TCP's keep-alive probes free the threads and streams of an idle tunnel whose other end has lost power.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug)]
 pub enum Purpose {
@@ -51,6 +56,27 @@ pub enum Tunnel {
 pub type TakeTunnel = Box<dyn Fn(Tunnel) + Send + Sync>;
 
 impl Peers {
+    /// Opens a tunnel to a peer that is connected. The caller must drop the tunnel when the future that comes
+    /// with it completes: see [`failure_of`](Self::failure_of).
+    ///
+    /// # Errors
+    /// Fails if the peer is down or goes down meanwhile, or if it does not accept the tunnel.
+    pub async fn open_watched_tunnel(
+        self: Arc<Self>,
+        to: NodeId,
+        purpose: Purpose,
+    ) -> io::Result<(Tunnel, Task<'static, ()>)> {
+        let mut failure: Task<'static, ()> = Box::pin(self.failure_of(to));
+        if !self.is_connected(to) {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        let opening = tokio::task::spawn_blocking(move || self.open_tunnel(to, purpose));
+        tokio::select! {
+            opened = opening => Ok((opened??, failure)),
+            () = &mut failure => Err(io::ErrorKind::ConnectionAborted.into()),
+        }
+    }
+
     /// Opens a tunnel to a peer. Blocks until the peer answers.
     ///
     /// # Errors
@@ -81,6 +107,8 @@ impl Tunnel {
         stream.set_read_timeout(None)?;
         stream.socket().set_write_timeout(None)?;
         let (socket, tls) = stream.into_tls();
+        let probes = TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL).with_interval(KEEP_ALIVE_INTERVAL);
+        SockRef::from(&socket).set_tcp_keepalive(&probes)?;
         let Some(tls) = tls else {
             socket.set_nonblocking(true)?;
             return Ok(Tunnel::Tcp(socket));

@@ -50,22 +50,25 @@ fn new_memory_replaces_the_limit_of_a_client() {
 }
 
 #[test]
-fn the_nearly_full_disk_of_a_follower_stops_new_data() {
+fn the_nearly_full_disks_of_a_majority_stop_new_data() {
     const DISK_BYTES: u64 = 1 << 30;
     let mut cluster = Cluster::prepare(setup(3));
     let disks: Option<Vec<_>> = (0..3).map(|at| Tmpfs::mount(&cluster.data_dir(at), DISK_BYTES)).collect();
     let Some(disks) = disks else { return };
     cluster.start_all();
     create(&cluster, "--no-password");
-    let follower = (leader(&cluster) + 1) % 3;
-    let disk = rustix::fs::statvfs(cluster.data_dir(follower)).expect("a file system");
-    disks[follower].resize((disk.f_blocks - disk.f_bfree) * disk.f_frsize + (12 << 20));
+    let leader = leader(&cluster);
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    for at in followers {
+        let disk = rustix::fs::statvfs(cluster.data_dir(at)).expect("a file system");
+        disks[at].resize((disk.f_blocks - disk.f_bfree) * disk.f_frsize + (12 << 20));
+    }
     let mut redis = Redis::at(&cluster, 0);
     wait_until!(redis.call("SET a 1").starts_with("-MISCONF"), TIMEOUT, "data are still taken");
     assert_eq!(redis.call("DEL b"), "0");
     let list = || said(&cluster.run(&[0], &["cache", "list"]));
     wait_until!(list().contains("the cache jobs takes no new data"), TIMEOUT, "{}", list());
-    disks[follower].resize(DISK_BYTES);
+    disks[followers[0]].resize(DISK_BYTES);
     retry(&cluster, 0, "SET a 1");
 }
 

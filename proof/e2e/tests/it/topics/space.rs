@@ -105,16 +105,16 @@ mod long {
             wait_until!(produce(kafka, "open", 0) == Code::NONE, TIMEOUT, "the disks stay full");
         }
 
-        // Shrink one member's disk, as if other files had used half of its reserve of free space. That member
-        // has to store whatever the other members commit, so they must refuse producers, too.
+        // Shrink two disks, as if other files had used half of their reserve of free space. The shards have
+        // no quorum without them, so the third member must refuse producers, too.
         let kafka = &mut client(cluster, &[0]);
         let mut send = || {
             let request = production("open", 0, batch(&["small"], 0, None));
             kafka.call(12, &request).topics[0].partitions[0].error
         };
-        disks[2].resize(used_bytes(cluster, 2) + RESERVE_BYTES / 2);
+        (1..3).for_each(|at| disks[at].resize(used_bytes(cluster, at) + RESERVE_BYTES / 2));
         wait_until!(send() == Code::KAFKA_STORAGE_ERROR, TIMEOUT, "producers go on");
-        disks[2].resize(DISK_BYTES[2]);
+        (1..3).for_each(|at| disks[at].resize(DISK_BYTES[at]));
         wait_until!(send() == Code::NONE, TIMEOUT, "producers stay refused");
     }
 }

@@ -11,7 +11,8 @@
 //! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
 //! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches, and
 //! `include=blocks` until it has the blocks of its volumes. While large states are being read after a start,
-//! `/readyz` also fails the check `replicas`, which holds up a rolling restart.
+//! `/readyz` also fails the check `replicas`, which holds up a rolling restart. It fails the check `disk`
+//! while the disk hangs, or while the member has dropped out for lack of space.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -138,6 +139,12 @@ async fn read(group: &KeyspaceReplica, is_local: bool) -> Result<(), ApiError> {
     Ok(())
 }
 
+fn disk_fault(group: &KeyspaceReplica) -> Option<&'static str> {
+    let detector = group.node.peers.detector();
+    let has_failed = detector.is_disk_stalled() || detector.condition().dropout.is_some();
+    has_failed.then_some(if detector.condition().handicap.has_slow_disk { "it hangs" } else { "it is full" })
+}
+
 async fn awaits_caches(group: &KeyspaceReplica) -> bool {
     if group.cluster.directory().of_kind(GroupKind::Cache).next().is_none() {
         return false;
@@ -178,6 +185,13 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
     if parameters(uri, "include").any(|name| OPTIONAL.iter().all(|check| check.name() != name)) {
         return (StatusCode::BAD_REQUEST, "only the checks `caches` and `blocks` can be included\n")
             .into_response();
+    }
+    // The other checks would wait for their timeouts.
+    if checks == READYZ
+        && parameters(uri, "exclude").all(|excluded| excluded != "disk")
+        && let Some(fault) = disk_fault(&group)
+    {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("[-]disk failed: {fault}\n\n")).into_response();
     }
     let is_included = |check: &&Check| parameters(uri, "include").any(|name| name == check.name());
     let optional = Vec::from_iter(OPTIONAL.iter().filter(is_included));

@@ -27,6 +27,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
+use super::abortable::Abortable;
 use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::http::{App, not_found};
@@ -103,20 +104,22 @@ impl Relay {
     }
 
     /// Waits until the keyspace is served here, or until there is a connection to a member that serves it and
-    /// has not already relayed this call. Returns `None` if the keyspace is deleted, or if this member stops.
+    /// has not already relayed this call. Returns `None` if the keyspace is deleted, or if this member stops
+    /// or has dropped out.
     async fn next_hop(&self, routes: &Keyspaces, to: &RemoteKeyspace, headers: &HeaderMap) -> Option<Hop> {
-        let is_candidate = |member: &NodeId| {
-            self.node.peers.is_connected(*member)
-                && headers.get_all(VIA).iter().all(|id| *id != HeaderValue::from(member.0))
+        let is_new =
+            |member: &NodeId| headers.get_all(VIA).iter().all(|id| *id != HeaderValue::from(member.0));
+        let choose = |members: &[NodeId]| {
+            self.node.peers.detector().choose_replica(to.id, members.iter().copied().filter(is_new))
         };
         let mut rerouted = routes.changed.subscribe();
         loop {
             let connected = self.node.groups.connected.notified();
             let hop = match routes.route(&to.name).filter(|route| route.id() == to.id)? {
                 Route::Here(group) => Some(Hop::Here(group)),
-                Route::RemoteKeyspace(now) => now.members.iter().copied().find(is_candidate).map(Hop::Member),
+                Route::RemoteKeyspace(now) => choose(&now.members).map(Hop::Member),
             };
-            if hop.is_some() {
+            if hop.is_some() || self.node.peers.detector().condition().dropout.is_some() {
                 return hop;
             }
             tokio::select! {
@@ -150,9 +153,9 @@ impl Relay {
     }
 }
 
-async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Socket>> {
-    let tunnel = tokio::task::spawn_blocking(move || node.peers.open_tunnel(to, Purpose::Relay)).await??;
-    Socket::from_tunnel(tunnel).map(TokioIo::new)
+async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Abortable>> {
+    let (tunnel, failure) = Arc::clone(&node.peers).open_watched_tunnel(to, Purpose::Relay).await?;
+    Ok(TokioIo::new(Abortable::new(Socket::from_tunnel(tunnel)?, failure)))
 }
 
 async fn pass_on(State(relay): State<Relay>, request: Request) -> Response {

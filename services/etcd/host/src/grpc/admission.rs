@@ -223,8 +223,8 @@ impl Service {
     /// Runs the admission checks that do not depend on the request's message.
     ///
     /// # Errors
-    /// Fails if this member is a learner and `is_for_learners` is false, or if the client requires a leader
-    /// and there is none.
+    /// Fails if this member is a learner or has dropped out, unless `is_for_learners` is true. Also fails if
+    /// the client requires a leader and there is none.
     pub fn admit_headers(
         &self,
         headers: &HeaderMap,
@@ -233,6 +233,9 @@ impl Service {
     ) -> Result<Admission, ApiError> {
         if !is_for_learners && self.group.replica.is_learner() {
             return Err(ApiError::NotSupportedForLearner);
+        }
+        if !is_for_learners && self.group.replica.is_withdrawn() {
+            return Err(ApiError::NoLeader);
         }
         let requires_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");
         if requires_leader && self.group.replica.leadership.leader().is_none() {
@@ -379,6 +382,9 @@ impl<'s> Caller<'s> {
     }
 
     pub(super) fn check(&self, need: Need) -> Result<(), ApiError> {
+        if need == Need::Keys && self.group.replica.is_diverged() {
+            return Err(ApiError::Corrupt);
+        }
         match self.group.users() {
             Users::None => Ok(()),
             Users::Own(auth) => need.check(&self.admission.principal, &auth),

@@ -46,6 +46,7 @@ impl health_server::Health for Health {
 fn status(node: &NodeContext, service: &str) -> ServingStatus {
     match service {
         "" if node.shutdown.is_draining() => ServingStatus::NotServing,
+        "" if node.peers.detector().condition().dropout.is_some() => ServingStatus::NotServing,
         "" => ServingStatus::Serving,
         _ => ServingStatus::ServiceUnknown,
     }

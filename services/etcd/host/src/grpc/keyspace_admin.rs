@@ -69,9 +69,10 @@ impl Caller<'_> {
     pub async fn ask_remote(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
         let mut leaderless = None;
-        for member in members.iter().filter(|member| peers.is_connected(**member)) {
+        let mut members = members.to_vec();
+        while let Some(member) = peers.take_replica(keyspace, &mut members) {
             if let Some(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }) =
-                peers.ask(keyspace, *member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
+                peers.ask(keyspace, member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
             {
                 let condition = Condition { leader, revision, in_use_bytes, is_full };
                 if leader != 0 {
@@ -161,7 +162,7 @@ impl Caller<'_> {
     async fn wait_for_replicas(&self, created: &pb::Keyspace) {
         let (peers, end) = (&self.as_node().node.peers, Instant::now() + START_TIMEOUT);
         for member in created.replicas.iter().copied().map(NodeId) {
-            while peers.is_connected(member)
+            while peers.is_responsive(member)
                 && let Some(left) = end.checked_duration_since(Instant::now())
                 && let Some(PeerResponse::Unsupported) =
                     peers.ask(created.id, member, &PeerRequest::Keyspace, left).await

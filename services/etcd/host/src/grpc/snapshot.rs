@@ -40,6 +40,9 @@ pub fn begin(group: &Arc<KeyspaceReplica>) -> SnapshotStream {
     let (messages, stream) = mpsc::channel(MAX_UNREAD);
     let group = Arc::clone(group);
     tokio::spawn(async move {
+        if group.replica.is_diverged() {
+            return drop(messages.try_send(Err(ApiError::Corrupt.into())));
+        }
         let permit = tokio::select! {
             permit = SENDING.acquire() => permit,
             () = messages.closed() => return,

@@ -219,7 +219,8 @@ async fn serve_requests(
                 if group.replica.leadership.leader().is_some() {
                     had_leader = Instant::now();
                 }
-                if client.requires_leader && had_leader.elapsed() > no_leader_timeout {
+                let is_leaderless = client.requires_leader && had_leader.elapsed() > no_leader_timeout;
+                if is_leaderless || group.replica.is_withdrawn() || group.replica.is_diverged() {
                     let _ = ender.send(ApiError::NoLeader.status());
                     return;
                 }

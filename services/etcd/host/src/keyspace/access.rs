@@ -137,11 +137,7 @@ impl KeyspaceReplica {
         if member == self.cluster.member() {
             return self.answer_access(request).await.ok();
         }
-        let peers = &self.node.peers;
-        if self.node.level.get() < LEVEL
-            || !peers.is_connected(NodeId(member))
-            || peers.is_silent(NodeId(member))
-        {
+        if self.node.level.get() < LEVEL || !self.node.peers.is_responsive(NodeId(member)) {
             return None;
         }
         self.cluster.rpc.call::<AccessCalls>(member, &request).await.ok()?.ok()

@@ -13,10 +13,19 @@
 
 use std::sync::Arc;
 
-use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command};
+use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Meta};
+use quorate_node::replica::Replica;
 use quorate_node::workers::report_failure;
 
 use super::KeyspaceReplica;
+
+/// Marks a replica as diverged while the alarm `CORRUPT` names its member. A sole replica is not marked,
+/// because no other one could serve instead.
+pub fn follow_alarm(replica: &Replica, meta: &Meta) {
+    let alarm = Alarm { kind: AlarmKind::Corrupt, member: replica.member() };
+    let is_named = meta.maintenance.as_ref().is_some_and(|it| it.alarms.contains_key(&alarm));
+    replica.set_diverged(is_named && quorate_group::membership(meta).nodes().len() > 1);
+}
 
 impl KeyspaceReplica {
     /// Checks this member's data before it serves clients.

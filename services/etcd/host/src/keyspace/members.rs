@@ -54,7 +54,8 @@ impl KeyspaceReplica {
     /// Returns the number of the cluster's voting members that have been connected for a while, this member
     /// included.
     fn healthy_voters(&self) -> usize {
-        let since = |id: u64| self.node.peers.connected_since(NodeId(id));
+        let peers = &self.node.peers;
+        let since = |id: u64| peers.connected_since(NodeId(id)).filter(|_| peers.is_responsive(NodeId(id)));
         let is_healthy = |&id: &u64| {
             id == self.replica.member()
                 || since(id).is_some_and(|since: Instant| since.elapsed() >= HEALTHY_AFTER)
@@ -105,7 +106,7 @@ impl KeyspaceReplica {
         if remaining.iter().filter(|member| member.is_started()).count() < remaining.len() / 2 + 1 {
             return Err(ApiError::NotEnoughStarted);
         }
-        let is_down = id != self.replica.member() && !self.node.peers.is_connected(NodeId(id));
+        let is_down = id != self.replica.member() && !self.node.peers.detector().is_alive(NodeId(id));
         let voters = table.voters().count();
         match is_down || self.healthy_voters() > 1 + (voters - 1) / 2 {
             true => Ok(()),

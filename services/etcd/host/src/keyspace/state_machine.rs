@@ -16,7 +16,7 @@ use quorate_storage::Store;
 use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::inputs::WatchInput;
-use super::{KeyspaceReplica, StateMachine, users};
+use super::{KeyspaceReplica, StateMachine, corruption, users};
 use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 
@@ -63,11 +63,13 @@ impl KindHost for KeyspaceReplica {
         }
         self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
         self.capacity.stage(state);
+        corruption::follow_alarm(&self.replica, state.meta());
         self.revision.store(state.revision(), Ordering::SeqCst);
     }
 
     fn on_installed(&self, state: &StateMachine) {
         self.capacity.update(state);
+        corruption::follow_alarm(&self.replica, state.meta());
         self.authenticator.replace(state.auth());
         self.is_closing.store(users::is_closing(state), Ordering::SeqCst);
         self.revision.store(state.revision(), Ordering::SeqCst);

@@ -2,7 +2,8 @@
 //!
 //! Each member announces an [allowance](crate::ShardHost::allowance), and keeps the disk space for it free. A
 //! shard goes by the least allowance of its replicas, because a replica cannot refuse what a majority has
-//! committed. Only batches wait here: commits of offsets, markers and upkeep do not.
+//! committed. A replica that is short of space withdraws if the others are a quorum, and then does not count.
+//! Only batches wait here: commits of offsets, markers and upkeep do not.
 
 use core::future::ready;
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -63,7 +64,8 @@ impl Streams {
     /// its allowance. A member that is down may come back, so it counts too, with at least
     /// `MIN_ABSENT_ALLOWANCE`. It is ignored if its allowance is 0 or unknown.
     pub fn allowance(&self, shard: &DirectoryEntry) -> Option<u64> {
-        shard.replicas.iter().try_fold(u64::MAX, |least, &member| match self.host.allowance(member) {
+        let mut replicas = shard.replicas.iter().filter(|it| !self.host.has_withdrawn(**it, shard.id));
+        replicas.try_fold(u64::MAX, |least, &member| match self.host.allowance(member) {
             None | Some(0) if !self.is_alive(member) => Some(least),
             Some(bytes) if !self.is_alive(member) => Some(bytes.max(MIN_ABSENT_ALLOWANCE).min(least)),
             allowance => allowance.map(|bytes| bytes.min(least)),

@@ -21,6 +21,10 @@ const RETRY_MS: u64 = 20;
 /// How long a member waits for another to say who leads a shard.
 const LEADER_TIMEOUT_MS: u64 = 300;
 
+/// How long clients are still told of a broker that is silent: Kafka's `broker.session.timeout.ms`. Some
+/// clients fail their calls to a broker as soon as the metadata omit it.
+const BROKER_SESSION_MS: u64 = 9_000;
+
 /// A handle to a shard or to the catalog.
 #[derive(Clone)]
 pub(super) struct Shard {
@@ -83,13 +87,15 @@ impl Streams {
     }
 
     /// Returns, for each shard by number, its replicas and the member to which clients should send its
-    /// requests. That is the leader, or else any replica that is up, or `None` if no majority is up.
+    /// requests. That is the leader, or else any replica that answers, or else this member. It is `None` if
+    /// no majority is up.
     pub async fn placements(&self) -> Vec<(Vec<u64>, Option<u64>)> {
         join_all(0..SHARDS, |number| async move {
             let Ok(shard) = self.shard(number) else { return (Vec::new(), None) };
             let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::serving).collect();
-            let up = replicas.iter().copied().find(|member| self.is_alive(*member));
-            let best = if shard.has_majority() { shard.leader().await.or(up) } else { None };
+            let up = replicas.iter().copied().find(|member| shard.is_served_by(*member));
+            let fallback = up.unwrap_or(self.volumes.host().member());
+            let best = if shard.has_majority() { shard.leader().await.or(Some(fallback)) } else { None };
             (replicas, best)
         })
         .await
@@ -99,6 +105,11 @@ impl Streams {
     pub fn is_alive(&self, member: u64) -> bool {
         member == self.volumes.host().member()
             || self.volumes.is_up(member) && !self.volumes.is_suspected(member)
+    }
+
+    /// Returns true if clients are told that a member is a broker, and that its replicas are in sync.
+    pub fn is_listed(&self, member: u64) -> bool {
+        self.is_alive(member) || self.host.was_alive_within(member, BROKER_SESSION_MS)
     }
 
     /// Serves a request with this member's replica.
@@ -131,10 +142,15 @@ impl Shard {
         self.streams.volumes.host().directory().get(&self.name).filter(|entry| entry.id == self.id).cloned()
     }
 
-    /// Returns true if this member reaches a majority of the shard's replicas.
+    /// Returns true if this member reaches a majority of the shard's replicas. A mere suspicion does not
+    /// count, since clients would be told that the shard has no leader.
     pub fn has_majority(&self) -> bool {
         let replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
-        replicas.iter().filter(|member| self.streams.is_alive(**member)).count() > replicas.len() / 2
+        replicas.iter().filter(|member| self.streams.volumes.is_up(**member)).count() > replicas.len() / 2
+    }
+
+    fn is_served_by(&self, member: u64) -> bool {
+        self.streams.is_alive(member) && !self.streams.host.has_withdrawn(member, self.id)
     }
 
     pub async fn query(&self, query: Query, is_linearizable: bool) -> Result<Answer, Error> {
@@ -172,7 +188,7 @@ impl Shard {
         let leader = match streams.host.leader(self.id) {
             Ok(leader) => leader,
             Err(_) => {
-                let member = self.replicas().into_iter().find(|member| streams.is_alive(*member))?;
+                let member = self.replicas().into_iter().find(|member| self.is_served_by(*member))?;
                 let call = self.send(member, Request::Leader { shard: self.id });
                 match within(call, streams.sleep(LEADER_TIMEOUT_MS)).await? {
                     Ok(Response::Leader(leader)) => leader,
@@ -180,7 +196,7 @@ impl Shard {
                 }
             }
         };
-        leader.filter(|member| streams.is_alive(*member))
+        leader.filter(|member| self.is_served_by(*member))
     }
 
     /// Returns the members to try: this member first, then the leader, and those that seem to hang last.
@@ -188,7 +204,8 @@ impl Shard {
         let own = self.streams.volumes.host().member();
         let leader = self.streams.host.leader(self.id).ok().flatten();
         let mut replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
-        replicas.retain(|member| self.streams.volumes.is_up(*member));
+        replicas
+            .retain(|it| self.streams.volumes.is_up(*it) && !self.streams.host.has_withdrawn(*it, self.id));
         replicas.sort_by_cached_key(|&member| {
             (member != own, !self.streams.is_alive(member), Some(member) != leader, member ^ own)
         });
@@ -216,6 +233,12 @@ impl Shard {
                     Err(Error::OutcomeUnknown) if matches!(request, Request::Query { .. }) => {}
                     result => return result,
                 }
+            }
+            // This member has dropped out, or is cut off or removed. The error sends a producer elsewhere.
+            let is_append =
+                matches!(&request, Request::Execute { command, .. } if command.appended_bytes() > 0);
+            if is_append && self.replicas().is_empty() {
+                break;
             }
             // The shard may be new, may have moved to other members, or may be electing a leader.
             self.streams.sleep(RETRY_MS).await;

@@ -119,13 +119,9 @@ async fn watch(node: &NodeContext, link: &Link, liveness: &Liveness) -> io::Resu
             tokio::time::sleep(CHECK_INTERVAL).await;
             let checks = liveness.silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
             let peer = NodeId(liveness.peer.load(Ordering::Relaxed));
-            if checks >= MAX_SILENT_CHECKS || checks >= SILENT_CHECKS && !is_alive(node, peer) {
+            if checks >= MAX_SILENT_CHECKS || checks >= SILENT_CHECKS && !node.peers.is_reachable(peer) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
         }
     }
-}
-
-pub fn is_alive(node: &NodeContext, peer: NodeId) -> bool {
-    node.peers.is_connected(peer) && !node.peers.is_silent(peer)
 }

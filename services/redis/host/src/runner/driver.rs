@@ -131,7 +131,7 @@ impl Driver {
 
     pub fn read_locally(&mut self, call: LocalCall) -> Option<Answer> {
         let mut answer = None;
-        if !self.is_damaged {
+        if !self.is_damaged && !self.journal.replica().is_withdrawn() {
             self.run(|cache, clock, out| answer = cache.read_locally(call, clock, out));
         }
         // After a panic, the table must be loaded again.
@@ -309,6 +309,7 @@ impl Driver {
 
     fn set_damage(&mut self, damage: Option<String>) {
         self.is_damaged = damage.is_some();
+        self.journal.replica().set_diverged(self.is_damaged);
         if let Some(damage) = &damage {
             let group = self.journal.replica().name();
             tracing::error!(

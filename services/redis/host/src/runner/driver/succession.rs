@@ -13,7 +13,6 @@ use quorate_node::replica::apply::KindHost;
 use quorate_protocol::NodeId;
 
 use super::Driver;
-use crate::link::is_alive;
 use crate::time::monotonic_ms;
 
 /// The interval between checks of which other replicas have a table. It doubles with each attempt to transfer
@@ -114,13 +113,13 @@ impl Driver {
         self.shared.health.lock().get(&member).is_some_and(|health| health.tables.contains(&self.route.group))
     }
 
-    /// Returns the other members that answer, are not stopping, and have the whole journal.
+    /// Returns the other members that are fit to lead, and have the whole journal.
     fn running_peers(&self) -> Vec<u64> {
         let cluster = &self.shared.cluster;
         let directory = cluster.directory();
         let cache = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.route.group);
         let serving = cache.into_iter().flat_map(|(_, entry)| entry.serving());
-        let runs = |peer| is_alive(&cluster.node, peer) && !cluster.is_peer_stopping(peer);
+        let runs = |peer| cluster.can_lead(peer, self.route.group);
         serving.filter(|peer| *peer != cluster.member() && runs(NodeId(*peer))).collect()
     }
 }

@@ -1,0 +1,117 @@
+//! Connects the links to the [failure detector](quorate_detector): reports what arrives on them, and carries
+//! out the detector's actions.
+
+use std::future::pending;
+use std::net::Shutdown;
+use std::sync::Arc;
+
+use parking_lot::RwLockReadGuard;
+use quorate_detector::{Action, Condition, Detector};
+use quorate_protocol::NodeId;
+use quorate_protocol::codec::Writer;
+use quorate_wire::PeerRequest;
+
+use super::link::Link;
+use super::registry::Peers;
+use crate::node::groups::{FIRST_GROUP, GroupId};
+
+impl Peers {
+    /// Locks the failure detector for a question. Take no other lock while holding this one.
+    pub fn detector(&self) -> RwLockReadGuard<'_, Detector> {
+        self.detector.read()
+    }
+
+    /// See [`Detector::is_connected`].
+    pub fn is_connected(&self, peer: NodeId) -> bool {
+        self.detector().is_connected(peer)
+    }
+
+    /// See [`Detector::is_reachable`].
+    pub fn is_reachable(&self, peer: NodeId) -> bool {
+        self.detector().is_reachable(peer)
+    }
+
+    /// See [`Detector::is_silent`].
+    pub fn is_silent(&self, peer: NodeId) -> bool {
+        self.detector().is_silent(peer)
+    }
+
+    /// See [`Detector::is_up`].
+    pub fn is_up(&self, peer: NodeId) -> bool {
+        self.detector().is_up(peer)
+    }
+
+    /// See [`Detector::is_responsive`].
+    pub fn is_responsive(&self, peer: NodeId) -> bool {
+        self.detector().is_responsive(peer)
+    }
+
+    /// Removes and returns the one of `replicas` to try next. See [`Detector::choose_replica`].
+    pub fn take_replica(&self, group: GroupId, replicas: &mut Vec<NodeId>) -> Option<NodeId> {
+        let chosen = self.detector().choose_replica(group, replicas.iter().copied())?;
+        replicas.retain(|replica| *replica != chosen);
+        Some(chosen)
+    }
+
+    /// Returns a future that completes when calls to a peer must be aborted, because the peer goes down or
+    /// either member drops out. Create it before checking the peer's state, so that no failure is missed.
+    pub fn failure_of(&self, peer: NodeId) -> impl Future<Output = ()> + Send + use<> {
+        let failures = self.link(peer).map(|link| link.failures.subscribe());
+        async move {
+            // A peer without a link has been removed from the cluster. It may still finish its calls.
+            let Some(mut failures) = failures else { return pending().await };
+            if failures.changed().await.is_err() {
+                pending::<()>().await;
+            }
+        }
+    }
+
+    /// Gives the detector an input about a link, unless that is closed: its peer may have a new one by now.
+    pub(super) fn report_on(&self, link: &Link, report: impl FnOnce(&mut Detector)) {
+        let mut detector = self.detector.write();
+        if !link.is_closed() {
+            report(&mut detector);
+        }
+    }
+
+    /// Tells the detector from which peers something has arrived since the last call.
+    pub(crate) fn report_arrivals(&self) {
+        let mut links = self.links();
+        links.retain(|(_, link)| link.traffic.take_activity());
+        let mut detector = self.detector.write();
+        links.iter().for_each(|(peer, _)| detector.on_received(*peer));
+    }
+
+    /// Carries out an action of the detector, without waiting for a disk or a peer.
+    pub(crate) fn carry_out(&self, action: Action) {
+        match action {
+            Action::Suspect(peer) => {
+                tracing::warn!("member {} is connected but does not answer", self.name_of(peer));
+                self.groups.all().iter().for_each(|group| group.peer_silent(peer));
+            }
+            Action::Reconnect(peer) => {
+                self.link(peer).inspect(|link| link.hang_up("it does not answer"));
+                for (_, socket) in self.sockets.lock().values().filter(|(with, _)| *with == peer) {
+                    _ = socket.shutdown(Shutdown::Both);
+                }
+            }
+            Action::AbortCalls(peer) => _ = self.link(peer).inspect(|link| link.failures.send_replace(())),
+            Action::ResetLink { peer, group } => {
+                let groups =
+                    group.map_or_else(|| self.groups.all(), |id| Vec::from_iter(self.groups.get(id)));
+                groups.iter().for_each(|group| group.defer_link_reset(peer));
+            }
+            Action::Announce => self.links().iter().for_each(|(peer, link)| self.announce(*peer, link)),
+        }
+    }
+
+    /// Sends this member's condition to a peer.
+    pub(super) fn announce(&self, peer: NodeId, link: &Arc<Link>) {
+        if self.local.level.get() >= Condition::LEVEL && link.connected().is_some() {
+            // Two threads announce. The lock keeps an older condition from overtaking a newer one.
+            let _announcing = link.announcing.lock();
+            let condition = Writer::whole(self.detector().condition());
+            self.notify(FIRST_GROUP, peer, &PeerRequest::Condition { condition });
+        }
+    }
+}

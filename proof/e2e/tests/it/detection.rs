@@ -1,0 +1,159 @@
+//! Tests that the failure detector keeps a hung member, a broken link or a full disk from harming the others.
+
+use std::time::{Duration, Instant};
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_harness::proxy::Proxies;
+use quorate_harness::tmpfs::Tmpfs;
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_kafka::Code;
+use serde_json::Value;
+
+use crate::caches::client::{Redis, retry};
+use crate::common::program;
+use crate::files::monitoring::metric;
+use crate::http::get;
+use crate::topics::client::{Client, batch, production};
+
+/// A disk of this size has the least reserve, 16 MiB.
+const DISK_BYTES: u64 = 320 << 20;
+
+/// Awaits no level, so that the tests can be tried on an earlier release.
+fn setup(members: usize) -> Setup {
+    Setup::new(program(), members)
+}
+
+fn ids(cluster: &Cluster) -> Vec<u64> {
+    (0..cluster.len()).map(|at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id")).collect()
+}
+
+fn has_fault(cluster: &Cluster, at: usize, fault: &str) -> bool {
+    metric(cluster, at, &format!("quorate_member_fault{{fault=\"{fault}\"}}")) == 1
+}
+
+fn leads(cluster: &Cluster, at: usize) -> bool {
+    metric(cluster, at, "etcd_server_is_leader") == 1
+}
+
+fn leave_free(cluster: &Cluster, at: usize, disk: &Tmpfs, bytes: u64) {
+    let space = rustix::fs::statvfs(cluster.data_dir(at)).expect("a file system");
+    disk.resize((space.f_blocks - space.f_bfree) * space.f_frsize + bytes);
+}
+
+#[test]
+fn requests_are_not_relayed_to_a_replica_that_hangs() {
+    let cluster = Cluster::start(setup(4));
+    cluster.ok(0, &["keyspace", "create", "t"]);
+    let ids = ids(&cluster);
+    let shown = cluster.ok(0, &["keyspace", "show", "t", "-w", "json"]);
+    let shown: Value = serde_json::from_str(&shown).expect("JSON");
+    let replicas = shown["keyspaces"][0]["replicas"].as_array().expect("a list");
+    let relay = ids.iter().position(|id| !replicas.contains(&(*id).into())).expect("one of four");
+    let put = || cluster.retry(&[relay], &["put", "k", "v", "--keyspace=t", "--command-timeout=2s"], TIMEOUT);
+    put();
+    for hung in (0..4).filter(|at| *at != relay) {
+        let labels = format!("Local=\"{:x}\",Remote=\"{:x}\"", ids[relay], ids[hung]);
+        let active = || metric(&cluster, relay, &format!("etcd_network_active_peers{{{labels}}}"));
+        cluster.hang(hung, true);
+        put();
+        wait_until!(active() == 0, TIMEOUT, "m{hung} counts as connected");
+        cluster.hang(hung, false);
+        wait_until!(active() == 1, TIMEOUT, "m{hung} does not return");
+    }
+}
+
+#[test]
+fn a_leader_with_a_broken_link_hands_over_despite_its_priority() {
+    let mut cluster = Cluster::prepare(setup(3).proxied());
+    let proxies = Proxies::start(&cluster).expect("proxies");
+    cluster.start_all();
+    cluster.stop(0);
+    cluster.launch_with(0, &["--election-priority=9"]);
+    cluster.await_ready(0);
+    wait_until!(leads(&cluster, 0), TIMEOUT, "the priority has no effect");
+    proxies.set((ids(&cluster)[0], 1), |rule| rule.cut = true);
+    cluster.await_write(&[1]);
+    wait_until!(has_fault(&cluster, 0, "broken_link") && leads(&cluster, 2), TIMEOUT, "m2 does not lead");
+    // A leader looks for a voter of higher priority once in each election timeout.
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(cluster.log(0).matches("is healthier").count() <= 1, "{}", cluster.log(0));
+    (0..3).for_each(|at| cluster.await_write(&[at]));
+    proxies.heal();
+    wait_until!(leads(&cluster, 0), TIMEOUT, "the priority does not return");
+}
+
+#[test]
+fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up() {
+    let mut cluster = Cluster::prepare(setup(3).with_kafka().with_caches());
+    let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES) else { return };
+    cluster.start_all();
+    let port = format!("--port={}", cluster.cache_port(0));
+    cluster
+        .ok(0, &["cache", "create", "c", "--memory=16MB", &port, "--no-password", "--command-timeout=30s"]);
+    let kafka = |at| Client::new(vec![cluster.kafka_port(at)]);
+    kafka(0).create_topic("t", 1, &[]);
+    let write = |at, value: &str| {
+        let request = production("t", 0, batch(&[value], 0, None));
+        let produce = || kafka(at).call(12, &request).topics[0].partitions[0].error;
+        wait_until!(produce() == Code::NONE, TIMEOUT, "m{at}: {:?}", produce());
+        retry(&cluster, at, &format!("SET k {value}"));
+        cluster.retry(&[at], &["put", "k", value], TIMEOUT);
+    };
+    write(2, "ample");
+
+    leave_free(&cluster, 2, &disk, 14 << 20);
+    wait_until!(cluster.log(2).contains("the disk is nearly full"), TIMEOUT, "it is not noticed");
+    (0..3).for_each(|at| write(at, "low"));
+    wait_until!(has_fault(&cluster, 2, "withdrawn") && !leads(&cluster, 2), TIMEOUT, "m2 does not withdraw");
+    (0..3).for_each(|at| write(at, "withdrawn"));
+    assert!(!cluster.run(&[0], &["node", "can-stop", "m1"]).status.success());
+
+    leave_free(&cluster, 2, &disk, 3_900 << 10);
+    let readiness = || get(&cluster.endpoint(2), "/readyz").body;
+    wait_until!(readiness().contains("[-]disk failed: it is full"), TIMEOUT, "{}", readiness());
+    (0..2).for_each(|at| write(at, "full"));
+
+    disk.resize(DISK_BYTES);
+    cluster.retry(&[0], &["node", "can-stop", "m1"], TIMEOUT);
+    assert_eq!(kafka(2).values("t", 0).last().map(String::as_str), Some("full"));
+    assert_eq!(Redis::at(&cluster, 2).call("GET k"), "full");
+    assert!(cluster.ok(2, &["get", "k"]).contains("full"));
+    cluster.kill(2);
+}
+
+#[test]
+fn a_broker_that_hangs_stays_listed_for_kafkas_session_timeout() {
+    let cluster = Cluster::start(setup(3).with_kafka());
+    let mut kafka = Client::new(vec![cluster.kafka_port(0)]);
+    kafka.create_topic("t", 1, &[]);
+    wait_until!(kafka.metadata("t").brokers.len() == 3, TIMEOUT, "not all brokers are listed");
+    let hung_at = Instant::now();
+    cluster.hang(2, true);
+    while kafka.metadata("t").brokers.len() == 3 {
+        assert!(hung_at.elapsed() < TIMEOUT, "the broker stays listed");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    assert!(hung_at.elapsed() >= Duration::from_secs(9), "unlisted after {:?}", hung_at.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
+    let cluster = Cluster::start(setup(3));
+    let named = cluster.leader().await;
+    let other = (named + 1) % 3;
+    let member_id = ids(&cluster)[named];
+    let alarm = |action: pb::alarm_request::AlarmAction| pb::AlarmRequest {
+        action: action as i32,
+        member_id,
+        alarm: pb::AlarmType::Corrupt as i32,
+    };
+    cluster.raw(named).call(alarm(pb::alarm_request::AlarmAction::Activate)).await.expect("raised");
+    let refused = cluster.client(named).await.get("k", None).await.expect_err("it is refused");
+    assert!(refused.to_string().contains("corrupt cluster"), "{refused}");
+    let snapshot = cluster.home().join("snapshot").display().to_string();
+    assert!(!cluster.run(&[named], &["snapshot", "save", &snapshot]).status.success());
+    wait_until!(!leads(&cluster, named), TIMEOUT, "it keeps the leadership");
+    cluster.retry(&[other], &["get", "k"], TIMEOUT);
+    cluster.raw(named).call(alarm(pb::alarm_request::AlarmAction::Deactivate)).await.expect("cleared");
+    cluster.await_write(&[named]);
+}
