@@ -240,7 +240,7 @@ pub enum Command {
     /// A change of the directory. It occurs only in the first group.
     Keyspace(DirectoryChange),
     /// Raises the cluster's level: after this entry, members may write data that releases below this level
-    /// cannot read. This command occurs only in the first group.
+    /// cannot read. In another group than the first, it marks where that level's rules begin in its log.
     Level(u32),
     /// A step of loading a snapshot, boxed because it is large and rare.
     Load(Box<Load>),

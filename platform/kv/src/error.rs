@@ -78,6 +78,8 @@ pub enum Error {
     /// The records do not continue the snapshot that is being loaded: another load has begun, or the
     /// snapshot is malformed.
     LoadInterrupted,
+    /// The alarm `CORRUPT` forbids the command.
+    Corrupt,
 }
 
 impl fmt::Display for Error {
@@ -128,6 +130,7 @@ impl fmt::Display for Error {
             Error::LastReplica => "the member has the only replica of a keyspace",
             Error::NotEmpty => "the store has been written",
             Error::LoadInterrupted => "these are not the next records of the load",
+            Error::Corrupt => "the alarm CORRUPT is raised",
         })
     }
 }

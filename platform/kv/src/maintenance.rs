@@ -1,7 +1,7 @@
 //! Cluster-wide maintenance state, which operators and members set: alarms, and a downgrade in progress.
 //!
-//! This state is replicated, so that all members report the same alarms. It does not affect how commands are
-//! applied: hosts refuse the requests that an alarm forbids before they propose them.
+//! This state is replicated, so that all members report the same alarms. The store only keeps them: the
+//! keyspace around it refuses the commands that an alarm forbids.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

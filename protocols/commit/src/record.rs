@@ -94,6 +94,8 @@ pub enum Reason {
     /// A site was asked about the transaction before it had decided or voted, and so recorded an abort.
     Fenced,
     Decided,
+    /// A participant's store is [read-only](crate::Resource::is_read_only).
+    ReadOnly,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -225,7 +227,9 @@ layout!(enum Record "commit record" {
 });
 
 layout!(enum Decision "decision" { 0 => Abort, 1 => Commit { ts, first } });
-layout!(enum Reason "reason" { 0 => Conflict, 1 => Overloaded, 2 => Stale, 3 => Timeout, 4 => Fenced, 5 => Decided });
+layout!(enum Reason "reason" {
+    0 => Conflict, 1 => Overloaded, 2 => Stale, 3 => Timeout, 4 => Fenced, 5 => Decided, 6 => ReadOnly,
+});
 
 /// Decodes a list of sites. Fails if it is longer than the maximum number of participants of a transaction.
 pub(crate) fn decode_sites(input: &mut Reader) -> Result<Vec<SiteId>, Malformed> {

@@ -77,7 +77,7 @@ pub struct CoordinatorDecision {
 /// What applying a log record changed in the site's durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A `Prepare` record has cast a Yes vote, or a `Prepare` or `Refuse` record came too late to have any
+    /// A `Prepare` record has cast a vote, or a `Prepare` or `Refuse` record came too late to have any
     /// effect.
     Voted(TxnId),
     /// Nothing changed, because the record conflicts with a lock.
@@ -240,6 +240,10 @@ impl<S: Resource> State<S> {
         if self.is_stale::<R>(txn) {
             return Change::Stale(txn);
         }
+        if self.resource.is_read_only() {
+            self.apply::<R>(Record::Refuse { txn, reason: Reason::ReadOnly });
+            return Change::Voted(txn);
+        }
         if !self.locks.conflicts(txn, &locked::<R>(&work)).is_empty() {
             return Change::Clash(txn);
         }
@@ -341,6 +345,15 @@ impl<S: Resource> State<S> {
         }
         if self.is_stale::<R>(txn) {
             return Change::Stale(txn);
+        }
+        if self.resource.is_read_only() {
+            let abort = CoordinatorDecision {
+                decision: Decision::Abort,
+                reason: Reason::ReadOnly,
+                participants: Vec::new(),
+                answers: Vec::new(),
+            };
+            return self.decide::<R>(txn, false, abort);
         }
         if !self.locks.conflicts(txn, &locked::<R>(&work)).is_empty() {
             return Change::Clash(txn);

@@ -91,6 +91,11 @@ pub struct Evaluation {
 /// The multi-version store that carries out transactions at a site. It must be pure and deterministic: each
 /// replica of the site has its own copy, and all copies must stay identical, to the byte.
 pub trait Resource: Sized {
+    /// Returns true if the site must vote No on new transactions. Those that are prepared can still commit.
+    fn is_read_only(&self) -> bool {
+        false
+    }
+
     /// Evaluates a transaction's comparisons and reads, and changes nothing. The data is locked, so no other
     /// transaction can change it before this transaction is decided.
     fn evaluate(&self, payload: &Bytes) -> Evaluation;

@@ -190,6 +190,7 @@ fn an_encoding_never_changes() {
     let messages = Form::of(|message: &Message| variant(&message.body));
     let message = strategy!(Message { txn: txn(), body: body() });
     encodings::check("tests/encodings/messages-level-3.txt", &messages, samples(message));
+    encodings::check("tests/encodings/reasons-level-7.txt", &Form::of(variant), [Reason::ReadOnly]);
 }
 
 /// Returns a world in which a site has state of every kind.

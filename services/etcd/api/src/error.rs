@@ -283,6 +283,7 @@ impl From<quorate_kv::Error> for ApiError {
             Error::LastReplica => ApiError::LastReplica,
             Error::NotEmpty => ApiError::NotEmpty,
             Error::LoadInterrupted => ApiError::LoadInterrupted,
+            Error::Corrupt => ApiError::Corrupt,
         }
     }
 }

@@ -15,6 +15,10 @@ use quorate_protocol::NodeId;
 /// same size.
 const OVERHEAD_BYTES: u64 = 64;
 
+/// From this level on, the alarm `CORRUPT` refuses writes when they are applied. The level in the keyspace's
+/// own state counts, so that all replicas, and every replay of the log, begin to do so at the same entry.
+pub const READ_ONLY_LEVEL: u32 = 7;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     NoSpace,
@@ -37,6 +41,12 @@ pub struct Quota {
 
 pub fn has_alarm(meta: &Meta, kind: AlarmKind) -> bool {
     meta.maintenance.as_ref().is_some_and(|all| all.alarms.keys().any(|alarm| alarm.kind == kind))
+}
+
+/// Returns true if writes are refused when they are applied. [`Quota::admit`] is not enough for that: a
+/// member that lags admits writes which follow the alarm in the log.
+pub fn is_read_only(meta: &Meta) -> bool {
+    meta.level >= READ_ONLY_LEVEL && has_alarm(meta, AlarmKind::Corrupt)
 }
 
 impl Quota {
@@ -143,7 +153,7 @@ fn txn_growth(txn: &Txn) -> u64 {
 }
 
 /// Returns true for the commands that the alarm `CORRUPT` forbids.
-fn changes_data(command: &Command) -> bool {
+pub fn changes_data(command: &Command) -> bool {
     matches!(
         command,
         Command::Put(_)

@@ -9,6 +9,7 @@ use quorate_kv::{Command, Event, Outcome, Principal, State, Storage, Txn, TxnOut
 use quorate_protocol::Levels;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 
+use crate::quota::is_read_only;
 use crate::request::{decode_request, encode_request};
 use crate::spans::txn_work;
 
@@ -50,6 +51,10 @@ pub fn decode_result(result: &Bytes) -> Option<(i64, TxnOutcome)> {
 }
 
 impl<S: Storage> Resource for Data<S> {
+    fn is_read_only(&self) -> bool {
+        is_read_only(self.store.meta())
+    }
+
     fn evaluate(&self, payload: &Bytes) -> Evaluation {
         let compared = decode_txn(payload).map(|txn| Txn { compare: txn.compare, ..Txn::default() });
         // `compared` has only comparisons and no operations, so the store cannot refuse it.

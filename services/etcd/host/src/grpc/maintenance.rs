@@ -100,6 +100,9 @@ impl Caller<'_> {
 
     /// Raises or clears an alarm. Returns the alarm, or an empty list when asked to clear an inactive alarm.
     async fn change_alarm(&self, alarm: Alarm, raise: bool) -> Result<Vec<pb::AlarmMember>, ApiError> {
+        if raise && alarm.kind == AlarmKind::Corrupt {
+            self.as_node().record_read_only_level(self.deadline()).await?;
+        }
         let change = AlarmChange { alarm, raise, automatic: false };
         let was_active = match self.propose(&Command::Alarm(change)).await?.outcome? {
             Outcome::Alarm { was_active } => was_active,

@@ -171,6 +171,7 @@ impl Caller<'_> {
                 Some(TxnResult::Aborted(_)) if self.as_node().replica.is_stopping() => {
                     return Err(ApiError::Stopped.into());
                 }
+                Some(TxnResult::Aborted(Reason::ReadOnly)) => return Err(ApiError::Corrupt.into()),
                 Some(TxnResult::Retired | TxnResult::Aborted(Reason::Stale)) => {
                     return Err(aborted(Reason::Stale));
                 }

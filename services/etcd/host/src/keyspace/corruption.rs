@@ -13,8 +13,11 @@
 
 use std::sync::Arc;
 
+use quorate_api::ApiError;
+use quorate_keyspace::READ_ONLY_LEVEL;
 use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Meta};
 use quorate_node::replica::Replica;
+use quorate_node::replica::conditions::Deadline;
 use quorate_node::workers::report_failure;
 
 use super::KeyspaceReplica;
@@ -48,6 +51,22 @@ impl KeyspaceReplica {
             .to_owned())
     }
 
+    /// Records [`READ_ONLY_LEVEL`] in a named keyspace's log, if the cluster has reached it. Call this before
+    /// raising the alarm `CORRUPT`: the cluster's level rises only in the log of the default keyspace.
+    pub(crate) async fn record_read_only_level(&self, deadline: Deadline) -> Result<(), ApiError> {
+        let has_level = |group: &KeyspaceReplica| group.state.read().meta().level >= READ_ONLY_LEVEL;
+        let Some(default) = self.default_keyspace() else { return Ok(()) };
+        if !has_level(default) {
+            // The caller may have learned the level from a member that is ahead of this one.
+            default.confirm_read_by(deadline).await?;
+        }
+        if has_level(default) && !has_level(self) {
+            let principal = self.authenticator.own_principal();
+            self.replicate(&principal, &Command::Level(READ_ONLY_LEVEL), 0, deadline).await?.outcome?;
+        }
+        Ok(())
+    }
+
     async fn check_followers(self: &Arc<Self>) {
         let Some(census) = self.replica.take_census(|_| true).await else { return };
         for member in census.suspects() {
@@ -61,6 +80,8 @@ impl KeyspaceReplica {
                 self.cluster.members().name_of(member)
             );
             let raise = Command::Alarm(AlarmChange { alarm, raise: true, automatic: false });
+            // The alarm is needed even if only admission enforces it.
+            let _ = self.record_read_only_level(self.replica.deadline(None)).await;
             if let Err(error) = self.propose_as_node(&raise).await {
                 report_failure(format_args!("the alarm CORRUPT cannot be raised now: {}", error.text()));
             }
