@@ -1,17 +1,36 @@
-//! Failover between endpoints. A connection goes to the first endpoint that accepts it. A read-only request
-//! goes to one endpoint after another until one answers, or to all at once.
+//! Failover between endpoints.
+//!
+//! A call begins at the *preferred* endpoint, which is the one that has answered last. Unless that was just
+//! now, the client first probes the endpoints, and prefers the first that responds. So a member that hangs or
+//! has lost power costs [`PROBE_PAUSE`] once, and gets no write. The request itself is not hedged that early:
+//! a write must not be sent twice, and a slow read would load all members.
+//!
+//! A read-only request then goes to one endpoint after another until one answers, or to all at once.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::StatusRequest;
+use quorate_api::proto::health::HealthCheckRequest;
+use quorate_api::proto::health::health_check_response::ServingStatus;
 use quorate_api::rpc::Rpc;
 use tokio::task::{JoinError, JoinSet};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
 
-use crate::{Client, ClientError, Connection, Endpoint, decode, error};
+use crate::{Client, ClientError, Connection, Endpoint, Raw, decode, error};
 
-/// How long a connection attempt may take before the next endpoint is tried in parallel.
-const DIAL_PAUSE: Duration = Duration::from_millis(250);
+/// How long a probe may take before the next endpoint is probed in parallel.
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
+
+/// For this long after an answer, the preferred endpoint is used without a probe.
+const PROBE_AFTER: Duration = Duration::from_millis(100);
+
+pub(crate) struct Preferred {
+    endpoint: Endpoint,
+    /// `None` if the next call must probe.
+    answered: Option<Instant>,
+}
 
 /// One endpoint's result for a request that was sent to all endpoints.
 pub struct Reply<A> {
@@ -32,21 +51,110 @@ impl Client {
     }
 
     async fn read_raw(&self, path: &'static str, message: Bytes) -> Result<(Connection, Bytes), ClientError> {
-        let share = self.settings.deadline.left() / u32::try_from(self.endpoints().len()).unwrap_or(1).max(1);
-        self.first(share, |endpoint| self.clone().ask(endpoint, path, message.clone())).await
+        self.find_responsive().await?;
+        let ask = |endpoint| self.clone().ask(endpoint, path, message.clone());
+        let (connection, answer) = self.first(self.time_per_endpoint(), ask).await?;
+        self.prefer(&connection.endpoint, Some(Instant::now()));
+        Ok((connection, answer))
     }
 
-    /// Connects to the first endpoint that accepts a connection. An endpoint that hangs does not keep the
-    /// others from being tried.
+    /// Connects to an endpoint that responds, and logs in if there is a user. An endpoint that hangs does not
+    /// keep the others from being tried.
     pub async fn connect(&self) -> Result<Connection, ClientError> {
-        let endpoint = self.first(DIAL_PAUSE, |endpoint| {
-            let client = self.clone();
-            async move {
-                let connected = client.channel(&endpoint).await;
-                connected.map(|_| endpoint).map_err(|error| (error, true))
-            }
+        if let [only] = self.endpoints() {
+            return self.open(only).await;
+        }
+        self.find_responsive().await?;
+        let open = |endpoint| self.clone().try_open(endpoint);
+        let connection = self.first(self.time_per_endpoint(), open).await?;
+        if self.ordered_endpoints().first() != Some(&connection.endpoint) {
+            self.prefer(&connection.endpoint, None);
+        }
+        Ok(connection)
+    }
+
+    fn time_per_endpoint(&self) -> Duration {
+        self.settings.deadline.left() / u32::try_from(self.endpoints().len()).unwrap_or(1).max(1)
+    }
+
+    /// Returns the endpoints, beginning with the preferred one.
+    fn ordered_endpoints(&self) -> Vec<Endpoint> {
+        let mut endpoints = self.endpoints().to_vec();
+        if let Some(preferred) = &self.session().preferred
+            && let Some(at) = endpoints.iter().position(|endpoint| *endpoint == preferred.endpoint)
+        {
+            endpoints.rotate_left(at);
+        }
+        endpoints
+    }
+
+    fn prefer(&self, endpoint: &Endpoint, answered: Option<Instant>) {
+        // A client of one endpoint had no choice, and may share its session with a client of all.
+        if self.endpoints().len() > 1 {
+            self.session().preferred = Some(Preferred { endpoint: endpoint.clone(), answered });
+        }
+    }
+
+    /// Drops the connection to an endpoint at which a call has failed. The next call begins at another one.
+    pub(crate) fn avoid(&self, failed: &Endpoint) {
+        self.disconnect(failed);
+        if let Some(other) = self.ordered_endpoints().iter().find(|endpoint| *endpoint != failed) {
+            self.prefer(other, None);
+        }
+    }
+
+    /// Makes the next call probe the endpoints.
+    pub(crate) fn expire_last_answer(&self) {
+        if let Some(preferred) = &mut self.session().preferred {
+            preferred.answered = None;
+        }
+    }
+
+    /// Prefers an endpoint that has just responded, if there is a choice.
+    async fn find_responsive(&self) -> Result<(), ClientError> {
+        let is_known = self.session().preferred.as_ref().is_some_and(|preferred| {
+            self.endpoints().contains(&preferred.endpoint)
+                && preferred.answered.is_some_and(|at| at.elapsed() < PROBE_AFTER)
         });
-        self.open(&endpoint.await?).await
+        if !is_known && self.endpoints().len() > 1 {
+            let endpoint = self.first(PROBE_PAUSE, |endpoint| self.clone().probe(endpoint)).await?;
+            self.prefer(&endpoint, Some(Instant::now()));
+        }
+        Ok(())
+    }
+
+    /// Waits until the server responds. It also succeeds at the deadline, and leaves it to the request to
+    /// report the timeout.
+    async fn probe(self, endpoint: Endpoint) -> Result<Endpoint, (ClientError, bool)> {
+        let begun = Instant::now();
+        if let Some(channel) = self.known_channel(&endpoint) {
+            if self.check_health(channel, begun).await.is_ok() {
+                return Ok(endpoint);
+            }
+            self.disconnect(&endpoint);
+        }
+        let channel = self.channel(&endpoint).await.map_err(|error| (error, true))?;
+        match self.check_health(channel, begun).await {
+            Ok(()) => Ok(endpoint),
+            Err(status) => {
+                Err((ClientError::Unreachable(vec![format!("{endpoint}: {}", status.message())]), true))
+            }
+        }
+    }
+
+    /// Makes gRPC's health check, which needs no login. Fails if the connection does. A member that is not
+    /// serving is only delayed, so that others win: as the last resort, it can still report its status.
+    async fn check_health(&self, channel: Channel, begun: Instant) -> Result<(), Status> {
+        let deadline = &self.settings.deadline;
+        let left = deadline.left().min(deadline.timeout.saturating_sub(begun.elapsed()));
+        match tokio::time::timeout(left, Raw::new(channel).call(HealthCheckRequest::default())).await {
+            Ok(Err(status)) if error::is_answer_lost(&status) => return Err(status),
+            Ok(Err(status)) if status.code() != Code::Unavailable => {}
+            Ok(Ok(health)) if health.status() != ServingStatus::NotServing => {}
+            Ok(_) => tokio::time::sleep(self.time_per_endpoint().min(self.settings.dial_timeout)).await,
+            Err(_) => {}
+        }
+        Ok(())
     }
 
     /// Runs `try_at` on one endpoint after another, and returns the first success. The next attempt starts
@@ -58,12 +166,12 @@ impl Client {
         T: Send + 'static,
         F: Future<Output = Result<T, (ClientError, bool)>> + Send + 'static,
     {
-        let mut next = self.endpoints().iter();
+        let mut next = self.ordered_endpoints().into_iter();
         let mut tried = JoinSet::new();
         let (mut refusals, mut refused) = (Vec::new(), None);
         loop {
             if let Some(endpoint) = next.next() {
-                tried.spawn(try_at(endpoint.clone()));
+                tried.spawn(try_at(endpoint));
             }
             let result = tokio::select! {
                 result = tried.join_next() => result,
@@ -80,11 +188,15 @@ impl Client {
         }
     }
 
-    async fn ask(self, endpoint: Endpoint, path: &'static str, message: Bytes) -> Attempt {
-        let connection = self.open(&endpoint).await.map_err(|error| {
+    async fn try_open(self, endpoint: Endpoint) -> Result<Connection, (ClientError, bool)> {
+        self.open(&endpoint).await.map_err(|error| {
             let is_transient = error.is_transient();
             (error, is_transient)
-        })?;
+        })
+    }
+
+    async fn ask(self, endpoint: Endpoint, path: &'static str, message: Bytes) -> Attempt {
+        let connection = self.try_open(endpoint).await?;
         match connection.call_raw(path, message).await {
             Ok(answer) => Ok((connection, answer)),
             Err(status) => {
@@ -110,10 +222,17 @@ impl Client {
 
     /// Returns the endpoint that reports itself as the leader, and its member id.
     pub async fn leader(&self) -> Option<(Endpoint, u64)> {
-        self.each(&StatusRequest {}).await.into_iter().find_map(|reply| {
-            let status = reply.answer.ok()?;
-            (status.header?.member_id == status.leader).then_some((reply.endpoint, status.leader))
-        })
+        let ask = |endpoint: Endpoint| {
+            let client = self.with_endpoints(vec![endpoint.clone()]);
+            async move {
+                let status = client.read(&StatusRequest {}).await.map_err(|error| (error, true))?;
+                match status.header.is_some_and(|header| header.member_id == status.leader) {
+                    true => Ok((endpoint, status.leader)),
+                    false => Err((ClientError::Input(format!("{endpoint} does not lead")), true)),
+                }
+            }
+        };
+        self.first(PROBE_PAUSE, ask).await.ok()
     }
 
     async fn each_raw(&self, path: &'static str, message: Bytes) -> Vec<Reply<Bytes>> {

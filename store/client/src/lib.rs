@@ -1,7 +1,7 @@
 //! A client of a cluster: connections, the login, and typed calls.
 //!
 //! A read is tried at one endpoint after another until one answers ([`Client::read`]). A write goes to the
-//! next endpoint only if no connection could be made. If a write was sent and its answer is lost, the client
+//! next endpoint only if it has not been sent yet. If a write was sent and its answer is lost, the client
 //! cannot tell whether it was applied, so repeating the write is the user's decision
 //! ([`ClientError::Unknown`]).
 //!
@@ -99,6 +99,7 @@ pub struct Client {
 #[derive(Default)]
 struct Session {
     channels: Vec<(Endpoint, Channel)>,
+    preferred: Option<failover::Preferred>,
     token: Option<AsciiMetadataValue>,
 }
 
@@ -262,11 +263,13 @@ impl Client {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn known_channel(&self, endpoint: &Endpoint) -> Option<Channel> {
+        self.session().channels.iter().find(|(at, _)| at == endpoint).map(|(_, channel)| channel.clone())
+    }
+
     /// Connects to one endpoint. An existing connection is reused; it reconnects by itself.
     async fn channel(&self, endpoint: &Endpoint) -> Result<Channel, ClientError> {
-        let known =
-            self.session().channels.iter().find(|(at, _)| at == endpoint).map(|(_, channel)| channel.clone());
-        if let Some(channel) = known {
+        if let Some(channel) = self.known_channel(endpoint) {
             return Ok(channel);
         }
         let made = transport::connect(endpoint, &self.settings).await;
@@ -312,7 +315,9 @@ impl Client {
     /// Drops all connections and the login, so that the next call finds a live endpoint. Calls in progress
     /// continue.
     pub fn start_over(&self) {
-        *self.session() = Session::default();
+        self.session().channels.clear();
+        self.log_out();
+        self.expire_last_answer();
     }
 
     /// Forgets the login, so that the next connection logs in again.
@@ -324,7 +329,10 @@ impl Client {
     pub async fn write<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, ClientError> {
         let connection = self.connect().await?;
         connection.call(request).await.map_err(|status| match error::is_answer_lost(&status) {
-            true => ClientError::Unknown(Box::new(connection.refused(&status))),
+            true => {
+                self.avoid(&connection.endpoint);
+                ClientError::Unknown(Box::new(connection.refused(&status)))
+            }
             false => connection.refused(&status),
         })
     }

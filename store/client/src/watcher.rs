@@ -23,8 +23,6 @@ pub struct Watcher {
     /// response it may be 0, which means that the watch starts from now.
     request: pb::WatchCreateRequest,
     stream: Option<(Connection, Responses<pb::WatchResponse>)>,
-    /// An index into the client's endpoints: the server at which the next watch stream is opened.
-    next: usize,
     was_created: bool,
     /// True if the loss of a stream has been reported, and no new stream is open yet.
     is_lost: bool,
@@ -36,7 +34,7 @@ impl Watcher {
     pub fn new(client: &Client, request: pb::WatchCreateRequest) -> Watcher {
         let client = client.without_end();
         let progress = Arc::default();
-        Watcher { client, request, stream: None, next: 0, was_created: false, is_lost: false, progress }
+        Watcher { client, request, stream: None, was_created: false, is_lost: false, progress }
     }
 
     /// Makes the watcher send a progress request to the server whenever `progress` is notified.
@@ -57,7 +55,7 @@ impl Watcher {
                 Err(why) => why,
             };
             if let Some((connection, _)) = self.stream.take() {
-                self.client.disconnect(&connection.endpoint);
+                self.client.avoid(&connection.endpoint);
             }
             if !self.is_lost {
                 eprintln!("quorate: {why}; trying until a server answers");
@@ -116,16 +114,12 @@ impl Watcher {
     }
 
     async fn open(&mut self) -> Result<(Connection, Responses<pb::WatchResponse>), ClientError> {
-        let mut endpoints = self.client.endpoints().to_vec();
-        let next = self.next % endpoints.len().max(1);
-        endpoints.rotate_left(next);
-        self.next += 1;
-        let connection = self.client.with_endpoints(endpoints).connect().await?;
+        let connection = self.client.connect().await?;
         let create = RequestUnion::CreateRequest(self.request.clone());
         let request = pb::WatchRequest { request_union: Some(create) };
         let responses = connection.converse(&request).await;
         let responses = responses.map_err(|status: Status| {
-            self.client.disconnect(&connection.endpoint);
+            self.client.avoid(&connection.endpoint);
             connection.refused(&status)
         })?;
         Ok((connection, responses))

@@ -10,6 +10,7 @@ mod caches;
 mod chaos;
 mod client;
 mod client_errors;
+mod client_failover;
 mod client_habits;
 mod closed_keyspaces;
 mod common;

@@ -191,19 +191,17 @@ fn etcdctls_line(row: &[String]) -> String {
 
 async fn health(context: &Context, client: &Client) -> Result<(), ClientError> {
     let range = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
-    let reads = client.each(&range).await;
+    // Ask for the alarms at the same time: an endpoint that hangs leaves no time for that afterwards.
+    let list = pb::AlarmRequest::default();
+    let (reads, alarms) = tokio::join!(client.each(&range), client.each(&list));
     let error_of = |read: &Reply<pb::RangeResponse>| match &read.answer {
         Err(error) if !error.says("permission denied") => error.to_string(),
         _ => String::new(),
     };
-    // Ask only the healthy endpoints for alarms: the others would be slow to answer.
-    let healthy = reads.iter().filter(|read| error_of(read).is_empty()).map(|read| read.endpoint.clone());
-    let healthy = client.with_endpoints(healthy.collect());
-    let mut alarms = healthy.each(&pb::AlarmRequest::default()).await.into_iter();
     let mut rows = Vec::new();
-    for read in &reads {
+    for (read, alarms) in reads.iter().zip(alarms) {
         let mut error = error_of(read);
-        let answer = if error.is_empty() { alarms.next() } else { None };
+        let answer = error.is_empty().then_some(alarms);
         let raised = answer.and_then(|reply| reply.answer.ok()).map_or(Vec::new(), |answer| answer.alarms);
         if !raised.is_empty() {
             let names: Vec<&str> = raised.iter().map(|alarm| alarm.alarm().as_str_name()).collect();
