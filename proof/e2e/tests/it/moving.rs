@@ -5,6 +5,8 @@
 mod busy;
 mod limits;
 mod long;
+mod refusals;
+mod silent;
 
 use std::time::{Duration, Instant};
 

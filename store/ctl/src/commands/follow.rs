@@ -8,15 +8,17 @@
 //! so that the clients can move ([`switch`]).
 //!
 //! There is no state besides the two clusters: a command that is started again continues from the target's
-//! revision.
+//! revision. Unless the clients have moved, the command leaves each cluster as open or closed to writes as it
+//! found it ([`alarm`]).
 
 use std::cell::Cell;
 use std::io::IsTerminal;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::side::{From, To};
 use quorate_client::{Client, ClientError, Options, Watcher};
@@ -28,10 +30,11 @@ use tonic::Code;
 
 use super::{ZERO, interrupted};
 
+mod alarm;
 mod change;
 mod compaction;
 mod copy;
-mod endpoints;
+mod fence;
 mod fill;
 mod lag;
 mod leases;
@@ -41,7 +44,7 @@ mod switch;
 use change::{Change, changes};
 use compaction::Compaction;
 use copy::Copier;
-use endpoints::{Source, responsive_first};
+use fence::Fence;
 use lag::Sample;
 use leases::Leases;
 use progress::Progress;
@@ -122,38 +125,40 @@ fn endpoints(client: &Client) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
     NotBegun,
-    /// The source cluster may already have been closed to writes.
+    /// The request that closes the source cluster to writes has no answer yet.
+    Closing,
     Begun,
     Done,
 }
 
 struct Following {
-    source: Source,
+    source: Client,
     target: Client,
     leases: Arc<Leases>,
     compaction: Compaction,
     is_switching: bool,
+    /// True if an earlier move had closed the source cluster when this command began.
+    was_source_closed: bool,
     moving: Cell<Move>,
 }
 
 impl Follow {
     async fn run(&self, options: &Options) -> Result<(), ClientError> {
         let (source, target) = (self.from.over(options).client()?, self.to.over(options).client()?);
-        let shared_source = Source::new(source);
-        let source = shared_source.responsive().await;
         revision(&source).await?;
-        let target = responsive_first(&target).await;
+        if self.switch {
+            // Refuse before the target changes. The switch checks this again.
+            Fence::of(&source).await?;
+        }
         fill::wait_for(&target).await?;
         if revision(&target).await? <= fill::EMPTY && revision(&source).await? > fill::EMPTY {
             fill::load(&source, &target).await?;
         }
         // From now on this command renews the target cluster's leases, so that none of them expires there.
-        let leases = Leases::take_over(&shared_source, &target).await?;
+        let leases = Leases::take_over(&source, &target).await?;
         let renewing = tokio::spawn(Arc::clone(&leases).keep_renewed());
-        if switch::open(&target).await? {
-            say("the target was closed by an earlier move, and is open again");
-        }
-        if !self.switch && switch::is_closed(&source).await? {
+        let was_source_closed = alarm::is_closed(&source).await?;
+        if !self.switch && was_source_closed {
             say(&format!(
                 "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --endpoints {}` \
                  takes it back",
@@ -162,13 +167,17 @@ impl Follow {
         }
         let at = revision(&target).await?;
         fill::check_history(&source, &target, at).await?;
+        if self.switch {
+            switch::check_users(&source, &target).await?;
+        }
         say(&format!("the target has revision {at}, and goes on from there"));
         let following = Following {
-            source: shared_source,
+            source,
             target,
             leases,
             compaction: Compaction::default(),
             is_switching: self.switch,
+            was_source_closed,
             moving: Cell::new(Move::NotBegun),
         };
         following.run(at, renewing).await
@@ -176,10 +185,41 @@ impl Follow {
 }
 
 impl Following {
-    async fn run(&self, at: i64, mut renewing: JoinHandle<ClientError>) -> Result<(), ClientError> {
+    /// Opens the target if an earlier move has closed it, and follows. Closes it again unless the clients
+    /// have moved there.
+    async fn run(&self, at: i64, renewing: JoinHandle<ClientError>) -> Result<(), ClientError> {
+        let mut stopped = pin!(interrupted());
+        if !alarm::is_closed(&self.target).await? {
+            return self.follow(at, renewing, stopped).await;
+        }
+        // The first poll installs the signal handlers, so that no signal leaves the target open.
+        if stopped.as_mut().now_or_never().is_some() {
+            return Ok(());
+        }
+        let mut result = alarm::set_closed(&self.target, false).await;
+        if result.is_ok() {
+            say("the target was closed by an earlier move, and is open again");
+            result = self.follow(at, renewing, stopped).await;
+        }
+        if self.moving.get() == Move::Done {
+            return result;
+        }
+        let closed = alarm::restore(&self.target, true).await;
+        say(match closed {
+            Ok(()) => "the target is closed again",
+            Err(_) => "the target could not be closed again, and may take writes: keep clients away from it",
+        });
+        result.and(closed)
+    }
+
+    async fn follow(
+        &self,
+        at: i64,
+        mut renewing: JoinHandle<ClientError>,
+        mut stopped: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), ClientError> {
         let applied = watch::Sender::new(at);
         let mut aligning = pin!(self.leases.keep_aligned(applied.subscribe()));
-        let mut stopped = pin!(interrupted());
         let mut progress = Progress::default();
         let mut reported: Option<Instant> = None;
         let mut full_at = None;
@@ -201,6 +241,7 @@ impl Following {
                 }
             };
             match ended {
+                _ if self.moving.get() == Move::Done => return Ok(()),
                 Err(error) if may_pass(&error) => {
                     if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
                         say(&format!("{error}; trying until it works"));
@@ -226,16 +267,16 @@ impl Following {
     /// Compacts the target cluster as far as the source cluster is compacted. Errors are ignored: the code
     /// that copies revisions reports an unreachable server, and the next call of this function tries again.
     async fn compact(&self, applied: i64) {
-        let _ = self.compaction.follow(&self.source.client(), &self.target, applied).await;
+        let _ = self.compaction.follow(&self.source, &self.target, applied).await;
     }
 
     /// Ends the command early. Returns `result`, or success if the clients have already switched to the
-    /// target. If the switch is in progress, the source is reopened for writes, and the clients stay there.
+    /// target. If the switch is in progress, it is rolled back.
     async fn break_off(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
-        match self.moving.replace(Move::NotBegun) {
+        match self.moving.get() {
             Move::NotBegun => result,
-            Move::Begun => {
-                say(&switch::reopen(&self.source).await);
+            Move::Closing | Move::Begun => {
+                say(&switch::roll_back(self).await);
                 result
             }
             Move::Done => Ok(()),
@@ -249,9 +290,9 @@ impl Following {
         progress: &mut Progress,
     ) -> Result<(), ClientError> {
         let at = revision(&self.target).await?;
-        let (sender, mut changes) = mpsc::channel(MAX_READ);
-        let reading = tokio::spawn(read(self.source.responsive().await, at + 1, sender));
         let connection = self.target.connect().await?;
+        let (sender, mut changes) = mpsc::channel(MAX_READ);
+        let reading = tokio::spawn(read(self.source.clone(), at + 1, sender));
         let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
         let ended = self.copy(&mut copier, &mut changes, progress).await;
         reading.abort();
@@ -293,11 +334,10 @@ impl Following {
         let mut goal = None;
         loop {
             check.tick().await;
-            let source = self.source.responsive().await;
             self.compact(applied()).await;
             // Ignore an error here: if the source is unreachable, the task that reads the source's changes
             // reports the error.
-            let Ok(newest) = revision(&source).await else { continue };
+            let Ok(newest) = revision(&self.source).await else { continue };
             if !progress.observe(Sample::now(newest, applied())).is_small() {
                 continue;
             }

@@ -25,7 +25,6 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError};
 use tokio::sync::watch;
 
-use super::endpoints::Source;
 use super::{compaction, may_pass, revision, say};
 
 /// The interval between listings of the source cluster's leases.
@@ -46,7 +45,7 @@ const UNKNOWN_TTL: i64 = 600;
 const BATCH: usize = 128;
 
 pub(super) struct Leases {
-    source: Source,
+    source: Client,
     target: Client,
     /// The target cluster's leases by id.
     known: Mutex<BTreeMap<i64, Lease>>,
@@ -168,7 +167,7 @@ where
 impl Leases {
     /// Starts tracking the leases that the target cluster already has, and renews them at once, so that none
     /// expires.
-    pub(super) async fn take_over(source: &Source, target: &Client) -> Result<Arc<Leases>, ClientError> {
+    pub(super) async fn take_over(source: &Client, target: &Client) -> Result<Arc<Leases>, ClientError> {
         let leases = Leases {
             source: source.clone(),
             target: target.clone(),
@@ -225,7 +224,7 @@ impl Leases {
         if self.mark_live(id) {
             return Ok(());
         }
-        let at_source = look(&self.source.client(), id, false).await?;
+        let at_source = look(&self.source, id, false).await?;
         let ttl = at_source.map_or(UNKNOWN_TTL, |lease| lease.granted_ttl);
         let lease = match self.target.write(&pb::LeaseGrantRequest { id, ttl }).await {
             Ok(_) => Lease { due: next_renewal(ttl), ..Lease::new(ttl) },
@@ -241,7 +240,7 @@ impl Leases {
     /// Makes sure that the target cluster has all leases of the source cluster, and revokes those that have
     /// ended at the source. `applied` is the revision up to which changes have been copied to the target.
     pub(super) async fn align(&self, applied: i64) -> Result<(), ClientError> {
-        let listed = list(&self.source.client()).await?;
+        let listed = list(&self.source).await?;
         self.ensure(&listed).await?;
         self.mark_ended(&listed).await?;
         for batch in self.ids_where(|_, lease| lease.can_be_revoked(applied)).chunks(BATCH) {
@@ -260,11 +259,11 @@ impl Leases {
         // Look the leases up: the source cluster's list may have come from a lagging member.
         let uses_if_ended = |id| async move {
             let uses = self.update(id, |lease| lease.uses);
-            let at_source = look(&self.source.client(), id, false).await?;
+            let at_source = look(&self.source, id, false).await?;
             Ok(uses.filter(|_| at_source.is_none()))
         };
         let found = for_each(&unlisted, uses_if_ended).await?;
-        let revision = revision(&self.source.client()).await?;
+        let revision = revision(&self.source).await?;
         for (id, uses) in unlisted.into_iter().zip(found) {
             // A lease that has got a key in the meantime may have been granted again.
             self.update(id, |lease| {
@@ -294,8 +293,7 @@ impl Leases {
 
     /// Returns the leases whose time to live differs between the clusters.
     async fn compare_ttls(&self) -> Result<Vec<Mismatch>, ClientError> {
-        let source = self.source.client();
-        let found = for_each(&self.ids_where(|_, _| true), |id| look(&source, id, false)).await?;
+        let found = for_each(&self.ids_where(|_, _| true), |id| look(&self.source, id, false)).await?;
         let mismatch = |lease: pb::LeaseTimeToLiveResponse| {
             let at_target =
                 self.update(lease.id, |known| known.ttl).filter(|ttl| *ttl != lease.granted_ttl)?;
@@ -307,7 +305,7 @@ impl Leases {
     /// Fails if [`Leases::correct_ttls`] is bound to fail, so that the source is not closed in vain.
     pub(super) async fn check_ttls(&self) -> Result<(), ClientError> {
         for mismatch in self.compare_ttls().await?.into_iter().filter(Mismatch::expires_early) {
-            let at_source = look(&self.source.client(), mismatch.id, true).await?;
+            let at_source = look(&self.source, mismatch.id, true).await?;
             if at_source.is_some_and(|lease| !lease.keys.is_empty()) {
                 return Err(mismatch.refusal());
             }

@@ -1,0 +1,55 @@
+//! Closes a cluster to writes, and opens it again.
+//!
+//! The alarm `CORRUPT` does that, in etcd and in Quorate alike. Puts, deletions, transactions, compactions
+//! and changes of leases are refused, and expired leases are not revoked. Everything can still be read. (The
+//! alarm `NOSPACE` would not do, because it lets deletions through.) This command raises the alarm with the
+//! id of a member that does not exist, and recognises its own alarm by that id.
+
+use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
+use quorate_client::{Client, ClientError};
+
+use super::{RETRY_INTERVAL, may_pass, revision};
+
+/// The member id in the alarm: the word "moved" in ASCII.
+const MOVED: u64 = 0x6d_6f76_6564;
+
+/// How often [`restore`] tries again after a transient error, such as a change of the leader.
+const MAX_RETRIES: u32 = 3;
+
+fn request(action: AlarmAction) -> pb::AlarmRequest {
+    pb::AlarmRequest { action: action as i32, member_id: MOVED, alarm: pb::AlarmType::Corrupt as i32 }
+}
+
+pub(super) async fn is_closed(client: &Client) -> Result<bool, ClientError> {
+    let alarms = client.read(&request(AlarmAction::Get)).await?.alarms;
+    Ok(alarms.iter().any(|alarm| alarm.member_id == MOVED))
+}
+
+pub(super) async fn set_closed(client: &Client, is_closed: bool) -> Result<(), ClientError> {
+    // The read finds a member that reaches a majority. Another one could carry out the change much later.
+    revision(client).await?;
+    let action = if is_closed { AlarmAction::Activate } else { AlarmAction::Deactivate };
+    client.write(&request(action)).await.map(drop)
+}
+
+/// Like [`set_closed`], for use after a failure: it connects and logs in anew, and retries.
+pub(super) async fn restore(client: &Client, is_closed: bool) -> Result<(), ClientError> {
+    let mut retries = 0;
+    loop {
+        client.start_over();
+        match set_closed(client, is_closed).await {
+            Err(error) if may_pass(&error) && retries < MAX_RETRIES => retries += 1,
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Writes a log entry that changes nothing, and that a closed cluster takes: it clears an unused alarm.
+pub(super) async fn write_barrier(client: &Client) -> Result<(), ClientError> {
+    client
+        .write(&pb::AlarmRequest { member_id: MOVED + 1, ..request(AlarmAction::Deactivate) })
+        .await
+        .map(drop)
+}
