@@ -72,7 +72,9 @@ fn run_selected(selection: &Selection<'_>) -> Result<(), String> {
     std::fs::write(&skips_file, skipped).map_err(|error| format!("cannot write {skips_file:?}: {error}"))?;
     let variables = [("TMPDIR", scratch.path().as_os_str()), (skips::FILE_VARIABLE, skips_file.as_os_str())];
 
-    let outcomes = pool::run(&tests, pool::size()?, scratch.path(), &variables);
+    let (exclusive, tests): (Vec<_>, Vec<_>) = tests.into_iter().partition(listing::Test::is_exclusive);
+    let mut outcomes = pool::run(&tests, pool::size()?, scratch.path(), &variables);
+    outcomes.extend(pool::run(&exclusive, 1, scratch.path(), &variables));
     let mut failures: Vec<String> =
         suites.into_iter().filter_map(|mut suite| run_suite(suite.envs(variables)).err()).collect();
     if !outcomes.is_empty() {

@@ -2,6 +2,7 @@
 
 mod caches;
 mod files;
+mod hosts;
 mod operator;
 mod topics;
 
@@ -15,6 +16,7 @@ use etcd_client::{Client, ConnectOptions};
 use quorate_protocol::Levels;
 use rustix::process::Signal;
 
+pub use self::hosts::Host;
 use crate::{Process, TIMEOUT, ports, raw, wait_until};
 
 /// How long to wait for the metrics of a member before requesting them again.
@@ -98,6 +100,7 @@ pub struct Cluster {
     setup: Setup,
     /// The program of each member.
     binaries: Vec<PathBuf>,
+    hosts: Vec<Host>,
     home: tempfile::TempDir,
     port: u16,
     members: Vec<Option<Process>>,
@@ -108,12 +111,18 @@ pub struct Cluster {
 impl Cluster {
     /// Chooses ports and directories. Starts no member.
     pub fn prepare(setup: Setup) -> Cluster {
-        let home = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("directory");
         let port = ports::free_pairs(setup.members as u16);
+        Cluster::prepare_at(setup, port)
+    }
+
+    /// Works like `prepare`, with the ports from this one on.
+    pub fn prepare_at(setup: Setup, port: u16) -> Cluster {
+        let home = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("directory");
         let members = (0..setup.members).map(|_| None).collect();
         let past = vec![String::new(); setup.members];
         let binaries = vec![setup.binary.clone(); setup.members];
-        Cluster { setup, binaries, home, port, members, past }
+        let hosts = vec![Host::default(); setup.members];
+        Cluster { setup, binaries, hosts, home, port, members, past }
     }
 
     pub fn start(setup: Setup) -> Cluster {
@@ -158,7 +167,7 @@ impl Cluster {
     /// Starts a member with additional flags, without waiting. A running member is killed first.
     pub fn launch_with(&mut self, at: usize, flags: &[&str]) {
         self.bury(at);
-        self.members[at] = Some(Process::start(bare(&self.binaries[at]).args(self.words(at)).args(flags)));
+        self.members[at] = Some(Process::start(self.program(at).args(self.words(at)).args(flags)));
     }
 
     /// Works like `launch_with`, but `--initial-cluster` names only `members`, which must include `at`.
@@ -195,7 +204,12 @@ impl Cluster {
             format!("--data-dir={}", self.data_dir(at).display()),
             format!("--listen-client-urls={}", self.endpoint(at)),
             format!("--advertise-client-urls={}", self.endpoint(at)),
-            format!("--listen-peer-urls={}://127.0.0.1:{}", self.setup.peer_scheme, self.peer_port(at)),
+            format!(
+                "--listen-peer-urls={}://{}:{}",
+                self.setup.peer_scheme,
+                self.address(at),
+                self.peer_port(at)
+            ),
             format!("--initial-advertise-peer-urls={}", self.peer_url(at)),
             self.initial_cluster(&self.all()),
         ];
@@ -233,7 +247,7 @@ impl Cluster {
 
     /// Returns the client URL of a member.
     pub fn endpoint(&self, at: usize) -> String {
-        format!("{}://127.0.0.1:{}", self.setup.client_scheme, self.client_port(at))
+        format!("{}://{}:{}", self.setup.client_scheme, self.address(at), self.client_port(at))
     }
 
     /// Returns the port of the proxy in front of a member's peer port, if the cluster is proxied.
@@ -244,7 +258,7 @@ impl Cluster {
     /// Returns the advertised peer URL of a member.
     pub fn peer_url(&self, at: usize) -> String {
         let port = if self.setup.proxied { self.proxy_port(at) } else { self.peer_port(at) };
-        format!("{}://127.0.0.1:{port}", self.setup.peer_scheme)
+        format!("{}://{}:{port}", self.setup.peer_scheme, self.address(at))
     }
 
     /// Returns the client URLs of all members.
@@ -260,7 +274,7 @@ impl Cluster {
     /// Returns an unused URL for a member, for example to serve its metrics or as a new peer URL. The URL
     /// uses the port reserved for the member's proxy, so it is free only in a cluster without proxies.
     pub fn spare_url(&self, at: usize) -> String {
-        format!("http://127.0.0.1:{}", self.proxy_port(at))
+        format!("http://{}:{}", self.address(at), self.proxy_port(at))
     }
 
     /// Returns true if a member was started and the test has not ended it. The process may still have exited

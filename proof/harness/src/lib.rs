@@ -8,6 +8,8 @@
 //! | [`etcd`] | a genuine etcd, if this machine has one |
 //! | [`raw`] | gRPC calls for requests that a client library cannot express |
 //! | [`s3`] | an S3 client that reports whether a failed request may have taken effect |
+//! | [`kafka`], [`redis`] | small clients of these protocols |
+//! | [`dial`] | the connections of these three clients |
 //! | [`records`] | test data, generated from this machine's files |
 //! | [`load`] | concurrent writers that retry and record their answers |
 //! | [`follow`] | a watch that resumes whenever its connection is lost, and records its events |
@@ -25,13 +27,15 @@
 //! makes one test for each protocol.
 //!
 //! Invariants: the harness ends only processes that it has started, and identifies them by process id. It
-//! ends them even when a test panics. Every wait has a timeout. All traffic stays on the loopback interface.
+//! ends them even when a test panics. Every wait has a timeout. All traffic stays on this machine.
 #![forbid(unsafe_code)]
 
 pub mod chaos;
 pub mod cluster;
+pub mod dial;
 pub mod etcd;
 pub mod follow;
+pub mod kafka;
 pub mod load;
 pub mod outage;
 pub mod ports;
@@ -39,6 +43,7 @@ pub mod process;
 pub mod proxy;
 pub mod raw;
 pub mod records;
+pub mod redis;
 pub mod rot;
 pub mod s3;
 mod skip;
@@ -64,6 +69,12 @@ pub const PROTOCOL: &str = "QUORATE_TEST_PROTOCOL";
 pub fn protocol_flag() -> Option<String> {
     let protocol = std::env::var(PROTOCOL).ok().filter(|protocol| !protocol.is_empty())?;
     Some(format!("--protocol={protocol}"))
+}
+
+/// Returns the path of the library that changes a process's clock, if it is installed.
+pub fn libfaketime() -> Option<String> {
+    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    std::path::Path::new(&library).exists().then_some(library)
 }
 
 /// Blocks the thread until a condition holds. After the timeout it panics with the message.

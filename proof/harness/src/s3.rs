@@ -1,4 +1,4 @@
-//! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path-style URLs, loopback only.
+//! A blocking S3 client: HTTP/1.1 with keep-alive, signature V4, path-style URLs.
 //!
 //! It never repeats a request, and a [`Failure`] says whether the request may have taken effect. Consistency
 //! tests need both properties, and existing client libraries offer neither. Bodies are sent as
@@ -17,6 +17,7 @@ use rustls::ClientConfig;
 
 use self::http::Connection;
 use self::signature::Signer;
+use crate::dial::Dialer;
 
 /// The access key that [`Cluster::create_s3_key`](crate::Cluster::create_s3_key) creates.
 pub const KEY_ID: &str = "QUORATETESTKEY000001";
@@ -185,20 +186,23 @@ pub struct Page {
 
 /// A client of one port. It connects with its first request, and again after a connection has ended.
 pub struct Client {
-    port: u16,
+    dialer: Dialer,
     signer: Signer,
-    tls: Option<Arc<ClientConfig>>,
     connection: Option<Connection>,
 }
 
 impl Client {
     pub fn new(port: u16, key_id: &str, secret: &str) -> Client {
-        Client { port, signer: Signer::new(key_id, secret), tls: None, connection: None }
+        Client::dialing(Dialer::loopback(port), key_id, secret)
+    }
+
+    pub fn dialing(dialer: Dialer, key_id: &str, secret: &str) -> Client {
+        Client { dialer, signer: Signer::new(key_id, secret), connection: None }
     }
 
     /// Enables TLS. The server's certificate must be valid for 127.0.0.1.
     pub fn with_tls(self, config: Arc<ClientConfig>) -> Client {
-        Client { tls: Some(config), ..self }
+        Client { dialer: Dialer { tls: Some(config), ..self.dialer }, ..self }
     }
 
     /// Sends an arbitrary request. A status other than 2xx is returned as an error.
@@ -226,15 +230,15 @@ impl Client {
 
     /// Returns the path and query of a presigned URL for GET, which is valid for this many seconds.
     pub fn presign(&mut self, path: &str, seconds: u32) -> String {
-        self.signer.presign(path, &format!("127.0.0.1:{}", self.port), seconds, SystemTime::now())
+        self.signer.presign(path, &self.dialer.address.to_string(), seconds, SystemTime::now())
     }
 
     fn begin(&mut self, request: &Request) -> Result<(Connection, io::Result<()>), Failure> {
         let mut connection = match self.connection.take().filter(Connection::is_idle) {
             Some(connection) => connection,
-            None => Connection::open(self.port, self.tls.clone()).map_err(Failure::NotSent)?,
+            None => Connection::open(&self.dialer).map_err(Failure::NotSent)?,
         };
-        let headers = self.signer.sign(request, &format!("127.0.0.1:{}", self.port), SystemTime::now());
+        let headers = self.signer.sign(request, &self.dialer.address.to_string(), SystemTime::now());
         let sent = connection.send(request, &headers);
         Ok((connection, sent))
     }

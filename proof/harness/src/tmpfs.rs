@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
+const FILLER: &str = "filler";
+
 /// A mounted tmpfs; unmounted when dropped.
 #[derive(Debug)]
 pub struct Tmpfs {
@@ -41,35 +43,40 @@ impl Tmpfs {
         assert!(done.is_ok_and(|status| status.success()), "it cannot be resized");
     }
 
-    fn filler(&self) -> PathBuf {
-        self.at.join("filler")
-    }
-
     /// Fills the disk completely.
     pub fn fill(&self) {
-        let file = fs::File::create(self.filler()).expect("one more file");
-        let mut length = 0;
-        // Allocate all free space, and repeat until none is left. An attempt can fail because other
-        // processes write at the same time.
-        for _ in 0..1_000 {
-            let free = statvfs(&self.at).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
-            if free == 0 {
-                return;
-            }
-            match fallocate(&file, FallocateFlags::empty(), length, free) {
-                Ok(()) => length += free,
-                Err(_) => std::thread::yield_now(),
-            }
-        }
+        fill(&self.at, 0);
     }
 
     /// Frees the space that `fill` has taken.
     pub fn free(&self) {
-        // Truncate the file first. A child process that another thread has forked may still hold the file
-        // open, and then removing it would not free its space.
-        let _ = fs::File::options().write(true).truncate(true).open(self.filler());
-        let _ = fs::remove_file(self.filler());
+        free(&self.at);
     }
+}
+
+/// Fills the file system that is mounted at this path, except for `left_bytes`.
+pub fn fill(at: &Path, left_bytes: u64) {
+    let file = fs::File::create(at.join(FILLER)).expect("one more file");
+    let mut length = 0;
+    // An attempt can fail because other processes write at the same time.
+    for _ in 0..1_000 {
+        let excess = statvfs(at).map_or(0, |disk| disk.f_bavail * disk.f_frsize).saturating_sub(left_bytes);
+        if excess == 0 {
+            return;
+        }
+        match fallocate(&file, FallocateFlags::empty(), length, excess) {
+            Ok(()) => length += excess,
+            Err(_) => std::thread::yield_now(),
+        }
+    }
+}
+
+/// Frees the space that [`fill`] has taken.
+pub fn free(at: &Path) {
+    // Truncate the file first. A child process that another thread has forked may still hold the file open,
+    // and then removing it would not free its space.
+    let _ = fs::File::options().write(true).truncate(true).open(at.join(FILLER));
+    let _ = fs::remove_file(at.join(FILLER));
 }
 
 impl Drop for Tmpfs {

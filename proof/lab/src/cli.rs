@@ -30,6 +30,16 @@ enum Verb {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<std::ffi::OsString>,
     },
+    #[cfg(feature = "faults")]
+    Chaos(crate::chaos::Chaos),
+    /// Inject faults into five real members under clients of every protocol. `cargo lab chaos` first builds
+    /// the binaries that this command needs
+    #[cfg(not(feature = "faults"))]
+    #[command(disable_help_flag = true)]
+    Chaos {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
     Doubt(doubt::Doubt),
     Download(download::Download),
     /// Measure the lookups per second of each key placement function (such as consistent hashing), and
@@ -51,24 +61,28 @@ fn run(verb: &Verb) -> u8 {
         #[cfg(feature = "faults")]
         Verb::Faults(faults) => faults.run(),
         #[cfg(not(feature = "faults"))]
-        Verb::Faults { words } => run_with_faults(words),
+        Verb::Faults { words } => run_with_faults("faults", words),
+        #[cfg(feature = "faults")]
+        Verb::Chaos(chaos) => chaos.run(),
+        #[cfg(not(feature = "faults"))]
+        Verb::Chaos { words } => run_with_faults("chaos", words),
         Verb::Doubt(doubt) => doubt.run(),
         Verb::Download(download) => download.run(),
         Verb::Lookups => lookups::main(),
     }
 }
 
-/// Replaces this process by `cargo lab-faults`, which runs this binary with the feature `faults`. Returns an
+/// Replaces this process by `cargo lab-VERB`, which runs this binary with the feature `faults`. Returns an
 /// exit code only if that fails.
 #[cfg(not(feature = "faults"))]
-fn run_with_faults(words: &[std::ffi::OsString]) -> u8 {
+fn run_with_faults(verb: &str, words: &[std::ffi::OsString]) -> u8 {
     use std::os::unix::process::CommandExt;
     match std::env::var_os("CARGO") {
         Some(cargo) => eprintln!(
             "cannot run Cargo: {}",
-            std::process::Command::new(cargo).arg("lab-faults").args(words).exec()
+            std::process::Command::new(cargo).arg(format!("lab-{verb}")).args(words).exec()
         ),
-        None => eprintln!("this laboratory is built without the feature `faults`: run `cargo lab faults`"),
+        None => eprintln!("this laboratory is built without the feature `faults`: run `cargo lab {verb}`"),
     }
     2
 }
@@ -95,6 +109,7 @@ mod tests {
             "quorate-lab faults storm --seconds 5 --serve=--read-lease-drift-percent=10",
             #[cfg(feature = "faults")]
             "quorate-lab faults outage --protocol zab --kills 3",
+            "quorate-lab chaos --sweep --faults hang,disk-full --target leader --keep-going",
             "quorate-lab doubt --seeds 40",
             "quorate-lab download --nodes 64 --slow-percent 5",
             "quorate-lab lookups",
@@ -111,6 +126,8 @@ mod tests {
             "quorate-lab faults flood",
             #[cfg(feature = "faults")]
             "quorate-lab faults storm --kills 3",
+            #[cfg(feature = "faults")]
+            "quorate-lab chaos --faults flood",
             "quorate-lab dev",
         ] {
             assert!(parse(line).is_err(), "{line}");

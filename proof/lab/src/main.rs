@@ -7,6 +7,7 @@
 //! | `figures` | [`figures`]: the papers' figures, measured on Quorate's consensus cores |
 //! | `compare` | [`compare`]: the protocols side by side |
 //! | `faults` | [`faults`]: kills, full disks, flipped bits and lost disks against real processes |
+//! | `chaos` | [`chaos`]: every fault of one member or link, against clients of every protocol |
 //! | `doubt` | [`doubt`]: how long atomic commit leaves a site in doubt, that is, waiting for the decision |
 //! | `download` | [`download`]: how long many simulated mirrors need for one file |
 //! | `lookups` | [`lookups`]: the speed of the placement functions |
@@ -16,6 +17,8 @@
 //! fault.
 
 mod beside;
+#[cfg(feature = "faults")]
+mod chaos;
 mod cli;
 mod compare;
 mod doubt;

@@ -23,7 +23,16 @@ pub struct Test {
 
 impl Test {
     pub fn is_long(&self) -> bool {
-        self.name.rsplit("::").skip(1).any(|module| module == "long")
+        self.is_in("long")
+    }
+
+    /// Returns true if no other test may run at the same time.
+    pub fn is_exclusive(&self) -> bool {
+        self.is_in("exclusive")
+    }
+
+    fn is_in(&self, module: &str) -> bool {
+        self.name.rsplit("::").skip(1).any(|name| name == module)
     }
 }
 

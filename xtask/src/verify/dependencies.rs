@@ -86,7 +86,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("keyspace", &["protocol", "commit", "kv", "group"]),
     ("files", &["protocol", "kv", "group", "volumes"]),
     ("golden", &["protocol"]),
-    ("harness", &["protocol", "api", "client", "checker", "wire"]),
+    ("harness", &["protocol", "api", "client", "checker", "wire", "kafka", "streams", "resp"]),
+    ("chaos", &["protocol", "api", "client", "checker", "harness", "kafka", "resp", "tls"]),
     (
         "server",
         &[
@@ -197,7 +198,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("ctl", &["crc", "api", "client", "resp", "transfer"]),
     ("quorate", &["api", "bench", "client", "ctl", "proxy", "server", "tls"]),
     ("e2e", &["quorate"]),
-    ("lab", &["protocol", "ring", "sim", "sim-mirror", "figures", "search", "harness"]),
+    ("lab", &["protocol", "ring", "sim", "sim-mirror", "figures", "search", "harness", "chaos"]),
 ];
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.

@@ -1,7 +1,6 @@
 //! Caches on real members, through Redis's protocol and `quorate cache`.
 
 mod backups;
-pub mod client;
 mod commands;
 mod dev;
 mod failures;
@@ -12,6 +11,7 @@ mod outages;
 mod reads;
 mod witnesses;
 
+pub use quorate_harness::redis as client;
 use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::Value;
 

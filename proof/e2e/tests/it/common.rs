@@ -91,11 +91,10 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
 /// Writes a script into `folder` that runs the program with its clock a year ahead. Without libfaketime,
 /// reports the test as skipped and returns `None`.
 pub fn program_a_year_ahead(folder: &std::path::Path) -> Option<std::path::PathBuf> {
-    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
-    if !std::path::Path::new(&library).exists() {
+    let Some(library) = quorate_harness::libfaketime() else {
         quorate_harness::skip("libfaketime is not installed");
         return None;
-    }
+    };
     let script = folder.join("ahead");
     let variables = format!("LD_PRELOAD={library} FAKETIME=+365d DONT_FAKE_MONOTONIC=1");
     let text = format!("#!/bin/sh\nexec env {variables} '{}' \"$@\"\n", program());

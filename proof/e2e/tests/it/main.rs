@@ -59,6 +59,7 @@ mod restarts;
 mod serve;
 mod shared_log;
 mod shared_threads;
+mod sick_member;
 mod snapshot_saves;
 mod snapshots;
 mod tls;

@@ -5,7 +5,6 @@
 
 mod backups;
 mod busy_backups;
-pub mod client;
 mod commands;
 mod durability;
 mod members;
@@ -19,6 +18,7 @@ mod samples;
 mod space;
 mod transactions;
 
+pub use quorate_harness::kafka as client;
 use quorate_harness::{Cluster, Setup, TIMEOUT};
 use serde_json::Value;
 

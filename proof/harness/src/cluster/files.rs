@@ -17,7 +17,7 @@ impl Cluster {
     }
 
     pub fn s3_url(&self, at: usize) -> String {
-        format!("{}://127.0.0.1:{}", self.setup.s3_scheme.unwrap_or("http"), self.s3_port(at))
+        format!("{}://{}:{}", self.setup.s3_scheme.unwrap_or("http"), self.address(at), self.s3_port(at))
     }
 
     /// Creates the access key [`KEY_ID`], with all permissions. The command is retried, because a new cluster

@@ -16,7 +16,7 @@ impl Cluster {
 
     /// Returns the address that Kafka's clients take as their bootstrap server.
     pub fn kafka_server(&self, at: usize) -> String {
-        format!("127.0.0.1:{}", self.kafka_port(at))
+        format!("{}:{}", self.address(at), self.kafka_port(at))
     }
 
     pub fn kafka_url(&self, at: usize) -> String {

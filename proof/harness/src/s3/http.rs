@@ -1,21 +1,16 @@
-//! One HTTP/1.1 connection to a loopback port. An answer must have a length or be chunked.
+//! One HTTP/1.1 connection. An answer must have a length or be chunked.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
-use std::sync::Arc;
+use std::net::TcpStream;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::StreamOwned;
 
 use super::{Request, Response};
-use crate::TIMEOUT;
+use crate::dial::{Dialer, Stream};
 
 /// A body of at most this size is sent in the same write as the request's headers.
 const JOINED_BYTES: usize = 64 << 10;
-
-trait Stream: Read + Write + Send {}
-
-impl<T: Read + Write + Send> Stream for T {}
 
 pub(super) struct Connection {
     socket: TcpStream,
@@ -23,18 +18,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn open(port: u16, tls: Option<Arc<ClientConfig>>) -> io::Result<Connection> {
-        let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        socket.set_write_timeout(Some(TIMEOUT))?;
+    pub(super) fn open(dialer: &Dialer) -> io::Result<Connection> {
+        let (socket, tls) = dialer.dial()?;
         let stream: Box<dyn Stream> = match tls {
-            Some(config) => {
-                let mut tls =
-                    ClientConnection::new(config, Ipv4Addr::LOCALHOST.into()).map_err(io::Error::other)?;
-                tls.complete_io(&mut socket)?;
-                Box::new(StreamOwned::new(tls, socket.try_clone()?))
-            }
+            Some(tls) => Box::new(StreamOwned::new(tls, socket.try_clone()?)),
             None => Box::new(socket.try_clone()?),
         };
         Ok(Connection { socket, stream: BufReader::new(stream) })

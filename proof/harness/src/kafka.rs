@@ -8,7 +8,6 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_harness::TIMEOUT;
 use quorate_kafka::Code;
 use quorate_kafka::messages::{
     Request, create_topics, delete_topics, fetch, init_producer_id, list_offsets, metadata, offset_commit,
@@ -17,6 +16,10 @@ use quorate_kafka::messages::{
 use quorate_kafka::records::{self, Record, Sequence};
 use quorate_kafka::wire::{Reader, Records, Writer};
 use quorate_streams::batch::Header;
+use rustls::ClientConnection;
+
+use crate::TIMEOUT;
+use crate::dial::{Dialer, stream};
 
 /// The special timestamps with which `ListOffsets` asks for a partition's start offset and end offset.
 pub const EARLIEST: i64 = -2;
@@ -39,22 +42,25 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Connection {
     pub socket: TcpStream,
+    tls: Option<ClientConnection>,
     correlation_id: i32,
 }
 
 impl Connection {
     pub fn open(port: u16) -> io::Result<Connection> {
-        let socket = TcpStream::connect(("127.0.0.1", port))?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        socket.set_nodelay(true)?;
-        Ok(Connection { socket, correlation_id: 0 })
+        Connection::dial(&Dialer::loopback(port))
+    }
+
+    pub fn dial(dialer: &Dialer) -> io::Result<Connection> {
+        let (socket, tls) = dialer.dial()?;
+        Ok(Connection { socket, tls, correlation_id: 0 })
     }
 
     /// Sends a request and waits for its response. Panics if the response cannot be decoded.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         self.correlation_id += 1;
         let frame = Writer::request(version, self.correlation_id, "tests", request);
-        self.socket.write_all(&frame.pieces.concat())?;
+        stream(&mut self.socket, &mut self.tls).write_all(&frame.pieces.concat())?;
         let (correlation_id, response) = Reader::response::<R>(self.read_frame()?, version)
             .unwrap_or_else(|error| panic!("{} in version {version}: {error}", R::API.name));
         assert_eq!(correlation_id, self.correlation_id);
@@ -64,9 +70,9 @@ impl Connection {
     /// Reads one message, and returns it without its length prefix.
     pub fn read_frame(&mut self) -> io::Result<Bytes> {
         let mut length = [0; 4];
-        self.socket.read_exact(&mut length)?;
+        stream(&mut self.socket, &mut self.tls).read_exact(&mut length)?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.socket.read_exact(&mut frame)?;
+        stream(&mut self.socket, &mut self.tls).read_exact(&mut frame)?;
         Ok(frame.into())
     }
 

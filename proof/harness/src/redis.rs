@@ -3,20 +3,26 @@
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use quorate_resp::{Frame, encode_request};
+use rustls::ClientConnection;
+
+use crate::dial::{Dialer, stream};
+use crate::{Cluster, TIMEOUT, wait_until};
 
 pub struct Redis {
     pub socket: TcpStream,
+    tls: Option<ClientConnection>,
     input: Vec<u8>,
 }
 
 impl Redis {
     pub fn connect(port: u16) -> io::Result<Redis> {
-        let socket = TcpStream::connect(("127.0.0.1", port))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        Ok(Redis { socket, input: Vec::new() })
+        Redis::dial(&Dialer::loopback(port))
+    }
+
+    pub fn dial(dialer: &Dialer) -> io::Result<Redis> {
+        let (socket, tls) = dialer.dial()?;
+        Ok(Redis { socket, tls, input: Vec::new() })
     }
 
     /// Connects to the cache's port on member `at`, waiting until that port is open.
@@ -30,7 +36,7 @@ impl Redis {
     pub fn send(&mut self, line: &str) -> io::Result<()> {
         let mut request = Vec::new();
         encode_request(&Vec::from_iter(line.split(' ')), &mut request);
-        self.socket.write_all(&request)
+        stream(&mut self.socket, &mut self.tls).write_all(&request)
     }
 
     /// Returns the next reply as text. An error reply begins with `-`.
@@ -45,7 +51,7 @@ impl Redis {
                 self.input.drain(..len);
                 return Ok(frame);
             }
-            match self.socket.read(&mut buffer)? {
+            match stream(&mut self.socket, &mut self.tls).read(&mut buffer)? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 len => self.input.extend_from_slice(&buffer[..len]),
             }

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Every fault of one member or link on a leader and on a follower, and drawn faults under Paxos and Zab: docs/develop/chaos.md.
+# shellcheck source=.ci/lib/all.sh
+source "$(dirname "$0")/../lib/all.sh"
+
+# chaos PROTOCOL FLAG...: the members run the release build. The clients are paced, so their debug build is fast enough.
+chaos() {
+    target/debug/quorate-lab chaos --binary target/release/quorate --keep-going --logs "target/chaos/$1" --protocol "$@"
+}
+
+step .ci/debian e2fsprogs faketime iproute2 mount util-linux
+step build_release
+step cargo build --locked --workspace --tests --bins
+
+step chaos raft --sweep
+step chaos paxos --seed 2 --seconds "${CHAOS_SECONDS:-300}"
+step chaos zab --seed 3 --seconds "${CHAOS_SECONDS:-300}"

@@ -1,0 +1,136 @@
+//! Checks that a sick member does no more harm than a dead one. See `docs/develop/chaos.md`.
+//!
+//! Five real members run with TLS and users, and each has a client of every service. A run is a sequence of
+//! *episodes*. Each injects one fault, observes clients and status, stops a member if `node can-stop` allows
+//! it, heals, and waits for full redundancy.
+//!
+//! | module | content |
+//! |---|---|
+//! | `faults` | the table of faults |
+//! | `plan` | the episodes that a seed draws |
+//! | `machines` | the members' network namespaces, disks and clocks |
+//! | `testbed` | the cluster with its certificates and users, and the operator's commands |
+//! | `services` | the trait `Service`, and its implementation for each protocol |
+//! | `load` | the threads that run the clients |
+//! | `history` | what clients and the operator have observed |
+//! | `checks` | the four properties, as pure functions of the history |
+//! | `episode` | the steps of one episode |
+//! | `report` | the timeline, and the table of pauses |
+//!
+//! A failure of the machinery, such as a missing program, is a panic. What the cluster does wrong is a
+//! [`Violation`].
+#![forbid(unsafe_code)]
+
+mod checks;
+mod episode;
+mod faults;
+mod history;
+mod load;
+mod machines;
+mod plan;
+mod report;
+mod services;
+mod testbed;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use quorate_checker::Violation;
+
+use self::episode::Runner;
+pub use self::faults::{FAULTS, Fault};
+use self::load::Load;
+pub use self::machines::{Isolation, isolate};
+pub use self::plan::{Plan, Role};
+use self::testbed::Testbed;
+
+const MEMBERS: usize = 5;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[derive(Debug)]
+pub struct Options {
+    pub binary: PathBuf,
+    /// Further flags for all members.
+    pub flags: Vec<String>,
+    pub plan: Plan,
+    /// Without it, members share the loopback interface, and the plan may have only faults of processes.
+    pub isolation: Option<Isolation>,
+    /// The time between two writes of one client.
+    pub interval: Duration,
+    /// How long a client waits for an answer.
+    pub timeout: Duration,
+    /// If true, a violation ends the run only if the cluster has not recovered.
+    pub keeps_going: bool,
+    /// An existing folder for the members' logs and the clients' errors.
+    pub logs: Option<PathBuf>,
+}
+
+/// Runs the plan, and gives each part of the report to `print` once it is known.
+pub fn run(options: &Options, mut print: impl FnMut(&str)) -> Vec<Violation> {
+    let mut testbed = Testbed::start(options);
+    let services = services::create(&testbed).expect("the services are created");
+    let load = Load::start(&testbed, &services);
+    let mut runner = Runner { testbed: &mut testbed, services: &services, load: &load };
+    let recovery = runner.await_recovery();
+    let mut violations = checks::recovery(&load.history(), &recovery);
+    print(&report::violations(&violations));
+    let mut is_over = !violations.is_empty();
+    let mut episodes = Vec::new();
+    let begun = Instant::now();
+    for step in options.plan.steps() {
+        if is_over || options.plan.duration.is_some_and(|duration| begun.elapsed() >= duration) {
+            break;
+        }
+        let episode = match runner.aim(&step) {
+            Ok(aim) => runner.run(&step, aim),
+            Err(error) => {
+                let found = [Violation::new("Recovery", error.to_string())];
+                print(&report::violations(&found));
+                violations.extend(found);
+                break;
+            }
+        };
+        runner.testbed.save_logs();
+        let history = load.history();
+        let found = checks::episode(&history, &episode);
+        is_over = !checks::recovery(&history, &episode.recovery).is_empty();
+        is_over |= !found.is_empty() && !options.keeps_going;
+        let text = report::timeline(&history, &episode) + &report::violations(&found);
+        runner.testbed.save("clients.log", &report::errors(&history));
+        drop(history);
+        print(&text);
+        violations.extend(found);
+        episodes.push(episode);
+    }
+    let history = load.finish();
+    testbed.save("clients.log", &report::errors(&history));
+    for (number, service) in services.iter().enumerate() {
+        let mut member = 0;
+        let read = || {
+            member = (member + 1) % MEMBERS;
+            service.connect(member)?.contents()
+        };
+        let found = match retry(quorate_harness::TIMEOUT, read) {
+            Ok(contents) => checks::durability(&history, number, &contents),
+            Err(error) => vec![checks::unreadable(&history, number, &error.to_string())],
+        };
+        print(&report::violations(&found));
+        violations.extend(found);
+    }
+    print(&report::summary(&history, &episodes));
+    violations
+}
+
+/// Repeats an attempt until it succeeds. After the timeout, returns its last error.
+fn retry<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if begun.elapsed() < timeout => std::thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
+}

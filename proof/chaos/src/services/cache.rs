@@ -1,0 +1,107 @@
+//! Redis's protocol: a transaction that increments a new field and publishes its name, and a subscription.
+
+use std::io::ErrorKind;
+
+use quorate_harness::Cluster;
+use quorate_harness::dial::Dialer;
+use quorate_harness::redis::{Redis, text};
+use quorate_resp::Frame;
+
+use super::{Client, Placement, Position, Service, Stream, parse_entry};
+use crate::history::{Description, Entry, Streaming, WriteId};
+use crate::testbed::Testbed;
+use crate::{MEMBERS, POLL_INTERVAL, Result};
+
+/// The writes are spread over this many hashes, so that none grows large.
+const HASHES: u64 = 61;
+
+pub struct Cache {
+    dialers: [Dialer; MEMBERS],
+    password: String,
+}
+
+impl Cache {
+    pub fn create(testbed: &Testbed) -> Result<Cache> {
+        testbed
+            .operate(&format!("cache create chaos --memory 64MB --port {}", testbed.cluster.cache_port(0)))?;
+        // Unlike the creation, this can be repeated if its answer is lost.
+        let answer = testbed.operate("cache set chaos --new-password")?;
+        let password = answer["password"].as_str().ok_or("the cache has no password")?.to_owned();
+        Ok(Cache { dialers: testbed.dialers(Cluster::cache_port), password })
+    }
+}
+
+impl Service for Cache {
+    fn describe(&self) -> Description {
+        Description {
+            name: "redis",
+            groups: vec!["cache chaos".into()],
+            partitions: 1,
+            streaming: Streaming::Live,
+        }
+    }
+
+    fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
+        let mut redis = Redis::dial(&self.dialers[member])?;
+        call(&mut redis, &format!("AUTH {}", self.password))?;
+        Ok(Box::new(redis))
+    }
+
+    fn placement(&self, testbed: &Testbed) -> Result<Option<Placement>> {
+        Placement::from_json(testbed, &testbed.ask("cache list")?["caches"][0])
+    }
+}
+
+impl Client for Redis {
+    fn write(&mut self, id: WriteId) -> Result<Position> {
+        call(self, "MULTI")?;
+        call(self, &format!("HINCRBY writes:{} {id} 1", id % HASHES))?;
+        call(self, &format!("PUBLISH writes {id}"))?;
+        match elements(call(self, "EXEC")?)?.as_slice() {
+            [Frame::Integer(_), Frame::Integer(_)] => Ok(Position::new()),
+            replies => Err(Vec::from_iter(replies.iter().map(text)).join(", ").into()),
+        }
+    }
+
+    fn read(&mut self, id: WriteId, _: &Position) -> Result<bool> {
+        Ok(matches!(call(self, &format!("HGET writes:{} {id}", id % HASHES))?, Frame::Bulk(_)))
+    }
+
+    fn contents(&mut self) -> Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        for hash in 0..HASHES {
+            for [id, count] in elements(call(self, &format!("HGETALL writes:{hash}"))?)?.as_chunks().0 {
+                entries
+                    .extend(std::iter::repeat_n(parse_entry(0, text(id).as_bytes())?, text(count).parse()?));
+            }
+        }
+        Ok(entries)
+    }
+
+    fn follow(mut self: Box<Self>, _: &Position) -> Result<Stream> {
+        call(&mut self, "SUBSCRIBE writes")?;
+        self.socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        Ok(Box::new(move |_| match self.receive_frame() {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(Vec::new()),
+            message => match elements(message?)?.as_slice() {
+                [_, _, Frame::Bulk(id)] => Ok(vec![parse_entry(0, id)?]),
+                other => Err(format!("not a message: {other:?}").into()),
+            },
+        }))
+    }
+}
+
+fn call(redis: &mut Redis, line: &str) -> Result<Frame> {
+    redis.send(line)?;
+    match redis.receive_frame()? {
+        error @ Frame::Error(_) => Err(text(&error).into()),
+        reply => Ok(reply),
+    }
+}
+
+fn elements(reply: Frame) -> Result<Vec<Frame>> {
+    match reply {
+        Frame::Array(elements) => Ok(elements),
+        other => Err(text(&other).into()),
+    }
+}
