@@ -64,7 +64,8 @@ fn total_and_free_bytes(path: &Path) -> Option<(u64, u64)> {
     (space.f_blocks > 0).then(|| (bytes(space.f_blocks), bytes(space.f_bavail)))
 }
 
-fn reserve_bytes(total_bytes: u64) -> u64 {
+/// Returns the space that must stay free on a file system of this size.
+pub fn reserve_bytes(total_bytes: u64) -> u64 {
     (total_bytes / 20).clamp(16 << 20, 2 << 30)
 }
 

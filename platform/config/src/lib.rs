@@ -192,6 +192,8 @@ pub struct Config {
     /// This member's priority in elections: the voter with the highest priority should lead. 0 means no
     /// preference.
     pub election_priority: u8,
+    /// The zone that the member records at each start. If it is empty, the recorded zone stays.
+    pub zone: String,
     /// Enables read leases, assuming that the clocks of two members drift apart by at most this percentage.
     /// Must be the same on all members.
     pub read_lease_drift_percent: Option<u8>,
@@ -279,6 +281,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     enable_console: true,
     max_learners: 1,
     election_priority: 0,
+    zone: String::new(),
     read_lease_drift_percent: None,
     snapshot_rate_bytes: 64 << 20,
     replace_lost_disk: false,

@@ -24,7 +24,7 @@ pub enum DirectoryChange {
         name: String,
     },
     /// Sets where the replicas of these directory entries (groups or volumes) ought to be, which starts a
-    /// move. Entries that no longer exist are skipped.
+    /// move. Entries that are pinned or no longer exist are skipped.
     Place(Vec<Placement>),
     /// Reports that the groups now have exactly these members, which ends their moves. A report is ignored if
     /// its placement is no longer wanted. From level 5 on, all these reports are ignored, because
@@ -97,4 +97,14 @@ pub enum DirectoryChange {
         member: u64,
         bytes: u64,
     },
+    /// Sets the zone of a member, which may be a learner, and keeps its other settings. Requires level 7.
+    Zone {
+        member: u64,
+        zone: String,
+    },
+    /// Like [`Place`](Self::Place), and keeps the entry on these members until it is unpinned. Requires level
+    /// 7.
+    Pin(Placement),
+    /// Lets the balancer move the entries with these ids again. Requires level 7.
+    Unpin(Vec<u32>),
 }

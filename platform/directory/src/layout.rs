@@ -38,6 +38,9 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     16 => CreateCache { name, settings, cache, write_quorum, replicas },
     17 => SetCache { id, settings, cache },
     18 => CacheMemory { member, bytes },
+    19 => Zone { member, zone },
+    20 => Pin(placed),
+    21 => Unpin(ids),
 });
 layout!(enum GroupKind "group: unknown kind" {
     0 => Keyspace,

@@ -28,9 +28,10 @@ mod entry;
 mod error;
 mod kind;
 mod layout;
+mod pins;
 mod recovery;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -67,9 +68,10 @@ pub struct Directory {
     has_closed_keyspaces: bool,
     recovery: Recovery,
     caches: Caches,
+    pins: BTreeSet<u32>,
 }
 
-/// Omits the fields of cluster level 6 while they are not in use, because tests compare this `Debug` output
+/// Omits the fields of levels 6 and 7 while they are not in use, because tests compare this `Debug` output
 /// with recordings from earlier levels, which lack those fields.
 impl fmt::Debug for Directory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -90,6 +92,9 @@ impl fmt::Debug for Directory {
         if !self.caches.is_empty() {
             out.field("caches", &self.caches);
         }
+        if !self.pins.is_empty() {
+            out.field("pins", &self.pins);
+        }
         out.finish()
     }
 }
@@ -105,6 +110,7 @@ impl Default for Directory {
             has_closed_keyspaces: false,
             recovery: Recovery::default(),
             caches: Caches::default(),
+            pins: BTreeSet::new(),
         }
     }
 }
@@ -175,6 +181,11 @@ impl Directory {
 
     pub fn close_keyspaces(&mut self, is_closed: bool) {
         self.has_closed_keyspaces = is_closed;
+    }
+
+    /// Returns a member's zone, if it has one.
+    pub fn zone_of(&self, member: u64) -> Option<&str> {
+        self.nodes.get(&member).map(|node| node.zone.as_str()).filter(|zone| !zone.is_empty())
     }
 
     pub fn is_drained(&self, member: u64) -> bool {
@@ -276,7 +287,11 @@ impl Directory {
             }),
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
+            DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
+            DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
+            DirectoryChange::Unpin(ids) => self.pins.retain(|id| !ids.contains(id)),
         }
+        self.forget_removed_pins();
         Ok(())
     }
 
@@ -285,7 +300,8 @@ impl Directory {
         if !placed.iter().all(|placed| !placed.replicas.is_empty() && is_voter(placed)) {
             return Err(Error::MemberNotFound);
         }
-        self.for_each(placed, |keyspace, replicas| keyspace.place(replicas.clone()));
+        let unpinned = Vec::from_iter(placed.iter().filter(|placed| !self.is_pinned(placed.id)).cloned());
+        self.for_each(&unpinned, |keyspace, replicas| keyspace.place(replicas.clone()));
         Ok(())
     }
 
@@ -311,6 +327,11 @@ impl Directory {
             false => self.nodes.insert(member, settings.clone()),
         };
         Ok(())
+    }
+
+    fn set_zone(&mut self, member: u64, zone: &str) {
+        self.nodes.entry(member).or_default().zone = zone.into();
+        self.nodes.retain(|_, settings| *settings != NodeSettings::default());
     }
 
     fn create(

@@ -13,9 +13,11 @@ pub mod assessment;
 mod balancer;
 pub mod guards;
 pub mod placement;
+pub mod placement_status;
 pub mod recovery;
 mod replicas;
 pub mod report;
+pub mod space;
 
 pub use balancer::{Balancer, Cluster, Moves, Timing, election_priority};
 pub use replicas::{Action, DELETED, Origin, Replicas, Stored};

@@ -272,6 +272,9 @@ impl Command {
                 | DirectoryChange::CacheMemory { .. }
                 | DirectoryChange::Recover(_),
             ) => 6,
+            Command::Keyspace(
+                DirectoryChange::Zone { .. } | DirectoryChange::Pin(_) | DirectoryChange::Unpin(_),
+            ) => 7,
             _ => 3,
         }
     }

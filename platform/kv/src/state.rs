@@ -267,6 +267,10 @@ impl<S: Storage> State<S> {
     fn change_keyspaces(&mut self, change: &DirectoryChange) -> Result<Outcome, Error> {
         let mut directory = self.meta.directory.as_deref().map_or_else(Directory::default, Directory::clone);
         let voters: Vec<u64> = self.meta.members.voters().collect();
+        if matches!(change, DirectoryChange::Zone { member, .. } if self.meta.members.get(*member).is_none())
+        {
+            return Err(quorate_directory::Error::MemberNotFound.into());
+        }
         directory.change(change, &voters)?;
         if let DirectoryChange::Recover(recovery) = change {
             self.meta.members = Arc::new(self.meta.members.without(&recovery.lost)?);

@@ -162,6 +162,12 @@ impl NodeContext {
     pub fn request_timeout(&self) -> Duration {
         self.config.request_timeout + Duration::from_millis(2 * self.config.election_timeout_ms)
     }
+
+    /// Returns how long a peer may take to answer a question that needs no log entry. It grows with the
+    /// election timeout, which operators raise for slow networks.
+    pub fn answer_timeout(&self) -> Duration {
+        Duration::from_millis(self.config.election_timeout_ms.max(1_000))
+    }
 }
 
 /// Returns a random number, to randomize timeouts and to number requests. A restarted member gets different

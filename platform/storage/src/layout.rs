@@ -175,6 +175,7 @@ const REPLICAS: u8 = 8;
 const CLOSED_KEYSPACES: u8 = 9;
 const RECOVERY: u8 = 10;
 const CACHES: u8 = 11;
+const PINS: u8 = 12;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -207,32 +208,42 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
         out.u8(LEVEL);
         out.u32(meta.level);
     }
-    let keyspaces = meta.directory.iter().flat_map(|directory| directory.iter());
-    let generations: Vec<u64> = keyspaces.map(|(_, keyspace)| keyspace.generation).collect();
+    if let Some(directory) = &meta.directory {
+        put_later_parts(&mut out, directory);
+    }
+    out.into_bytes()
+}
+
+/// Writes the parts of the directory that were added from level 5 on.
+fn put_later_parts(out: &mut Writer, directory: &Directory) {
+    let generations: Vec<u64> = directory.iter().map(|(_, keyspace)| keyspace.generation).collect();
     if generations.iter().any(|generation| *generation > 0) {
         out.u8(GENERATIONS);
         out.list(&generations);
     }
-    if let Some(id) = meta.directory.as_ref().and_then(|directory| directory.store_id()) {
+    if let Some(id) = directory.store_id() {
         out.u8(STORE_ID);
         out.u64(id);
     }
-    if let Some(replicas) = meta.directory.as_ref().and_then(|directory| directory.chosen_replicas()) {
+    if let Some(replicas) = directory.chosen_replicas() {
         out.u8(REPLICAS);
         out.u32(replicas);
     }
-    if meta.directory.as_ref().is_some_and(|directory| directory.has_closed_keyspaces()) {
+    if directory.has_closed_keyspaces() {
         out.u8(CLOSED_KEYSPACES);
     }
-    if let Some(recovery) = meta.directory.as_deref().map(Directory::recovery).filter(|it| !it.is_empty()) {
+    if !directory.recovery().is_empty() {
         out.u8(RECOVERY);
-        recovery.encode(&mut out);
+        directory.recovery().encode(out);
     }
-    if let Some(caches) = meta.directory.as_deref().map(Directory::caches).filter(|it| !it.is_empty()) {
+    if !directory.caches().is_empty() {
         out.u8(CACHES);
-        caches.encode(&mut out);
+        directory.caches().encode(out);
     }
-    out.into_bytes()
+    if !directory.pins().is_empty() {
+        out.u8(PINS);
+        directory.pins().encode(out);
+    }
 }
 
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
@@ -268,6 +279,9 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
                 .set_recovery(Decode::decode(&mut input)?),
             CACHES => {
                 Arc::make_mut(meta.directory.get_or_insert_default()).set_caches(Decode::decode(&mut input)?)
+            }
+            PINS => {
+                Arc::make_mut(meta.directory.get_or_insert_default()).set_pins(Decode::decode(&mut input)?)
             }
             _ => return Err(Malformed("metadata: unknown part")),
         }

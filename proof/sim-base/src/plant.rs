@@ -49,6 +49,8 @@ use std::cell::Cell;
 use quorate_protocol::codec::{Decode, Encode};
 use quorate_protocol::{Ballot, Index, Recovered};
 
+use crate::protocol::Protocol;
+
 /// Implements the rules of a consensus core. For each rule, the caller names the bug that breaks it, and the
 /// result that the rule has under that bug.
 macro_rules! broken_rules {
@@ -114,6 +116,30 @@ pub use table::Plant;
 pub use watch::{resume_from, serve_from};
 
 impl Plant {
+    /// Returns the bug's name in `--plant`.
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    /// Returns the protocols that can have the bug.
+    pub fn protocols(self) -> &'static [Protocol] {
+        self.row().1
+    }
+
+    /// Returns the source, such as a paper, of the rule that the bug breaks.
+    pub fn origin(self) -> &'static str {
+        self.row().2
+    }
+
+    /// Returns a description of the bug's effect.
+    pub fn breaks(self) -> &'static str {
+        self.row().3
+    }
+
+    pub fn named(name: &str) -> Option<Plant> {
+        Plant::ALL.iter().copied().find(|plant| plant.name() == name)
+    }
+
     /// Returns true if the core's own invariants would detect the bug at once. The invariants are not checked
     /// for such a bug, to show that the other checks find it too.
     pub fn violates_core_invariant(self) -> bool {
@@ -132,6 +158,12 @@ impl Plant {
     /// Returns true if the bug shows only under a lasting fault.
     pub fn needs_sickness(self) -> bool {
         (Plant::SickLeaderStays..=Plant::NeededReplicaWithdraws).contains(&self)
+    }
+
+    /// Returns true if the bug can occur only in the world of placement. These bugs must stay adjacent in the
+    /// table.
+    pub fn needs_placement(self) -> bool {
+        (Plant::RecallDropsSource..=Plant::SpaceCountedTwice).contains(&self)
     }
 
     /// Returns true if the bug can occur only in a world with keyspaces. These bugs must stay adjacent in the

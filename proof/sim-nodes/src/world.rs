@@ -11,7 +11,7 @@
 //! | keyspaces under an operator's random commands | `operations` |
 //!
 //! The world of files (the object store) is built on a cluster too, in `quorate-sim-files`. The nodes of
-//! [`crate::chord`] have a world of their own.
+//! [`crate::chord`] have a world of their own, and [`placement`] runs the balancer on a model of the members.
 
 pub mod cluster;
 pub mod commit;
@@ -21,5 +21,6 @@ mod files;
 mod keyspaces;
 pub mod operations;
 mod operator;
+pub mod placement;
 mod recovery;
 mod sickness;

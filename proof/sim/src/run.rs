@@ -15,6 +15,7 @@ use crate::verdict::report::Report;
 use crate::world::commit::CommitWorld;
 use crate::world::consensus::ConsensusWorld;
 use crate::world::operations::OperationsWorld;
+use crate::world::placement::PlacementWorld;
 use crate::{cores, label, panics, plant};
 
 /// Runs one world. `sink` receives every event.
@@ -49,6 +50,7 @@ fn run_replicas(options: &Options, sink: Option<Sink<'_>>) -> Report {
             simulate(quorate_sim_caches::CachesWorld::new(options, trace), options, sink)
         }
         Some(_) => simulate(CommitWorld::new(options, trace), options, sink),
+        None if options.swarm().placement > 0 => simulate(PlacementWorld::new(options, trace), options, sink),
         None if options.swarm().operations > 0 => {
             simulate(OperationsWorld::new(options, trace), options, sink)
         }

@@ -60,5 +60,5 @@ pub use jump::{Jump, jump};
 pub use maglev::{Maglev, fill};
 pub use placement::{Key, Node, Placement, Refused, Zone};
 pub use rendezvous::Rendezvous;
-pub use replicas::{Group, equalize, leaders, rebalance};
+pub use replicas::{Constraints, Evenness, Group, Suitability, equalize, leaders, place_replicas, rebalance};
 pub use ring::{Ring, token};

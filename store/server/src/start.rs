@@ -20,6 +20,7 @@ mod files_dir;
 mod force_new;
 mod groups;
 mod leftovers;
+mod measurement;
 pub mod moved;
 mod ports;
 mod private;

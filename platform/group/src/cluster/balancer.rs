@@ -1,17 +1,20 @@
 //! Moves replicas and leaderships to the members that [`placement`] chooses, a few at a time.
 
+mod scheduler;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members, Placement};
+use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Placement};
 use quorate_protocol::NodeId;
 
-use super::placement;
+use super::placement::{self, Leaders};
+use super::space::Space;
 use crate::{FIRST_GROUP, GroupId};
+use scheduler::Scheduler;
 
-/// The maximum number of directory entries of one kind that move at a time. The limit is per kind because
-/// moving a volume can take hours, and must not hold up keyspaces.
-const MAX_MOVING: usize = 16;
+/// The cluster level from which leaders are spread for each kind.
+const LEADERS_BY_KIND_LEVEL: u32 = 7;
 
 /// The maximum number of leaderships that a member transfers at a time. Each transfer pauses its group
 /// briefly.
@@ -25,7 +28,7 @@ pub fn election_priority(group: GroupId, configured: u8) -> u8 {
 }
 
 /// Returns true if a move is in progress for this directory entry. An entry that has lost all its replicas
-/// does not count: its move may never end, and must not hold up other moves.
+/// does not count: its move may never end.
 fn is_moving(entry: &DirectoryEntry) -> bool {
     !entry.is_settled() && entry.serving().next().is_some()
 }
@@ -49,6 +52,20 @@ impl Default for Timing {
     }
 }
 
+impl Timing {
+    /// How long a member keeps a leadership after it has ceased to be the preferred leader. A minute by
+    /// default.
+    fn hysteresis_ticks(self) -> u64 {
+        self.idle_ticks.saturating_mul(12)
+    }
+
+    /// How long a move counts against the limits, and how long a member that a move has filled gets no
+    /// optional moves. An hour by default.
+    fn overdue_ticks(self) -> u64 {
+        self.dead_ticks.saturating_mul(12)
+    }
+}
+
 /// The cluster as one member sees it.
 pub struct Cluster<'a> {
     pub own: NodeId,
@@ -64,7 +81,7 @@ impl Cluster<'_> {
         member == self.own.0 || (self.is_connected)(NodeId(member))
     }
 
-    /// Returns the member that should lead each group.
+    /// Returns the member that should lead each group below cluster level 7. See [`Balancer::leaders`].
     pub fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         placement::leaders(self.members, self.directory, |member| self.is_up(member))
     }
@@ -86,10 +103,14 @@ impl Cluster<'_> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Moves {
     /// Replica moves to propose to the first group.
     pub replicas: Vec<Placement>,
+    /// The pinned entries that must move, because one of their members must be replaced.
+    pub unpins: Vec<GroupId>,
+    /// The members whose disks the host should measure now, for [`Balancer::set_space`].
+    pub to_measure: Vec<u64>,
     /// Leadership transfers for groups that this member leads.
     pub leaderships: Vec<(GroupId, NodeId)>,
     /// Ticks until the next check of the cluster's balance, unless the members or the directory change
@@ -97,17 +118,67 @@ pub struct Moves {
     pub wait_ticks: u64,
 }
 
+impl Moves {
+    /// Returns the change to propose to the first group.
+    pub fn change(&self) -> Option<DirectoryChange> {
+        match self.unpins.is_empty() {
+            true => (!self.replicas.is_empty()).then(|| DirectoryChange::Place(self.replicas.clone())),
+            false => Some(DirectoryChange::Unpin(self.unpins.clone())),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Balancer {
     timing: Timing,
-    /// For each unreachable member, the tick at which the first group's leader first failed to reach it.
-    silent: BTreeMap<u64, u64>,
+    level: u32,
+    is_measuring: bool,
+    scheduler: Scheduler,
+    /// The groups of which this member has recently been the preferred leader, and the last tick of that.
+    preferred_at: BTreeMap<GroupId, u64>,
     transferred_at: u64,
 }
 
 impl Balancer {
+    /// Returns a balancer that assumes that all disks have room.
     pub fn new(timing: Timing) -> Self {
         Balancer { timing, ..Balancer::default() }
+    }
+
+    /// Returns a balancer that moves replicas only to disks with room. Its host must answer
+    /// [`Moves::to_measure`].
+    pub fn measuring(timing: Timing) -> Self {
+        Balancer { is_measuring: true, ..Balancer::new(timing) }
+    }
+
+    /// Sets the cluster's level.
+    pub fn set_level(&mut self, level: u32) {
+        self.level = level;
+    }
+
+    /// Takes a measurement, which must have an entry for each member of [`Moves::to_measure`].
+    pub fn set_space(&mut self, space: Space, now: u64) {
+        self.scheduler.set_space(space, self.timing, now);
+    }
+
+    /// Returns the member that should lead each group at the cluster's level.
+    pub fn leaders(&self, cluster: &Cluster<'_>) -> BTreeMap<GroupId, NodeId> {
+        self.first_leaders(cluster, |_| false)
+    }
+
+    /// Like [`Cluster::first_leaders`], at the cluster's level.
+    pub fn first_leaders(
+        &self,
+        cluster: &Cluster<'_>,
+        is_unfit: impl Fn(NodeId) -> bool,
+    ) -> BTreeMap<GroupId, NodeId> {
+        if self.level < LEADERS_BY_KIND_LEVEL {
+            return cluster.first_leaders(is_unfit);
+        }
+        let fit = BTreeSet::from_iter(
+            cluster.members.voters().filter(|id| cluster.is_up(*id) && !is_unfit(NodeId(*id))),
+        );
+        Leaders::new(cluster.members, cluster.directory, |member| fit.contains(&member)).intended
     }
 
     /// Returns the moves to start now. `now` is in ticks since the member started.
@@ -124,7 +195,11 @@ impl Balancer {
         can_lead: impl Fn(GroupId, NodeId) -> bool,
     ) -> Moves {
         let moving = cluster.directory.iter().filter(|(_, group)| is_moving(group)).count();
-        let replicas = self.place(cluster, now);
+        let mut moves = Moves::default();
+        match (cluster.leads)(FIRST_GROUP) {
+            true => moves = self.scheduler.schedule(cluster, self.timing, self.is_measuring, now),
+            false => self.scheduler = Scheduler::default(),
+        }
         let mut leaderships = Vec::new();
         let may_transfer = now >= self.transferred_at + self.timing.transfer_ticks;
         if may_transfer {
@@ -134,32 +209,43 @@ impl Balancer {
                     && (cluster.leads)(*group)
                     && !cluster.directory.cache_settings(*group).is_volatile
             };
-            leaderships.extend(cluster.leaders().into_iter().filter(is_misplaced));
+            leaderships.extend(self.due_leaders(cluster, now).into_iter().filter(is_misplaced));
         }
-        let wait_ticks = match moving + replicas.len() {
+        let wait_ticks = match moving + moves.replicas.len() + moves.unpins.len() {
             0 if may_transfer && leaderships.is_empty() => self.timing.idle_ticks,
             0 => self.timing.transfer_ticks,
             _ => self.timing.busy_ticks,
         };
         leaderships.retain(|(group, leader)| can_lead(*group, *leader));
         leaderships.truncate(MAX_TRANSFERS);
-        Moves { replicas, leaderships, wait_ticks }
+        Moves { leaderships, wait_ticks, ..moves }
     }
 
-    fn place(&mut self, cluster: &Cluster<'_>, now: u64) -> Vec<Placement> {
-        if !(cluster.leads)(FIRST_GROUP) {
-            self.silent.clear();
-            return Vec::new();
+    /// Returns the intended leaders, except for the groups that this member keeps for now. It keeps a group
+    /// while the imbalance is recent and small: it has lately been the preferred leader, and it leads at most
+    /// one group of that kind more than the bound.
+    fn due_leaders(&mut self, cluster: &Cluster<'_>, now: u64) -> BTreeMap<GroupId, NodeId> {
+        if self.level < LEADERS_BY_KIND_LEVEL {
+            return cluster.leaders();
         }
-        let down = cluster.members.voters().filter(|member| !cluster.is_up(*member));
-        self.silent = down.map(|member| (member, *self.silent.get(&member).unwrap_or(&now))).collect();
-        let is_dead =
-            |member| self.silent.get(&member).is_some_and(|since| now - since >= self.timing.dead_ticks);
-        let plan = |kind| {
-            let moving = cluster.directory.of_kind(kind).filter(|(_, group)| is_moving(group)).count();
-            let planned = placement::plan(cluster.members, cluster.directory, kind, is_dead);
-            planned.into_iter().take(MAX_MOVING.saturating_sub(moving))
-        };
-        GroupKind::ALL.into_iter().flat_map(plan).collect()
+        let Cluster { own, members, directory, .. } = *cluster;
+        let up = BTreeSet::from_iter(members.voters().filter(|member| cluster.is_up(*member)));
+        let Leaders { preferred, mut intended } = Leaders::new(members, directory, |id| up.contains(&id));
+        self.preferred_at.retain(|_, at| now < at.saturating_add(self.timing.hysteresis_ticks()));
+        self.preferred_at
+            .extend(preferred.iter().filter(|(_, to)| **to == own).map(|(group, _)| (*group, now)));
+        for kind in GroupKind::ALL {
+            let is_kept = |group: &&DirectoryEntry| {
+                self.preferred_at.contains_key(&group.id)
+                    && group.serving().any(|id| id == own.0)
+                    && (cluster.leads)(group.id)
+            };
+            let mut kept = Vec::from_iter(directory.of_kind(kind).map(|(_, group)| group).filter(is_kept));
+            kept.sort_by_key(|group| (intended.get(&group.id) != Some(&own), group.id));
+            for group in kept.into_iter().take(Leaders::bound(members, directory, kind) + 1) {
+                intended.remove(&group.id);
+            }
+        }
+        intended
     }
 }

@@ -3,16 +3,23 @@
 //! So a member with more than its share of idle keyspaces can still be given volumes.
 
 mod caches;
+mod leaders;
+mod planner;
+mod situation;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, NodeSettings, Placement};
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, Placement};
 use quorate_protocol::NodeId;
-use quorate_ring::{self as ring, Factor, Key, Node, Ring};
+use quorate_ring::{self as ring, Constraints, Evenness, Factor, Key, Node, Ring};
 
 pub use caches::choose_for_cache;
 pub(crate) use caches::stranded_caches;
+pub(super) use leaders::Leaders;
+pub(super) use planner::Planner;
+pub use situation::Obstacle;
+pub(super) use situation::Situation;
 
 /// The number of points that each member has on the consistent-hashing ring.
 const RING_POINTS: u32 = 64;
@@ -31,12 +38,12 @@ fn factor() -> Factor {
     Factor::percent(MAX_LOAD_PERCENT)
 }
 
-/// Balances the groups of one kind. Each member gets exactly its fair share of the volumes and of the shards,
-/// because they are few, have about the same size, and determine how full or busy a member is.
-fn balance(ring: &Ring, kind: GroupKind, groups: &mut [ring::Group]) {
+/// Each member gets exactly its fair share of the volumes and of the shards, because they are few, have about
+/// the same size, and determine how full or busy a member is.
+fn evenness(kind: GroupKind) -> Evenness {
     match kind {
-        GroupKind::Volume | GroupKind::Shard => ring::equalize(ring, groups),
-        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache => ring::rebalance(ring, factor(), groups),
+        GroupKind::Volume | GroupKind::Shard => Evenness::Equal,
+        GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache => Evenness::Bounded(factor()),
     }
 }
 
@@ -52,21 +59,24 @@ fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<r
 
 /// Returns the consistent-hashing ring of the cluster's voting members that may hold replicas.
 fn ring_of(members: &Members, directory: &Directory, is_dead: impl Fn(u64) -> bool) -> Ring {
-    let settings = |id: u64| directory.nodes().get(&id).cloned().unwrap_or_default();
-    let zones: BTreeSet<&str> = directory.nodes().values().map(|node| &*node.zone).collect();
-    let zone =
-        |settings: &NodeSettings| zones.iter().position(|zone| *zone == settings.zone).unwrap_or(0) as u32;
+    // A member without a zone is a zone of its own. If all such members shared one, the first member to be
+    // given a zone would get a replica of every group.
+    let mut zones = BTreeMap::new();
+    let mut zone = |member: u64| {
+        let next = zones.len() as u32;
+        *zones.entry(directory.zone_of(member).ok_or(member)).or_insert(next)
+    };
     // A member that has just been added gets no replicas until it has started.
     let with_replicas: BTreeSet<u64> =
         directory.iter().flat_map(|(_, keyspace)| keyspace.replicas.iter().copied()).collect();
     let is_ready = |member: &Member| {
-        !settings(member.id).is_drained && (member.is_started() || with_replicas.contains(&member.id))
+        !directory.is_drained(member.id) && (member.is_started() || with_replicas.contains(&member.id))
     };
     let voters = || members.iter().filter(|member| !member.is_learner);
     let alive = voters().filter(|member| is_ready(member) && !is_dead(member.id)).count();
     let nodes = voters().map(|member| {
         let may_have_replicas = is_ready(member) && (alive < MIN_ALIVE || !is_dead(member.id));
-        Node::new(member.id).at(zone(&settings(member.id))).weighing(u32::from(may_have_replicas))
+        Node::new(member.id).at(zone(member.id)).weighing(u32::from(may_have_replicas))
     });
     Ring::of(RING_POINTS, &nodes.collect::<Vec<_>>()).expect("the members are distinct")
 }
@@ -88,6 +98,17 @@ pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, cou
     begin(members, directory, kind, directory.default_replicas() as usize, count)
 }
 
+/// Leaves the existing groups where they are. They come before the index `first`.
+struct OnlyNew {
+    first: usize,
+}
+
+impl Constraints for OnlyNew {
+    fn can_move(&self, group: usize, _: NodeId) -> bool {
+        group >= self.first
+    }
+}
+
 fn begin(
     members: &Members,
     directory: &Directory,
@@ -98,37 +119,27 @@ fn begin(
     let mut groups = groups_of(members, directory, kind);
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
-    balance(&ring_of(members, directory, |_| false), kind, &mut groups);
+    let ring = ring_of(members, directory, |_| false);
+    ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { first: old });
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 
-/// Returns the replica moves that balance the directory entries of a kind. Entries that are already
-/// moving are skipped, and so are groups that have lost all their replicas.
+/// Returns the next replica moves for the directory entries of a kind, the most urgent first. Assumes that
+/// all disks have room, and that every member is up unless it is dead.
 pub fn plan(
     members: &Members,
     directory: &Directory,
     kind: GroupKind,
     is_dead: impl Fn(u64) -> bool,
 ) -> Vec<Placement> {
-    let mut groups = groups_of(members, directory, kind);
-    if groups.is_empty() {
-        return Vec::new();
-    }
-    if kind == GroupKind::Cache {
-        return caches::plan(members, directory, &is_dead);
-    }
-    balance(&ring_of(members, directory, is_dead), kind, &mut groups);
-    let planned = directory.of_kind(kind).zip(groups).filter_map(|((_, keyspace), group)| {
-        let replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
-        let is_move = keyspace.is_settled() && replicas != keyspace.replicas && !replicas.is_empty();
-        let is_lost = kind.has_consensus() && keyspace.replicas.is_empty();
-        (is_move && !is_lost).then_some(Placement { id: keyspace.id, replicas })
-    });
-    planned.collect()
+    let situation =
+        Situation { members, directory, is_up: &|id| !is_dead(id), is_dead: &is_dead, space: None };
+    Planner::new(situation).plan(kind)
 }
 
-/// Returns the member that should lead each group, chosen among the members that are reachable and have all
-/// of the group's data.
+/// Returns the member that should lead each group below cluster level 7, chosen among the members that are
+/// reachable and have all of the group's data. Earlier releases compute the same. If members disagreed, they
+/// would pass leaderships back and forth.
 pub fn leaders(
     members: &Members,
     directory: &Directory,

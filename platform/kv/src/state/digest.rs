@@ -283,6 +283,7 @@ impl Fnv {
             self.number(*member as i64);
             self.number(*bytes as i64);
         }
+        directory.pins().iter().for_each(|id| self.number(i64::from(*id)));
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

@@ -5,20 +5,25 @@
 //! know how much of its log is committed, so its state may be older than what clients have seen. Therefore
 //! clients are served only after the announcement, as in etcd. This means that a member needs a majority to
 //! start serving. Meanwhile the clients' connections wait to be accepted.
+//!
+//! A member gets replicas once it is announced, so it records its zone first.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_kv::{Applied, Command, Publish};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_kv::{Command, DirectoryChange, NodeSettings, Publish};
 
 use super::Cluster;
 use crate::node::ManagerInput;
 use crate::node::workers::report_failure;
 
-/// The timeout of one attempt to announce this member's name and client URLs. It is shorter than the timeout
-/// of other requests, because a member that has just started easily loses a proposal on a connection that is
-/// not ready yet, and repeating the announcement is harmless.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a further attempt begins, because a member that has just started easily loses a
+/// proposal on a connection that is not ready yet. Earlier attempts go on until their requests time out: they
+/// may only be slow.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
+
+const MAX_ATTEMPTS: usize = 16;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -29,36 +34,13 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Announces this member's name and client URLs, retrying until it succeeds. Then runs the services' checks,
 /// and tells the replica manager that the member has caught up.
 pub async fn run(cluster: Arc<Cluster>) {
-    let (node, member) = (&cluster.node, cluster.member());
-    let urls: Vec<String> = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
-    let publish = Publish { member, name: node.config.name.clone(), client_urls: urls };
-    let mut reported = Instant::now();
-    loop {
-        let command = Command::Publish(publish.clone());
-        let Ok(published) = tokio::time::timeout(TIMEOUT, cluster.propose(&command)).await else {
-            if reported.elapsed() >= REPORT_INTERVAL {
-                reported = Instant::now();
-                let last = cluster.first.view.last_index().0;
-                tracing::warn!(
-                    "waiting for a majority of the members before clients are served; its log ends at {last}"
-                );
-            }
-            continue;
-        };
-        match published {
-            Ok(Applied { outcome: Ok(_), .. }) => break,
-            _ if node.removal.is_known() => return,
-            Ok(_) if cluster.first.is_stopping() => return,
-            // This member is not in the members table. The table may be stale, so try again.
-            Ok(_) => report_failure("cannot join the cluster yet: it does not know this member"),
-            Err(error) if cluster.first.is_stopping() => {
-                return tracing::info!("stopped before serving: {error}");
-            }
-            Err(error) => {
-                report_failure(format_args!("cannot join the cluster yet, trying on: {error}"));
-            }
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+    let node = &cluster.node;
+    let Some(mut has_zone) = persist(&cluster, || record_zone(&cluster)).await else { return };
+    let client_urls = node.config.advertise_client_urls.iter().map(ToString::to_string).collect();
+    let publish =
+        Command::Publish(Publish { member: cluster.member(), name: node.config.name.clone(), client_urls });
+    if persist(&cluster, || propose(&cluster, &publish)).await.is_none() {
+        return;
     }
     for service in cluster.services() {
         if let Err(why) = service.check_before_serving().await {
@@ -66,4 +48,71 @@ pub async fn run(cluster: Arc<Cluster>) {
         }
     }
     node.manager.send(ManagerInput::CaughtUp);
+    while !has_zone && !cluster.first.is_stopping() {
+        tokio::time::sleep(ATTEMPT_INTERVAL).await;
+        has_zone = record_zone(&cluster).await == Ok(true);
+    }
+}
+
+/// Repeats `attempt` until one succeeds. Returns `None` if the member stops or has been removed.
+async fn persist<T, F: Future<Output = Result<T, String>>>(
+    cluster: &Cluster,
+    attempt: impl Fn() -> F,
+) -> Option<T> {
+    let mut attempts = FuturesUnordered::new();
+    let mut reported = Instant::now();
+    loop {
+        if attempts.len() < MAX_ATTEMPTS {
+            attempts.push(attempt());
+        }
+        match tokio::time::timeout(ATTEMPT_INTERVAL, attempts.next()).await.ok().flatten() {
+            Some(Ok(result)) => return Some(result),
+            Some(Err(_)) if cluster.node.removal.is_known() => return None,
+            Some(Err(error)) if cluster.first.is_stopping() => {
+                tracing::info!("stopped before serving: {error}");
+                return None;
+            }
+            Some(Err(error)) if attempts.is_empty() => {
+                report_failure(format_args!("cannot join the cluster yet, trying on: {error}"));
+            }
+            _ if reported.elapsed() >= REPORT_INTERVAL => {
+                reported = Instant::now();
+                let last = cluster.first.view.last_index().0;
+                tracing::warn!(
+                    "waiting for a majority of the members before clients are served; its log ends at {last}"
+                );
+            }
+            _ => {}
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn propose(cluster: &Cluster, command: &Command) -> Result<(), String> {
+    let applied = cluster.propose(command).await.map_err(|error| error.to_string())?;
+    applied.outcome.map(drop).map_err(|_| "it does not know this member".to_owned())
+}
+
+/// Records the zone of `--zone` in the directory. Returns false if that must wait: below level 7, a learner
+/// cannot have a zone.
+async fn record_zone(cluster: &Cluster) -> Result<bool, String> {
+    let member = cluster.member();
+    let zone = &cluster.node.config.zone;
+    if zone.is_empty() {
+        return Ok(true);
+    }
+    cluster.first.confirm_read().await.map_err(|_| "no majority answers".to_owned())?;
+    let directory = cluster.directory();
+    if directory.zone_of(member) == Some(zone.as_str()) {
+        return Ok(true);
+    }
+    let mut command = Command::Keyspace(DirectoryChange::Zone { member, zone: zone.clone() });
+    if cluster.node.level.get() < command.level() {
+        if cluster.members().learners().any(|id| id == member) {
+            return Ok(false);
+        }
+        let settings = NodeSettings { zone: zone.clone(), is_drained: directory.is_drained(member) };
+        command = Command::Keyspace(DirectoryChange::Node { member, settings });
+    }
+    propose(cluster, &command).await.map(|()| true)
 }

@@ -19,8 +19,6 @@ use crate::node::workers::report_failure;
 /// How often a leader asks the members for their levels.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-const TIMEOUT: Duration = Duration::from_secs(1);
-
 /// How long `wait_for_level` waits. A new cluster may need this long to learn which levels its members
 /// support, and to raise its level.
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
@@ -49,7 +47,8 @@ impl Cluster {
         if member == self.member() {
             return Some(self.levels());
         }
-        match self.node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Levels, TIMEOUT).await? {
+        let timeout = self.node.answer_timeout();
+        match self.node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Levels, timeout).await? {
             PeerResponse::Levels(levels) => Some(levels),
             _ => Some(Levels::UNSAID),
         }

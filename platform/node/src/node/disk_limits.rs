@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-pub use quorate_blocks::Capacity;
+pub use quorate_blocks::{Capacity, reserve_bytes};
 
 /// An idle group may *pin* (prevent the reuse of) this many of the log's newest segments. If the group still
 /// needs an older segment, its entries are written again at the end of the log.

@@ -8,9 +8,6 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use super::conditions::Deadline;
 use super::{Replica, RequestError};
 
-/// How long to wait for the leader to answer a request before sending it again, perhaps to a new leader.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The delay between two attempts to ask the leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -28,7 +25,9 @@ impl Replica {
         loop {
             let answer = match self.leadership.leader() {
                 Some(leader) if leader == self.member() => Some(here()),
-                Some(leader) => self.node.peers.ask(self.id, NodeId(leader), ask, QUESTION_TIMEOUT).await,
+                Some(leader) => {
+                    self.node.peers.ask(self.id, NodeId(leader), ask, self.node.answer_timeout()).await
+                }
                 None => None,
             };
             match answer {

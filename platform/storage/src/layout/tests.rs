@@ -111,6 +111,17 @@ fn the_settings_of_level_6_are_parts_of_their_own() {
     assert_eq!(decode_meta(closed), Ok(meta(&directory)));
 }
 
+#[test]
+fn pins_are_a_part_of_their_own() {
+    let meta = |directory: &Directory| Meta { directory: Some(directory.clone().into()), ..Meta::default() };
+    let mut directory = Directory::default();
+    let before = encode_meta(&meta(&directory));
+    directory.set_pins([5].into());
+    let data = encode_meta(&meta(&directory));
+    assert_eq!(data, [&before[..], &[12, 1, 0, 0, 0, 5, 0, 0, 0]].concat());
+    assert_eq!(decode_meta(data), Ok(meta(&directory)));
+}
+
 proptest! {
     #[test]
     fn keys_keep_the_order_of_revisions(a: (i64, i64), b: (i64, i64)) {

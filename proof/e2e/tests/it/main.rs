@@ -67,3 +67,4 @@ mod topics;
 mod transactions;
 mod watch_start;
 mod websocket;
+mod zones;

@@ -14,7 +14,7 @@ macro_rules! bugs {
         impl Plant {
             pub const ALL: &[Plant] = &[$(Plant::$bug),*];
 
-            fn row(self) -> (&'static str, &'static [Protocol], &'static str, &'static str) {
+            pub(super) fn row(self) -> (&'static str, &'static [Protocol], &'static str, &'static str) {
                 match self {
                     $(Plant::$bug => ($name, $protocols, $origin, $breaks),)*
                 }
@@ -296,6 +296,14 @@ bugs! {
     RecoveredFromStaleReplica: "recovered-from-stale-replica", ANY,
         "docs/operate/recovery.md: the most advanced replica",
         "a write that a survivor had is lost";
+    RecallDropsSource: "recall-drops-source", ANY, "the property CopyKept",
+        "a member that was leaving removes its replica when the move is recalled";
+    LateReportSettlesRecall: "late-report-settles-recall", ANY, "the property CopyKept",
+        "the report of a recalled move settles the move that has replaced it";
+    MoveNeverRecalled: "move-never-recalled", ANY, "the property Repaired", "a stalled move stays for ever";
+    ZonesHidden: "zones-hidden", ANY, "the property BestSpread", "the balancer does not see the zones";
+    SpaceCountedTwice: "space-counted-twice", ANY, "the property SpaceKept",
+        "a move is given the free space that moves in progress will take";
     /// A participant sends its Yes vote before the vote is durable.
     YesForgotten: "yes-forgotten", ATOMIC,
         "Bernstein, Hadzilacos and Goodman 1987 §7.4, DT log rule 2",
@@ -471,30 +479,4 @@ bugs! {
         "the rings that a partition has left stay apart";
     OlderRecordWins: "older-record-wins", MIRROR, "the property NewestWins",
         "the record that arrives last replaces a newer one";
-}
-
-impl Plant {
-    /// Returns the bug's name in `--plant`.
-    pub fn name(self) -> &'static str {
-        self.row().0
-    }
-
-    /// Returns the protocols that can have the bug.
-    pub fn protocols(self) -> &'static [Protocol] {
-        self.row().1
-    }
-
-    /// Returns the source, such as a paper, of the rule that the bug breaks.
-    pub fn origin(self) -> &'static str {
-        self.row().2
-    }
-
-    /// Returns a description of the bug's effect.
-    pub fn breaks(self) -> &'static str {
-        self.row().3
-    }
-
-    pub fn named(name: &str) -> Option<Plant> {
-        Plant::ALL.iter().copied().find(|plant| plant.name() == name)
-    }
 }

@@ -84,6 +84,7 @@ macro_rules! knobs {
             knob!("tick_us" in 1_000..=1_000_000: tick_us),
             knob!("keyspaces" in 0..=16: keyspaces),
             knob!("operations" in 0..=1_000: operations),
+            knob!("placement" in 0..=1_000: placement),
             knob!("buckets" in 0..=16: buckets),
             knob!("sickness" in 0..=10: sickness),
             knob!("skew" in 0..=1: skew),
@@ -169,7 +170,7 @@ const fn name_all_fields(swarm: &Swarm) {
         nodes: _, groups: _, chaos_us: _, tick_us: _, skew: _, catch_up: _, mixed: _, lease_drift: _, priorities: _,
         election_ticks: _, heartbeat_ticks: _, max_message_bytes: _, max_inflight: _, retain_entries: _,
         checkpoint_every: _, segment_bytes: _, write_quorum: _, limits, timing, faults, load, commit, ring, keyspaces: _,
-        files, operations: _, buckets: _, sickness: _,
+        files, operations: _, buckets: _, sickness: _, placement: _,
     } = swarm;
     let Store {
         buckets: _, block_bytes: _, volumes: _, sweep_ms: _, repair_ms: _, expiry_ms: _, sync_ms: _, timeout_ms: _,

@@ -69,10 +69,12 @@ impl Options {
         }
         swarm.keyspaces = if self.plant.is_some_and(Plant::needs_keyspaces) { 3 } else { 0 };
         swarm.operations = if self.plant.is_some_and(Plant::needs_operations) { 30 } else { 0 };
+        swarm.placement = if self.plant.is_some_and(Plant::needs_placement) { 20 } else { 0 };
         self.plan.apply(&mut swarm);
         if !Protocol::CONSENSUS.contains(&self.protocol) {
             swarm.keyspaces = 0;
             swarm.operations = 0;
+            swarm.placement = 0;
         } else if swarm.operations > 0 {
             swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, self.nodes);
             self.plan.apply(&mut swarm);

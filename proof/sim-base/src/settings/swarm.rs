@@ -36,6 +36,8 @@ pub struct Swarm {
     /// The number of random steps that the operator takes in a run that tests operator commands; 0 in all
     /// other runs.
     pub operations: usize,
+    /// The number of random steps in the world of placement; 0 in all other runs.
+    pub placement: usize,
     /// The number of buckets in a run that tests operator commands. If it is not 0, the run also has a shard.
     pub buckets: usize,
     /// The number of lasting faults that follow the recovery in a run with keyspaces. If it is not 0, the
@@ -227,6 +229,7 @@ impl Swarm {
             groups: 1,
             keyspaces: 0,
             operations: 0,
+            placement: 0,
             buckets: 0,
             sickness: 0,
             chaos_us,

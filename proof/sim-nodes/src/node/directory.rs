@@ -212,8 +212,8 @@ impl Host {
         }
         let found = self.directory.stopped.remove(&group).map(|(_, found)| found).unwrap_or_default();
         let hangs = |peer| env.silent.get(&peer).is_some_and(|during| during.contains(&env.now));
-        let leads_first = self.in_cluster(directory, |cluster, _| {
-            cluster.first_leaders(hangs).get(&group) == Some(&cluster.own)
+        let leads_first = self.in_cluster(directory, |cluster, balancer| {
+            balancer.first_leaders(cluster, hangs).get(&group) == Some(&cluster.own)
         });
         let (name, _) = directory.iter().find(|(_, listed)| listed.id == group).expect("it is listed");
         let cx = &mut Cx { group, process: &mut self.process, env };
@@ -267,6 +267,7 @@ impl Host {
         directory: &Directory,
         act: impl FnOnce(&Cluster<'_>, &mut Balancer) -> T,
     ) -> T {
+        self.directory.balancer.set_level(self.replicas[&FIRST_GROUP].meta().level);
         let cluster = Cluster {
             own: self.process.id(),
             members: &self.replicas[&FIRST_GROUP].meta().members,
@@ -305,10 +306,8 @@ impl Host {
             _ => self.replicas.get(&group)?.orderer.settled(),
         });
         self.report_late(settled.as_ref(), &directory, env);
-        if let Some(report) = settled {
-            self.propose(FIRST_GROUP, &Command::Keyspace(report), env);
-        } else if !moves.replicas.is_empty() {
-            self.propose(FIRST_GROUP, &Command::Keyspace(DirectoryChange::Place(moves.replicas)), env);
+        if let Some(change) = settled.or_else(|| moves.change()) {
+            self.propose(FIRST_GROUP, &Command::Keyspace(change), env);
         }
         for (group, to) in moves.leaderships {
             let can_lead = self.process.ask(|detector| detector.can_lead(to, group)) != Some(false);

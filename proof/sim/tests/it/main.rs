@@ -8,6 +8,7 @@ mod keyspaces;
 mod live;
 mod mirror;
 mod operations;
+mod placement;
 mod planted;
 mod planted_commit;
 mod recorded;

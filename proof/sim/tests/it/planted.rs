@@ -89,6 +89,8 @@ const KEYSPACES: &str = "keyspaces=3";
 
 const OPERATIONS: &str = "operations=30";
 
+const PLACEMENT: &str = "placement=20";
+
 /// Settings with keyspaces but no clients, on a network that loses messages and keeps its connections.
 const IDLE: &str = "keyspaces=3,faults.loss=150,faults.every_us=0,faults.strike=0,load.clients=0,\
                     load.move_percent=0,lease_drift=0";
@@ -184,6 +186,11 @@ finds! {
     guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], OPERATIONS;
     unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], OPERATIONS;
     recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], OPERATIONS;
+    recall_drops_source: Raft RecallDropsSource, &["CopyKept"], PLACEMENT;
+    late_report_settles_recall: Raft LateReportSettlesRecall, &["CopyKept"], PLACEMENT;
+    space_counted_twice: Raft SpaceCountedTwice, &["SpaceKept"], PLACEMENT;
+    zones_hidden: Raft ZonesHidden, &["BestSpread"], PLACEMENT;
+    move_never_recalled: Raft MoveNeverRecalled, &["Repaired"], PLACEMENT;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS;
     paxos_promise_any_ballot: Paxos PromiseAnyBallot, LOGS;

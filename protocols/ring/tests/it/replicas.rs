@@ -125,3 +125,36 @@ fn without_nodes_everything_stays() {
     assert!(few.iter().all(|group| group.replicas.len() == 2));
     assert!(leaders(&ring([]), Factor::percent(FACTOR), &few).is_empty());
 }
+
+fn in_three_zones(nodes: u64) -> Ring {
+    ring(crate::common::nodes(1..=nodes))
+}
+
+fn has_three_zones(group: &Group) -> bool {
+    BTreeSet::from_iter(group.replicas.iter().map(|node| node.0 % 3)).len() == 3
+}
+
+#[test]
+fn zones_that_are_set_later_are_followed() {
+    let before = balanced(&ring((1..=9).map(Node::new)), groups(64));
+    assert!(!before.iter().all(has_three_zones));
+    assert!(balanced(&in_three_zones(9), before).iter().all(has_three_zones));
+}
+
+#[test]
+fn a_group_that_shrinks_keeps_a_replica_in_each_zone() {
+    let with = |wanted, groups: Vec<Group>| groups.into_iter().map(|it| Group { wanted, ..it }).collect();
+    let before = balanced(&in_three_zones(9), with(5, groups(64)));
+    let mut after: Vec<Group> = with(3, before.clone());
+    rebalance(&in_three_zones(9), Factor::percent(300), &mut after);
+    assert!(after.iter().all(has_three_zones));
+    assert_eq!(moves(&before, &after), 0);
+}
+
+#[test]
+fn the_nodes_of_a_larger_zone_share_its_replicas_equally() {
+    let mut placed = groups(63);
+    equalize(&in_three_zones(6), &mut placed);
+    equalize(&in_three_zones(7), &mut placed);
+    assert_eq!([1, 4, 7].map(|id| loads(&placed)[&NodeId(id)]), [21; 3]);
+}

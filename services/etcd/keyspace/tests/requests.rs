@@ -173,6 +173,9 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
             replicas
         }),
         strategy!(DirectoryChange::SetReplicas { id, replicas }),
+        strategy!(DirectoryChange::Zone { member, zone: name() }),
+        strategy!(Placement { id, replicas: members() }).prop_map(DirectoryChange::Pin),
+        vec(any::<u32>(), 0..3).prop_map(DirectoryChange::Unpin),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

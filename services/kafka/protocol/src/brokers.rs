@@ -37,6 +37,8 @@ pub(crate) struct Placement {
 pub(crate) struct Brokers {
     /// The brokers that have a live member, by id. If this member is cut off, all brokers are listed.
     pub alive: BTreeMap<i32, Address>,
+    /// The zone of each broker whose members are all in the same one.
+    pub racks: BTreeMap<i32, String>,
     /// The id of this member's broker.
     pub own: i32,
     /// The placement of each shard, by number.
@@ -95,6 +97,7 @@ impl Call<'_> {
         if !self.rights.is_known() {
             return Brokers {
                 alive,
+                racks: BTreeMap::new(),
                 own,
                 shards: vec![Placement::default(); SHARDS.into()],
                 is_cut_off: false,
@@ -120,7 +123,18 @@ impl Call<'_> {
             Placement { leader, replicas, offline }
         };
         let shards = placements.into_iter().map(place).collect();
-        Brokers { alive, own, shards, is_cut_off }
+        Brokers { alive, racks: self.racks(&ids), own, shards, is_cut_off }
+    }
+
+    /// Returns [`Brokers::racks`]. `ids` has the broker of each member.
+    fn racks(&self, ids: &BTreeMap<u64, i32>) -> BTreeMap<i32, String> {
+        let directory = self.service.streams.volumes().host().directory();
+        let mut zones = BTreeMap::new();
+        for (member, id) in ids {
+            let zone = directory.zone_of(*member);
+            zones.entry(*id).or_insert(zone).take_if(|other| Some(*other) != zone);
+        }
+        zones.into_iter().filter_map(|(id, zone)| Some((id, zone?.to_owned()))).collect()
     }
 
     fn warn_of_loopback(&self, address: &Address) {

@@ -52,8 +52,8 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
-    /// Move the replicas of a keyspace to the given members, and wait until done, at most for
-    /// --command-timeout [default: an hour]
+    /// Move the replicas of a keyspace to the given members and pin them there. Waits until done, at most
+    /// for --command-timeout [default: an hour]
     Move {
         name: String,
         /// Names or ids of the members to move to, one for each replica
@@ -62,6 +62,8 @@ enum Action {
         #[command(flatten)]
         force: Force,
     },
+    /// Let the balancer move a keyspace again after `keyspace move`
+    Unpin { name: String },
     /// Permanently delete a keyspace and all its data
     Delete {
         name: String,
@@ -138,6 +140,10 @@ impl Keyspaces {
                 let moving = force.client(context).write(&request).await?.keyspace;
                 let moving = moving.ok_or_else(|| incomplete("keyspace"))?;
                 context.until_moved(wait_until_moved(context, &names, moving)).await
+            }
+            Action::Unpin { name } => {
+                let request = pb::KeyspaceMoveRequest { name, members: Vec::new() };
+                done(context, "unpinned", client.write(&request).await?.keyspace)
             }
             Action::InDoubt => in_doubt(context).await,
             Action::Delete { name, force } => {

@@ -36,6 +36,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "strict-reconfig-check",
             "max-learners",
             "election-priority",
+            "zone",
         ],
     ),
     (

@@ -135,6 +135,7 @@ impl Values {
                 || self.has_gate(INITIAL_CORRUPT_CHECK),
             strict_reconfig_check: self.truth("strict-reconfig-check"),
             max_learners: self.number("max-learners")?,
+            zone: self.get("zone").to_owned(),
             election_priority: self.number("election-priority")?,
             read_lease_drift_percent: Some(self.number("read-lease-drift-percent")?)
                 .filter(|&percent| percent > 0),

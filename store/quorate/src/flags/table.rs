@@ -243,6 +243,7 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("strict-reconfig-check", Bool, "true", "refuse changes of members that could cost the quorum"),
     honoured("max-learners", Number, "1", "learners at a time, at most"),
     honoured("election-priority", Number, "0", "0 to 255: the cluster is led by the highest that is well"),
+    honoured("zone", Text, "", "the rack or building of this member; replicas are spread over zones"),
     honoured(
         "read-lease-drift-percent",
         Number,

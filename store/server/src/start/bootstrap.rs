@@ -38,6 +38,7 @@ use quorate_node::identity::{Identity, InitialCluster};
 use quorate_node::peers::question;
 use quorate_node::peers::stream::PeerTls;
 
+/// The shortest timeout of a question. A longer election timeout replaces it.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a request to replace this member. It is longer than for other requests, because the change
@@ -158,12 +159,10 @@ impl<'a> Others<'a> {
 
     /// Asks all other members at the same time. Returns each answer, or why there is none.
     fn ask_all(&self, ask: &PeerRequest) -> Vec<Result<PeerResponse, String>> {
+        let timeout = QUESTION_TIMEOUT.max(Duration::from_millis(self.config.election_timeout_ms));
         std::thread::scope(|scope| {
-            let questions: Vec<_> = self
-                .urls()
-                .into_iter()
-                .map(|url| scope.spawn(move || self.ask(url, ask, QUESTION_TIMEOUT)))
-                .collect();
+            let questions: Vec<_> =
+                self.urls().into_iter().map(|url| scope.spawn(move || self.ask(url, ask, timeout))).collect();
             questions
                 .into_iter()
                 .map(|question| question.join().unwrap_or_else(|_| Err("the question failed".into())))

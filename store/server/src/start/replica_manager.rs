@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup};
+use super::measurement::Measurement;
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
 use crate::caches::memory;
@@ -50,6 +51,7 @@ pub struct ReplicaManager {
     start_group: StartGroup,
     replicas: Replicas,
     balancer: Balancer,
+    measurement: Measurement,
     /// The caches that this member leads, each with the consensus round of that leadership and the time at
     /// which the manager noticed it.
     led_caches: BTreeMap<GroupId, (u64, Instant)>,
@@ -89,7 +91,8 @@ impl ReplicaManager {
                 NodeId(cluster.member()),
                 stored.chain(promises.keys().map(|id| (*id, Stored::Promises))),
             ),
-            balancer: Balancer::default(),
+            balancer: Balancer::measuring(placement::Timing::default()),
+            measurement: Measurement::default(),
             led_caches: BTreeMap::new(),
             directory: Arc::default(),
             found,
@@ -272,9 +275,9 @@ impl ReplicaManager {
     fn first_leaders(&mut self) -> BTreeMap<GroupId, NodeId> {
         let here = Arc::clone(&self.cluster);
         let is_connected = |peer| !here.node.readiness.is_set() || here.node.peers.is_up(peer);
-        let mut leaders = self.in_cluster(|cluster, _| {
+        let mut leaders = self.in_cluster(|cluster, balancer| {
             let cluster = placement::Cluster { is_connected: &is_connected, ..*cluster };
-            cluster.first_leaders(|peer| is_unfit_to_lead(&here, peer))
+            balancer.first_leaders(&cluster, |peer| is_unfit_to_lead(&here, peer))
         });
         leaders.extend(substitutes(&self.directory, &leaders));
         leaders
@@ -388,6 +391,7 @@ impl ReplicaManager {
             is_connected: &|peer| first.node.peers.detector().is_alive(peer),
             leads: &leads,
         };
+        self.balancer.set_level(first.node.level.get());
         act(&cluster, &mut self.balancer)
     }
 
@@ -405,6 +409,9 @@ impl ReplicaManager {
     fn balance(&mut self) -> Duration {
         self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
+        if let Some(space) = self.measurement.take() {
+            self.balancer.set_space(space, now);
+        }
         let here = Arc::clone(&self.cluster);
         // A group takes no writes during a transfer, which lasts an election timeout if the new leader is
         // still reading its state. A replica that has sent a message has finished reading.
@@ -413,17 +420,21 @@ impl ReplicaManager {
         };
         let moves = self.in_cluster(|cluster, balancer| {
             let has_witnesses = cluster.directory.caches().settings.values().any(|cache| cache.copies != 0);
-            let leaders = if has_witnesses { cluster.leaders() } else { BTreeMap::new() };
+            let leaders = if has_witnesses { balancer.leaders(cluster) } else { BTreeMap::new() };
             let staying = substitutes(cluster.directory, &leaders);
             let leads = |id| (cluster.leads)(id) && !staying.contains_key(&id);
             balancer.balance_among(&placement::Cluster { leads: &leads, ..*cluster }, now, can_lead)
         });
+        self.measurement.begin(&self.cluster, &moves.to_measure);
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
         if let Some(report) = settled {
             self.propose(report);
-        } else if !moves.replicas.is_empty() {
-            tracing::info!(keyspaces = moves.replicas.len(), "replicas of keyspaces are moved");
-            self.propose(DirectoryChange::Place(moves.replicas));
+        } else if let Some(change) = moves.change() {
+            tracing::info!(
+                keyspaces = moves.replicas.len() + moves.unpins.len(),
+                "replicas of keyspaces are moved"
+            );
+            self.propose(change);
         }
         for (id, to) in moves.leaderships {
             let Some(replica) = self.cluster.first.other(id) else { continue };

@@ -1,17 +1,17 @@
 //! Places the replicas of caches according to the members' free memory, not their number of replicas.
 //!
 //! A new replica goes to the member with the most free memory, in another zone if that is possible. A replica
-//! moves only if it must: a move copies the whole cache, and can empty a cache whose data is held only by its
-//! leader.
+//! moves only if it must, or for a better spread over the zones: a move copies the whole cache. It can also
+//! empty a cache whose data is held only by its leader, so such a cache never moves for its spread.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, GroupSettings, Members, Placement};
-use quorate_ring::{Node, Placement as _};
+use quorate_ring::{Node, Placement as _, Ring};
 
-use super::ring_of;
+use super::{Situation, ring_of};
 
 struct Planner<'a> {
     directory: &'a Directory,
@@ -21,8 +21,7 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(members: &Members, directory: &'a Directory, is_dead: &dyn Fn(u64) -> bool) -> Self {
-        let ring = ring_of(members, directory, is_dead);
+    fn new(ring: &Ring, directory: &'a Directory) -> Self {
         let memory = &directory.caches().memory;
         let free = ring.nodes().iter().filter(|node| node.weight > 0).filter_map(|node| {
             let given = if memory.is_empty() { u64::MAX } else { *memory.get(&node.id.0)? };
@@ -67,6 +66,36 @@ impl<'a> Planner<'a> {
         replicas.sort_unstable();
         replicas
     }
+
+    /// Returns the members of a cache whose move is planned again, or `None` if there are no better ones.
+    fn recall(&mut self, situation: Situation<'_>, cache: &DirectoryEntry) -> Option<Vec<u64>> {
+        let wanted = self.directory.replicas_for(&cache.settings);
+        let mut kept = cache.replicas.clone();
+        kept.retain(|member| !situation.is_failed_target(GroupKind::Cache, cache, *member));
+        kept.sort_by_key(|member| Reverse(situation.value(cache, *member)));
+        // The memory of a leaving member is still set aside for this cache.
+        kept.extend(cache.leaving.iter().filter(|member| self.free.contains_key(member)));
+        kept.truncate(wanted);
+        let replicas = self.place(&cache.settings, &kept);
+        (cache.leaving.is_empty() || replicas.len() >= wanted.min(cache.replicas.len())).then_some(replicas)
+    }
+
+    /// Returns the members of a cache after one replica has moved to a zone that has fewer of them.
+    fn spread(&mut self, situation: Situation<'_>, cache: &DirectoryEntry) -> Option<Vec<u64>> {
+        let movable = cache.replicas.iter().filter(|id| situation.can_improve(GroupKind::Cache, cache, **id));
+        let from = *movable.max_by_key(|member| self.rank(**member, &cache.replicas))?;
+        let mut replicas = Vec::from_iter(cache.replicas.iter().copied().filter(|member| *member != from));
+        let with_room = self.free.iter().filter(|(_, free)| **free >= cache.settings.quota_bytes);
+        let others = with_room.map(|(member, _)| *member).filter(|member| !cache.replicas.contains(member));
+        let to = others.min_by_key(|member| self.rank(*member, &replicas))?;
+        if self.rank(to, &replicas).0 >= self.rank(from, &replicas).0 {
+            return None;
+        }
+        self.free.entry(to).and_modify(|free| *free -= cache.settings.quota_bytes);
+        replicas.push(to);
+        replicas.sort_unstable();
+        Some(replicas)
+    }
 }
 
 /// Returns the members that should hold a cache with these settings. `current` lists the members that hold it
@@ -77,25 +106,41 @@ pub fn choose_for_cache(
     settings: &GroupSettings,
     current: &[u64],
 ) -> Option<Vec<u64>> {
-    let mut planner = Planner::new(members, directory, &|_| false);
+    let mut planner = Planner::new(&ring_of(members, directory, |_| false), directory);
     let ready = planner.nodes.values().filter(|node| node.weight > 0).count();
     let replicas = planner.place(settings, current);
     (replicas.len() >= directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
 }
 
-pub(super) fn plan(
-    members: &Members,
-    directory: &Directory,
-    is_dead: &dyn Fn(u64) -> bool,
-) -> Vec<Placement> {
-    let mut planner = Planner::new(members, directory, is_dead);
-    let may_move = |cache: &&DirectoryEntry| cache.is_settled() && !cache.replicas.is_empty();
-    let caches = directory.of_kind(GroupKind::Cache).map(|(_, cache)| cache).filter(may_move);
-    let planned = caches.filter_map(|cache| {
-        let replicas = planner.place(&cache.settings, &cache.replicas);
-        (!replicas.is_empty() && replicas != cache.replicas).then_some(Placement { id: cache.id, replicas })
-    });
-    planned.collect()
+pub(super) fn plan(situation: Situation<'_>, ring: &Ring) -> Vec<Placement> {
+    let directory = situation.directory;
+    let mut planner = Planner::new(ring, directory);
+    let candidates = planner.free.len();
+    planner.free.retain(|member, _| situation.obstacle_at(GroupKind::Cache, *member).is_none());
+    let has_absent = planner.free.len() < candidates;
+    let mut caches = Vec::from_iter(directory.of_kind(GroupKind::Cache).map(|(_, cache)| cache));
+    caches
+        .retain(|cache| situation.can_plan(GroupKind::Cache, cache, directory.replicas_for(&cache.settings)));
+    caches.sort_by_key(|cache| situation.live_copies(cache));
+    let mut moves = Vec::new();
+    let mut unchanged = Vec::new();
+    for cache in caches {
+        let replicas = match cache.is_settled() {
+            true => Some(planner.place(&cache.settings, &cache.replicas)),
+            false => planner.recall(situation, cache),
+        };
+        // A drained member keeps its replica while a member that could take it is down or full.
+        let needed =
+            if has_absent { directory.replicas_for(&cache.settings).min(cache.replicas.len()) } else { 1 };
+        match replicas.filter(|replicas| replicas.len() >= needed.max(1) && *replicas != cache.replicas) {
+            Some(replicas) => moves.push(Placement { id: cache.id, replicas }),
+            None => unchanged.push(cache),
+        }
+    }
+    for cache in unchanged.into_iter().filter(|cache| !directory.cache_settings(cache.id).is_volatile) {
+        moves.extend(planner.spread(situation, cache).map(|replicas| Placement { id: cache.id, replicas }));
+    }
+    moves
 }
 
 /// Returns the ids of the caches whose replica on `member` cannot be moved, because no member in `places` has
@@ -106,7 +151,7 @@ pub(crate) fn stranded_caches(
     member: u64,
     places: &[u64],
 ) -> Vec<u32> {
-    let mut planner = Planner::new(members, directory, &|_| false);
+    let mut planner = Planner::new(&ring_of(members, directory, |_| false), directory);
     planner.free.retain(|other, _| *other != member && places.contains(other));
     let held = directory.of_kind(GroupKind::Cache).filter(|(_, cache)| cache.replicas.contains(&member));
     let stranded = held.filter(|(_, cache)| {

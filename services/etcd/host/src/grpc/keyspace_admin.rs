@@ -28,9 +28,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long the creation of a keyspace waits for the remaining replicas to start, once a majority runs.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long another member may take to report the status of a keyspace.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// Converts the settings of a keyspace from their protobuf message.
 ///
 /// # Errors
@@ -69,10 +66,11 @@ impl Caller<'_> {
     pub async fn ask_remote(&self, keyspace: GroupId, members: &[NodeId]) -> Option<Condition> {
         let peers = &self.as_node().node.peers;
         let mut leaderless = None;
+        let timeout = self.as_node().node.answer_timeout();
         let mut members = members.to_vec();
         while let Some(member) = peers.take_replica(keyspace, &mut members) {
             if let Some(PeerResponse::Keyspace { leader, revision, in_use_bytes, is_full }) =
-                peers.ask(keyspace, member, &PeerRequest::Keyspace, ASK_TIMEOUT).await
+                peers.ask(keyspace, member, &PeerRequest::Keyspace, timeout).await
             {
                 let condition = Condition { leader, revision, in_use_bytes, is_full };
                 if leader != 0 {
@@ -275,6 +273,11 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceMoveRequest { name, members: mut replicas }) = self.admit(request)?;
         let directory = caller.directory();
         let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
+        if replicas.is_empty() {
+            let change = DirectoryChange::Unpin(vec![keyspace.id]);
+            let keyspace = Some(caller.change_keyspace(&name, change).await?);
+            return Ok(Response::new(pb::KeyspaceMoveResponse { keyspace }));
+        }
         replicas.sort_unstable();
         replicas.dedup();
         let wanted = caller.wanted_replicas(&keyspace.settings).min(caller.members().voters().count());
@@ -283,7 +286,10 @@ impl pb::keyspaces_server::Keyspaces for Service {
             return Err(Status::invalid_argument(text));
         }
         caller.guard(Guard::Move, is_forced, |survey| survey.against_move(&name, &replicas)).await?;
-        let change = DirectoryChange::Place(vec![Placement { id: keyspace.id, replicas }]);
+        let placement = Placement { id: keyspace.id, replicas };
+        let pin = DirectoryChange::Pin(placement.clone());
+        let can_pin = caller.as_node().node.level.get() >= Command::Keyspace(pin.clone()).level();
+        let change = if can_pin { pin } else { DirectoryChange::Place(vec![placement]) };
         let keyspace = Some(caller.change_keyspace(&name, change).await?);
         Ok(Response::new(pb::KeyspaceMoveResponse { keyspace }))
     }

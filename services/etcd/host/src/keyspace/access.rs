@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_api::proto::quorate::keyspace::Access;
@@ -22,9 +21,6 @@ use super::KeyspaceReplica;
 
 /// The cluster level that introduced [`AccessCalls`].
 const LEVEL: u32 = 6;
-
-/// How long to wait for another member's answer to an `AccessCalls` request.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct AccessCalls;
 
@@ -125,9 +121,9 @@ impl KeyspaceReplica {
     async fn ask_all(self: &Arc<Self>, request: Request) -> BTreeMap<u64, Replicas> {
         let ask = |member: u64| {
             // A call between members must not be dropped early, because only the call's own timeout closes
-            // the tunnel to a hung member. So the call runs in a task that continues after `ASK_TIMEOUT`.
+            // the tunnel to a hung member. So the call runs in a task that continues after the timeout.
             let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member, request));
-            async move { Some((member, timeout(ASK_TIMEOUT, answer).await.ok()?.ok()??)) }
+            async move { Some((member, timeout(self.node.answer_timeout(), answer).await.ok()?.ok()??)) }
         };
         let members = self.cluster.members();
         join_all(members.iter().map(|member| ask(member.id))).await.into_iter().flatten().collect()

@@ -114,7 +114,8 @@ impl KeyspaceReplica {
                 EncodeError::Depth => ApiError::TooManyOps,
                 EncodeError::Level { needs: ..=4, .. } => ApiError::NeedsLevel4,
                 EncodeError::Level { needs: 5, .. } => ApiError::NeedsLevel5,
-                EncodeError::Level { .. } => ApiError::NeedsLevel6,
+                EncodeError::Level { needs: 6, .. } => ApiError::NeedsLevel6,
+                EncodeError::Level { .. } => ApiError::NeedsLevel7,
             }
         })
     }

@@ -136,7 +136,7 @@ impl Call<'_> {
             node_id: *id,
             host: address.host.clone(),
             port: address.port as i32,
-            rack: None,
+            rack: brokers.racks.get(id).cloned(),
         };
         let response = metadata::Response {
             brokers: brokers.alive.iter().map(broker).collect(),
@@ -227,6 +227,7 @@ impl Call<'_> {
             broker_id,
             host: address.host,
             port: address.port as i32,
+            rack: brokers.racks.get(&broker_id).cloned(),
             ..ResponseBroker::default()
         });
         let cluster_id = self.service.cluster_id();

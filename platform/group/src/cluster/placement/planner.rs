@@ -1,0 +1,160 @@
+//! Plans the next move of each directory entry. The plan is ordered, and earlier moves get free space first:
+//!
+//! 1. Lost replicas and recalled moves, beginning with the entries that have the fewest live copies.
+//! 2. Replicas on drained members, and surplus ones.
+//! 3. A better spread over the zones.
+//! 4. More even loads.
+//!
+//! The last two are *optional*. They replace one replica of an entry at a time, so it can take several plans
+//! to reach the best placement.
+//!
+//! A *recall* is a new move that replaces one whose target cannot finish. It deletes nothing: every former
+//! member stays `leaving`, and keeps its data until the new move has settled.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use quorate_kv::{DirectoryEntry, GroupKind, Placement};
+use quorate_protocol::NodeId;
+use quorate_ring::{self as ring, Constraints, Placement as _, Ring, Suitability};
+
+use super::{Situation, caches, evenness, key, ring_of};
+use crate::cluster::space::Room;
+
+pub struct Planner<'a> {
+    situation: Situation<'a>,
+    ring: Ring,
+}
+
+/// An entry while it is planned.
+struct Item<'a> {
+    entry: &'a DirectoryEntry,
+    wanted: usize,
+    can_plan: bool,
+    /// The replicas that need not be replaced.
+    staying: Vec<NodeId>,
+    /// The position of the entry's move in the plan, if it has one.
+    position: Option<usize>,
+}
+
+impl<'a> Planner<'a> {
+    pub fn new(situation: Situation<'a>) -> Self {
+        Planner { situation, ring: ring_of(situation.members, situation.directory, situation.is_dead) }
+    }
+
+    pub fn plan(&self, kind: GroupKind) -> Vec<Placement> {
+        let situation = self.situation;
+        let eligible = self.ring.nodes().iter().filter(|node| node.weight > 0).count();
+        if eligible == 0 || situation.directory.of_kind(kind).next().is_none() {
+            return Vec::new();
+        }
+        if kind == GroupKind::Cache {
+            return caches::plan(situation, &self.ring);
+        }
+        let items = self.items(kind, eligible);
+        let group = |item: &Item<'_>| ring::Group {
+            key: key(item.entry.id),
+            wanted: if item.can_plan { item.wanted } else { item.staying.len() },
+            replicas: item.staying.clone(),
+        };
+        let mut groups: Vec<ring::Group> = items.iter().map(group).collect();
+        let mut plan = Plan {
+            situation,
+            kind,
+            next_position: items.len(),
+            items,
+            room: situation.space.map(|space| space.left(kind, situation.directory)),
+            replica_bytes: situation.space.map_or(0, |space| space.replica_bytes(kind)),
+        };
+        ring::place_replicas(&self.ring, evenness(kind), &mut groups, &mut plan);
+        let planned = plan.items.iter().zip(groups).filter(|(item, _)| item.can_plan);
+        let moves = planned.filter_map(|(item, group)| Some((item.position?, self.placement(item, &group)?)));
+        BTreeMap::from_iter(moves).into_values().collect()
+    }
+
+    /// Returns the entries of a kind, the most endangered first. `eligible` members may hold replicas.
+    fn items(&self, kind: GroupKind, eligible: usize) -> Vec<Item<'a>> {
+        let situation = self.situation;
+        let item = |(name, entry): (&str, &'a DirectoryEntry)| {
+            let wanted =
+                situation.directory.wanted_replicas(name, &entry.settings).unwrap_or(eligible).min(eligible);
+            let stays = |member: &NodeId| {
+                self.ring.node(*member).is_some_and(|node| node.weight > 0)
+                    && !situation.is_failed_target(kind, entry, member.0)
+            };
+            let staying = entry.replicas.iter().copied().map(NodeId).filter(stays).collect();
+            Item { entry, wanted, can_plan: situation.can_plan(kind, entry, wanted), staying, position: None }
+        };
+        let mut items: Vec<Item<'a>> = situation.directory.of_kind(kind).map(item).collect();
+        items.sort_by_cached_key(|item| {
+            let copies = situation.live_copies(item.entry);
+            (copies >= item.wanted, item.entry.is_settled(), copies)
+        });
+        for (at, item) in items.iter_mut().enumerate() {
+            let is_complete = item.staying.len() == item.wanted && item.entry.replicas.len() == item.wanted;
+            item.position = (!is_complete).then_some(at);
+        }
+        items
+    }
+
+    /// Returns the move to the members of `group`, if it is one. A replica for which no member has room stays
+    /// where it is: a dead member may return, and a drained one still has the data.
+    fn placement(&self, item: &Item<'_>, group: &ring::Group) -> Option<Placement> {
+        let entry = item.entry;
+        let mut replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
+        let mut dropped = Vec::from_iter(entry.replicas.iter().copied().filter(|id| !replicas.contains(id)));
+        dropped.sort_by_key(|member| Reverse(self.situation.value(entry, *member)));
+        dropped.truncate(item.wanted.saturating_sub(replicas.len()));
+        replicas.extend(dropped);
+        replicas.sort_unstable();
+        (replicas != entry.replicas && !replicas.is_empty()).then_some(Placement { id: entry.id, replicas })
+    }
+}
+
+/// The plan for one kind, while the ring chooses its members.
+struct Plan<'a> {
+    situation: Situation<'a>,
+    kind: GroupKind,
+    items: Vec<Item<'a>>,
+    next_position: usize,
+    /// The room that each member has left after the moves so far; `None` if disks are not measured.
+    room: Option<BTreeMap<u64, Room>>,
+    replica_bytes: u64,
+}
+
+impl Constraints for Plan<'_> {
+    fn suitability(&self, group: usize, NodeId(member): NodeId) -> Option<Suitability> {
+        let Item { entry, staying, .. } = &self.items[group];
+        let room = self.room.as_ref().map_or(Some(&Room::UNLIMITED), |room| room.get(&member))?;
+        if !(self.situation.is_up)(member) || room.required_bytes <= self.replica_bytes {
+            return None;
+        }
+        // A member that is leaving has little to fetch if it returns. But it then counts as joining, and is
+        // sent no clients. So it is preferred only if a complete replica stays to serve them.
+        let has_complete = || staying.iter().any(|node| !entry.joining.contains(&node.0));
+        Some(match entry.leaving.contains(&member) {
+            _ if room.optional_bytes <= self.replica_bytes => Suitability::LastResort,
+            true if has_complete() => Suitability::Preferred,
+            true => Suitability::LastResort,
+            false => Suitability::Normal,
+        })
+    }
+
+    fn value(&self, group: usize, node: NodeId) -> u8 {
+        self.situation.value(self.items[group].entry, node.0)
+    }
+
+    fn can_move(&self, group: usize, node: NodeId) -> bool {
+        let item = &self.items[group];
+        item.position.is_none() && self.situation.can_improve(self.kind, item.entry, node.0)
+    }
+
+    fn on_placed(&mut self, group: usize, node: NodeId) {
+        self.items[group].position.get_or_insert(self.next_position);
+        self.next_position += 1;
+        if let Some(room) = &mut self.room {
+            room.entry(node.0).or_default().take(self.replica_bytes);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! What the planner knows of the members, and what follows from that for a single directory entry.
+
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members};
+
+use crate::cluster::space::{Space, holders};
+
+/// Why a move cannot finish at present.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// This member must take or confirm data, and is down.
+    Down(u64),
+    /// This member must take or confirm data, and its disk is full or has failed.
+    Full(u64),
+    /// Too few of the members with the data are up.
+    NoSource,
+}
+
+#[derive(Clone, Copy)]
+pub struct Situation<'a> {
+    pub members: &'a Members,
+    pub directory: &'a Directory,
+    pub is_up: &'a dyn Fn(u64) -> bool,
+    /// Returns true if a member has been down for so long that its replicas are replaced.
+    pub is_dead: &'a dyn Fn(u64) -> bool,
+    /// Without a measurement, all disks have room.
+    pub space: Option<&'a Space>,
+}
+
+impl Situation<'_> {
+    pub fn is_full(&self, kind: GroupKind, member: u64) -> bool {
+        self.space.is_some_and(|space| space.is_full(kind, member))
+    }
+
+    /// Returns why a member cannot take data now.
+    pub fn obstacle_at(&self, kind: GroupKind, member: u64) -> Option<Obstacle> {
+        match (self.is_up)(member) {
+            true => self.is_full(kind, member).then_some(Obstacle::Full(member)),
+            false => Some(Obstacle::Down(member)),
+        }
+    }
+
+    /// Returns why the move of an unsettled entry cannot finish.
+    pub fn obstacle(&self, kind: GroupKind, entry: &DirectoryEntry) -> Option<Obstacle> {
+        // A member that leaves a volume waits until every replica has confirmed its blocks.
+        let is_handed_over =
+            !kind.has_consensus() && entry.leaving.iter().any(|member| (self.is_up)(*member));
+        let needed = if is_handed_over { &entry.replicas } else { &entry.joining };
+        let voters = holders(entry).count().min(entry.replicas.len());
+        let sources = if kind.has_consensus() { voters / 2 + 1 } else { 1 };
+        let at_member = needed.iter().find_map(|member| self.obstacle_at(kind, *member));
+        at_member.or((self.live_copies(entry) < sources).then_some(Obstacle::NoSource))
+    }
+
+    pub fn live_copies(&self, entry: &DirectoryEntry) -> usize {
+        holders(entry).filter(|member| (self.is_up)(*member)).count()
+    }
+
+    /// Returns true if the entry is moving to `member`, and that move should be recalled.
+    pub fn is_failed_target(&self, kind: GroupKind, entry: &DirectoryEntry, member: u64) -> bool {
+        entry.joining.contains(&member)
+            && ((self.is_dead)(member) || self.directory.is_drained(member) || self.is_full(kind, member))
+    }
+
+    /// Returns true if the planner may choose members for an entry that should have `wanted` replicas.
+    ///
+    /// A move in progress is planned again only if one of its members has failed or is missing. It needs a
+    /// generation, or a late report could settle the new move. It also needs a live copy: without one, no
+    /// other target could finish either, and the directory would no longer show who has the data.
+    pub fn can_plan(&self, kind: GroupKind, entry: &DirectoryEntry, wanted: usize) -> bool {
+        if entry.is_settled() {
+            return !kind.has_consensus() || !entry.replicas.is_empty();
+        }
+        let has_failed =
+            |member: &u64| (self.is_dead)(*member) || self.is_failed_target(kind, entry, *member);
+        let is_due = entry.replicas.len() < wanted || entry.replicas.iter().any(has_failed);
+        is_due && entry.generation > 0 && self.live_copies(entry) > 0
+    }
+
+    /// Returns true if the replica on `member` may move although it need not. The other replicas must be
+    /// well, or the move could stall.
+    pub fn can_improve(&self, kind: GroupKind, entry: &DirectoryEntry, member: u64) -> bool {
+        let is_well = |other: &u64| *other == member || self.obstacle_at(kind, *other).is_none();
+        entry.is_settled()
+            && !self.directory.is_pinned(entry.id)
+            && entry.replicas.iter().all(is_well)
+            && (self.is_up)(member)
+    }
+
+    /// Ranks a replica: a complete one is worth more than one that is joining, and then one that is up.
+    pub fn value(&self, entry: &DirectoryEntry, member: u64) -> u8 {
+        2 * u8::from(!entry.joining.contains(&member)) + u8::from((self.is_up)(member))
+    }
+}

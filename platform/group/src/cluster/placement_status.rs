@@ -1,0 +1,56 @@
+//! What the status says about placement: which zones can be lost, and which moves are stalled.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_kv::GroupKind;
+
+use super::assessment::{Health, Survey};
+use super::placement::{Obstacle, Situation};
+use super::space::Space;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneHealth {
+    pub name: String,
+    pub members: Vec<u64>,
+    /// The groups and volumes that have no quorum of up-to-date replicas outside this zone.
+    pub at_risk: Vec<Health>,
+}
+
+impl Survey {
+    /// Assesses the loss of each zone, in addition to the members that are down now.
+    pub fn zones(&self) -> Vec<ZoneHealth> {
+        let mut zones = BTreeMap::<&str, Vec<u64>>::new();
+        for member in self.members.voters() {
+            if let Some(zone) = self.directory.zone_of(member) {
+                zones.entry(zone).or_default().push(member);
+            }
+        }
+        let assess = |(name, members): (&str, Vec<u64>)| {
+            let mut at_risk = self.assess(&members);
+            at_risk.retain(|group| group.tolerance.is_none());
+            ZoneHealth { name: name.into(), members, at_risk }
+        };
+        zones.into_iter().map(assess).collect()
+    }
+
+    /// Counts the moves that cannot finish at present, by their obstacles. See [`Space::of`] for
+    /// `reserve_bytes`.
+    pub fn stalled_moves(&self, reserve_bytes: fn(u64) -> u64) -> BTreeMap<Obstacle, usize> {
+        let space = Space::of(self, self.members.voters(), reserve_bytes);
+        let situation = Situation {
+            members: &self.members,
+            directory: &self.directory,
+            is_up: &|member| self.answers.contains_key(&member),
+            is_dead: &|_| false,
+            space: Some(&space),
+        };
+        let moving = self.directory.iter().filter(|(_, entry)| !entry.is_settled());
+        let mut stalled = BTreeMap::new();
+        for obstacle in moving.filter_map(|(name, entry)| situation.obstacle(GroupKind::of(name), entry)) {
+            *stalled.entry(obstacle).or_default() += 1;
+        }
+        stalled
+    }
+}

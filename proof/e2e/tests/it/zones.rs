@@ -1,0 +1,220 @@
+//! Tests the promises of placement with real members: zones, small disks and pins.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_harness::proxy::Proxies;
+use quorate_harness::tmpfs::Tmpfs;
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use serde_json::Value;
+
+use crate::caches::client as redis;
+use crate::common::{setup, start};
+use crate::files::outages::{groups, holders, status};
+use crate::files::space::RESERVE_BYTES;
+use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, small_blobs};
+use crate::topics::client::Client;
+
+const ZONES: [&str; 3] = ["a", "b", "c"];
+
+fn json(cluster: &Cluster, line: &str) -> Value {
+    let words = Vec::from_iter(line.split(' ').chain(["-w", "json"]));
+    serde_json::from_str(&cluster.retry(&[0], &words, TIMEOUT)).expect("JSON")
+}
+
+fn nodes(cluster: &Cluster) -> Vec<Value> {
+    json(cluster, "node list")["nodes"].as_array().expect("a list").clone()
+}
+
+fn node(cluster: &Cluster, name: &str) -> Value {
+    nodes(cluster).into_iter().find(|node| node["name"] == name).unwrap_or_default()
+}
+
+#[test]
+fn a_member_records_its_zone_before_it_gets_replicas() {
+    let mut cluster = Cluster::prepare(setup(2).with_kafka());
+    cluster.launch_among(0, &[0], &["--zone=a"]);
+    cluster.await_ready(0);
+    assert_eq!(node(&cluster, "m0")["zone"], "a");
+    cluster.member_mut(0).says("the cluster is at level 7");
+    cluster.ok(0, &["member", "add", "m1", "--learner", "--peer-urls", &cluster.peer_url(1)]);
+    cluster.launch_with(1, &["--zone=b", "--initial-cluster-state=existing"]);
+    cluster.await_ready(1);
+    cluster.retry(&[0], &["member", "promote", &cluster.id(1, 0)], TIMEOUT);
+    assert_eq!(node(&cluster, "m1")["zone"], "b");
+
+    cluster.ok(0, &["node", "drain", "m1"]);
+    for flags in [&["--zone=c"][..], &[]] {
+        cluster.launch_with(1, flags);
+        cluster.await_ready(1);
+        let listed = node(&cluster, "m1");
+        assert!(listed["zone"] == "c" && listed["drained"] == true, "{listed}");
+    }
+    let mut kafka = Client::new(vec![cluster.kafka_port(0)]);
+    kafka.create_topic("t", 1, &[]);
+    let mut racks = || BTreeSet::from_iter(kafka.metadata("t").brokers.into_iter().filter_map(|it| it.rack));
+    wait_until!(racks().iter().eq(["a", "c"]), TIMEOUT, "{:?}", racks());
+}
+
+#[test]
+fn moved_keyspaces_stay_until_they_are_unpinned() {
+    let mut cluster = start(2);
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        cluster.ok(0, &["keyspace", "create", name, "--replicas=1"]);
+        cluster.ok(0, &["keyspace", "move", name, "m0"]);
+    }
+    (0..2).for_each(|at| cluster.stop(at));
+    cluster.start_all();
+    // The balancer runs after each change of the directory.
+    for name in names {
+        json(&cluster, &format!("keyspace set {name} --quota=1000000"));
+        assert_eq!(node(&cluster, "m0")["replicas"], 4);
+    }
+    cluster.ok(0, &["keyspace", "unpin", "c"]);
+    let moved = Value::from(vec![node(&cluster, "m1")["id"].clone()]);
+    let shown = || json(&cluster, "keyspace show c")["keyspaces"][0].clone();
+    wait_until!(shown()["replicas"] == moved, TIMEOUT, "{}", shown());
+}
+
+mod long {
+    use super::*;
+
+    /// Waits until nothing moves, all replicas are current, and `is_right` accepts the members of each group.
+    fn await_placement(cluster: &Cluster, is_right: impl Fn(&[usize]) -> bool) {
+        let is_placed = || {
+            std::thread::sleep(Duration::from_millis(500));
+            let status = status(cluster, 0);
+            let is_placed = |group: &Value| {
+                let members = holders(&status, group);
+                group["wanted"] == members.len() && is_right(&members)
+            };
+            groups(&status).count() > 64
+                && groups(&status).all(is_placed)
+                && nodes(cluster).iter().all(|node| node["moving"] == 0)
+        };
+        wait_until!(is_placed(), 2 * TIMEOUT, "{}", cluster.ok(0, &["node", "list"]));
+    }
+
+    fn await_three_zones(cluster: &Cluster) {
+        await_placement(cluster, |members| BTreeSet::from_iter(members.iter().map(|at| at % 3)).len() == 3);
+    }
+
+    fn set_zone(cluster: &Cluster, at: usize) {
+        json(cluster, &format!("node zone m{at} {}", ZONES[at % 3]));
+    }
+
+    /// These tests need no particular level, so they also run with earlier releases.
+    fn at_any_level(members: usize) -> Setup {
+        Setup { level: None, ..setup(members).flag("--strict-reconfig-check=false") }
+    }
+
+    #[test]
+    fn nine_members_serve_everything_without_any_one_of_three_zones() {
+        let mut store = Store::of(Cluster::start(at_any_level(9).with_s3().with_kafka().with_caches()));
+        let keyspaces = ["default", "k1", "k2", "k3", "k4"];
+        keyspaces[1..].iter().for_each(|name| _ = json(&store.cluster, &format!("keyspace create {name}")));
+        let port = store.cluster.cache_port(0);
+        json(&store.cluster, &format!("cache create jobs --memory 8MB --port {port} --no-password"));
+        Client::new(vec![store.cluster.kafka_port(0)]).create_topic("t", 12, &[]);
+        let mut objects = small_blobs("old", 150);
+        store.fill(BUCKET, &objects);
+        (0..9).for_each(|at| set_zone(&store.cluster, at));
+
+        for (lost, zone) in ZONES.into_iter().enumerate() {
+            store.cluster.start_all();
+            await_three_zones(&store.cluster);
+            (lost..9).step_by(3).for_each(|at| store.cluster.kill(at));
+            let at = lost + 1;
+            for name in keyspaces {
+                store.cluster.retry(&[at], &["put", "k", zone, "--keyspace", name], TIMEOUT);
+            }
+            let new = small_blobs(zone, 20);
+            store.fill(BUCKET, &new);
+            objects.extend(new);
+            store.verify(at, BUCKET, &objects);
+            let mut kafka = Client::new(vec![store.cluster.kafka_port(at)]);
+            for partition in 0..12 {
+                kafka.producer("t", partition).send(&mut kafka, &[zone]);
+                assert_eq!(kafka.values("t", partition), ZONES[..=lost]);
+            }
+            redis::retry(&store.cluster, at, &format!("SADD lost {zone}"));
+            assert_eq!(redis::retry(&store.cluster, at, "SCARD lost"), (lost + 1).to_string());
+        }
+    }
+
+    #[test]
+    fn a_member_that_gets_its_zone_late_leaves_no_two_copies_there() {
+        let cluster = Cluster::found(at_any_level(7).with_s3(), 6);
+        (0..6).for_each(|at| set_zone(&cluster, at));
+        let mut cluster = Store::of(cluster).cluster;
+        cluster.grow(6, 0, &[0, 1, 2, 3, 4, 5, 6]);
+        wait_until!(node(&cluster, "m6")["replicas"].as_u64() > Some(8), TIMEOUT, "{:?}", nodes(&cluster));
+        set_zone(&cluster, 6);
+        await_three_zones(&cluster);
+    }
+
+    #[test]
+    fn a_small_disk_gets_what_fits_and_holds_up_no_repair() {
+        let mut store = Store::of(Cluster::found(at_any_level(5).with_s3(), 4));
+        let objects = Objects::from_iter((0..192).map(|number| (format!("{number:03}"), BLOCK_BYTES / 2)));
+        store.fill(BUCKET, &objects);
+        let folder = store.cluster.home().join("small");
+        let Some(_disk) = Tmpfs::mount(&folder, 2 * RESERVE_BYTES + (6 << 20)) else { return };
+        let cluster = &mut store.cluster;
+        cluster.ok(0, &["member", "add", "m4", "--peer-urls", &cluster.peer_url(4)]);
+        cluster.launch_with(
+            4,
+            &["--initial-cluster-state=existing", &format!("--files-dir={}", folder.display())],
+        );
+        cluster.await_ready(4);
+        wait_until!(store.report(4)["blocks"].as_u64() > Some(0), TIMEOUT, "{}", store.status(0));
+        store.cluster.kill(3);
+        store.cluster.retry(&[0], &["member", "remove", &store.cluster.id(3, 0), "--force"], TIMEOUT);
+        await_placement(&store.cluster, |members| !members.contains(&3));
+        assert_eq!(store.report(4)["full"], false);
+        store.verify(4, BUCKET, &objects);
+    }
+
+    #[test]
+    fn moves_to_a_member_that_fills_up_are_recalled() {
+        let mut cluster = Cluster::prepare(at_any_level(4).with_s3().proxied());
+        let proxies = Proxies::start(&cluster).expect("free ports");
+        let folder = cluster.home().join("small");
+        (0..3).for_each(|at| cluster.launch_among(at, &[0, 1, 2], &[]));
+        (0..3).for_each(|at| cluster.await_ready(at));
+        let mut store = Store::of(cluster);
+        let Some(disk) = Tmpfs::mount(&folder, 256 << 20) else { return };
+        let objects = small_blobs("", 600);
+        store.fill(BUCKET, &objects);
+        let cluster = &mut store.cluster;
+        cluster.ok(0, &["member", "add", "m3", "--peer-urls", &cluster.peer_url(3)]);
+        // The delay makes the moves last until the disk is full.
+        let id = u64::from_str_radix(&cluster.id(3, 0), 16).expect("an id");
+        (0..3).for_each(|to| proxies.set((id, to), |rule| rule.delay = Duration::from_millis(200)));
+        cluster.launch_with(
+            3,
+            &["--initial-cluster-state=existing", &format!("--files-dir={}", folder.display())],
+        );
+        cluster.await_ready(3);
+        wait_until!(store.report(3)["blocks"].as_u64() > Some(0), TIMEOUT, "{}", store.status(0));
+        disk.fill();
+        proxies.heal();
+        await_placement(&store.cluster, |_| true);
+        store.cluster.kill(3);
+        store.verify(0, BUCKET, &objects);
+    }
+
+    #[test]
+    fn a_member_serves_although_commits_take_longer_than_a_second() {
+        let mut cluster = Cluster::prepare(at_any_level(3).proxied().flag("--election-timeout=5000"));
+        let proxies = Proxies::start(&cluster).expect("free ports");
+        cluster.start_all();
+        let ids = [0, 1, 2].map(|at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id"));
+        cluster.stop(2);
+        for link in ids.into_iter().flat_map(|from| (0..3).map(move |to| (from, to))) {
+            proxies.set(link, |rule| rule.delay = Duration::from_millis(600));
+        }
+        cluster.restart(2);
+    }
+}
