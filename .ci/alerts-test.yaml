@@ -13,6 +13,13 @@ tests:
       - {series: 'quorate_cluster_groups{kind="bucket",state="healthy"}', values: 9x40}
       - {series: 'quorate_cluster_groups{kind="bucket",state="no-quorum"}', values: 0x40}
       - {series: 'quorate_cluster_groups{kind="bucket",state="under-replicated"}', values: 0x40}
+      - {series: 'quorate_cluster_refusing_groups{cause="disk-full"}', values: 0x40}
+      - {series: 'quorate_cluster_broken_links', values: 0x40}
+      - {series: 'quorate_cluster_dropouts{cause="disk-full"}', values: 0x40}
+      - {series: 'quorate_cluster_refusing_groups{cause="at-limit"}', values: 1x40}
+      - {series: 'quorate_cluster_groups{instance="a",kind="bucket",state="no-copy"}', values: 1x40}
+      - {series: 'quorate_cluster_in_minority{instance="a"}', values: 1x40}
+      - {series: 'quorate_cluster_in_minority{instance="b"}', values: 0x40}
       - {series: 'quorate_disk_used_bytes{disk="data"}', values: 79x40}
       - {series: 'quorate_disk_free_bytes{disk="data"}', values: 21x40}
       - {series: 'etcd_network_active_peers', values: 1x40}
@@ -76,6 +83,10 @@ tests:
       - {series: 'quorate_cluster_groups{kind="bucket",state="healthy"}', values: 0x40}
       - {series: 'quorate_cluster_groups{kind="bucket",state="no-quorum"}', values: 1x40}
       - {series: 'quorate_cluster_groups{kind="bucket",state="under-replicated"}', values: 1x40}
+      - {series: 'quorate_cluster_refusing_groups{cause="disk-full"}', values: 1x40}
+      - {series: 'quorate_cluster_broken_links', values: 1x40}
+      - {series: 'quorate_cluster_dropouts{cause="disk-full"}', values: 1x40}
+      - {series: 'quorate_cluster_in_minority', values: 1x40}
       - {series: 'quorate_disk_used_bytes{disk="data"}', values: 81x40}
       - {series: 'quorate_disk_free_bytes{disk="data"}', values: 19x40}
       - {series: 'etcd_network_active_peers', values: 0x40}
@@ -134,6 +145,9 @@ tests:
           - {labels: '{alertname="QuorateMemberDown"}', value: 1}
           - {labels: '{alertname="QuorateNoLeader"}', value: 1}
           - {labels: '{alertname="QuorateGroupsUnavailable"}', value: 1}
+          - {labels: '{alertname="QuorateGroupsRefusing"}', value: 1}
+          - {labels: '{alertname="QuorateLinkBroken"}', value: 1}
+          - {labels: '{alertname="QuorateMemberDroppedOut"}', value: 1}
           - {labels: '{alertname="QuorateGroupsUnderReplicated"}', value: 1}
           - {labels: '{alertname="QuorateDiskNearlyFull"}', value: 1}
           - {labels: '{alertname="QuoratePeerUnreachable"}', value: 1}

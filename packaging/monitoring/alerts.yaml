@@ -16,11 +16,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader: it serves neither reads nor writes."
       - alert: QuorateGroupsUnavailable
-        expr: sum by (job, instance, kind) (quorate_cluster_groups{state=~"no-.*"}) > 0
+        # A member that is cut off is not believed while another one reaches a majority.
+        expr: >-
+          sum by (job, instance, kind) (quorate_cluster_groups{state=~"no-.*"}) > 0
+          unless on (job, instance) (quorate_cluster_in_minority == 1 and on (job) quorate_cluster_in_minority == 0)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} groups of the kind {{ $labels.kind }} are not served, as {{ $labels.instance }} sees it: see quorate status."
+      - alert: QuorateGroupsRefusing
+        expr: max by (job, cause) (quorate_cluster_refusing_groups{cause!~"importing|at-limit|moved"}) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} groups refuse their clients ({{ $labels.cause }}): see quorate status."
+      - alert: QuorateLinkBroken
+        expr: max by (job) (quorate_cluster_broken_links) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} pairs of running members do not reach each other: see quorate status."
+      - alert: QuorateMemberDroppedOut
+        expr: max by (job, cause) (quorate_cluster_dropouts) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} members run, but take no part ({{ $labels.cause }}): see quorate status."
       - alert: QuorateGroupsUnderReplicated
         expr: sum by (job, instance, kind) (quorate_cluster_groups{state=~"under-replicated|unknown"}) > 0
         for: 30m

@@ -15,6 +15,24 @@ export function isUnavailable({ state }) {
   return state.startsWith("NO_");
 }
 
+/** @param {Group} group */
+export function isRefusing({ refusals = [] }) {
+  return refusals.some(({ failure }) => failure);
+}
+
+/**
+ * True if a group is unavailable only for want of members that may never return, and not because of a link or a disk.
+ *
+ * @param {Group} group
+ * @param {Member[]} members
+ * @param {string[][]} links the broken ones
+ */
+export function isPerhapsLost({ state, current, absent }, members, links) {
+  const isVoter = (/** @type {string} */ id) => current.includes(id) || absent.includes(id);
+  const isImpaired = members.some(({ id, dropout }) => dropout && isVoter(id)) || links.some((ends) => ends.every(isVoter));
+  return (state === "NO_QUORUM" || state === "NO_COPY") && !isImpaired;
+}
+
 /**
  * The bucket of S3's access keys, which every signed request needs.
  *

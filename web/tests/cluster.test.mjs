@@ -343,7 +343,8 @@ test("without a quorum the page says what is down, and why", async () => {
   const lost = all.filter(({ process }) => process.killed).map(({ name }) => name);
   await go("Cluster");
   await page.reload();
-  await firstLine().filter({ hasText: new RegExp(`^Unavailable: keyspace default.*No majority.*${lost.join(", ")}`, "u") }).waitFor();
+  await firstLine().filter({ hasText: "This member reaches no majority" }).waitFor();
+  await page.getByText(new RegExp(`^Unavailable: keyspace default.*No majority.*${lost.join(", ")}`, "u")).waitFor();
   await page.getByText("S3 is down").waitFor();
   await page.getByText("see “A lost majority”").waitFor();
   await picture("down");

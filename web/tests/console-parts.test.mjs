@@ -250,6 +250,24 @@ test("an alarm stands above the advice", () => {
   ]);
 });
 
+test("faults of running members are named, and bring no advice to recover", () => {
+  const members = [{ id: "1", name: "a", disks: [] }, { id: "2", name: "b", disks: [] }];
+  const group = { kind: "bucket", name: "x", state: "NO_QUORUM", current: ["1"], absent: ["2"] };
+  const said = (/** @type {object} */ known) =>
+    findings(en, clusterWith({ members, assessment: { groups: [group] }, ...known }).known).map(({ text }) => text).join(" ");
+  assert.match(said({}), /quorate recover/u);
+  const refusals = [{ cause: "no-master-key", members: ["2"], failure: true }];
+  for (const [expected, known] of Object.entries({
+    "only its view": { isMinority: true },
+    "do not reach each other: a, b": { links: [["1", "2"]] },
+    "b has dropped out: a disk hangs": { members: [{ ...members[1], dropout: "disk-stalled" }] },
+    "a master key is missing (b): bucket x": { assessment: { groups: [{ ...group, state: "HEALTHY", refusals }] } },
+  })) {
+    assert(said(known).includes(expected), said(known));
+    assert.doesNotMatch(said(known), /quorate recover|Everything is served/u);
+  }
+});
+
 test("repairs tell a member of an older release from one that does not answer", () => {
   const members = [{ id: "1", name: "a", older_release: true }, { id: "2", name: "b" }];
   const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members } })));

@@ -60,6 +60,18 @@ pub enum Dropout {
     DiskFull,
 }
 
+impl Dropout {
+    pub const ALL: [Dropout; 2] = [Dropout::DiskStalled, Dropout::DiskFull];
+
+    /// Returns the name in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Dropout::DiskStalled => "disk-stalled",
+            Dropout::DiskFull => "disk-full",
+        }
+    }
+}
+
 layout!(struct Condition { heard, reached, handicap, dropout, withdrawn, diverged });
 layout!(struct Handicap { has_slow_disk, has_broken_link, is_low_on_space });
 layout!(enum Dropout "dropout: unknown cause" { 1 => DiskStalled, 2 => DiskFull });

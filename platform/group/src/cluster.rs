@@ -12,9 +12,11 @@
 pub mod assessment;
 mod balancer;
 pub mod guards;
+pub mod links;
 pub mod placement;
 pub mod placement_status;
 pub mod recovery;
+pub mod refusals;
 mod replicas;
 pub mod report;
 pub mod space;

@@ -1,6 +1,11 @@
 //! Tests the assessment of a cluster's health, the guards against unsafe commands, and the recovery plan. On
 //! small clusters, their results are compared with what the cluster can really serve.
 
+#[path = "assessment/faults.rs"]
+mod faults;
+#[path = "assessment/zones.rs"]
+mod zones;
+
 use std::sync::Arc;
 
 use quorate_group::FIRST_GROUP;

@@ -34,6 +34,7 @@ use crate::node::workers::Worker;
 use crate::node::{NodeContext, Task};
 use crate::replica::Replica;
 pub use history::{History, Reading};
+pub use quorate_group::cluster::refusals::{Cause, Refusals};
 pub use recovery::NotRecovered;
 pub use room::NoRoom;
 pub use search::by_preference;
@@ -196,6 +197,10 @@ impl Cluster {
 
     pub fn services(&self) -> Vec<Arc<dyn Service>> {
         self.services.read().iter().map(|(_, service)| Arc::clone(service)).collect()
+    }
+
+    fn replicas(&self) -> Vec<Arc<Replica>> {
+        self.first.all_others().into_iter().chain([Arc::clone(&self.first)]).collect()
     }
 
     /// Asks a replica to transfer its group's leadership, as soon as its service is ready for that.

@@ -16,13 +16,14 @@ const INTERVAL = 2000;
 const MANY_GROUPS = 1000;
 
 /** @typedef {"HEALTHY" | "UNDER_REPLICATED" | "UNKNOWN" | "NO_LEADER" | "NO_QUORUM" | "NO_COPY"} GroupState */
-/** @typedef {{ kind: string, name: string, state: GroupState, wanted: number, current: string[], absent: string[] }} Group */
+/** @typedef {{ cause: string, members?: string[], failure?: boolean }} Refusal */
+/** @typedef {{ kind: string, name: string, state: GroupState, wanted: number, current: string[], absent: string[], refusals?: Refusal[] }} Group */
 /** @typedef {{ used: number, free: number }} Disk */
 
 /**
  * `disks` has that of the data directory, and that of the blocks if it is another.
  *
- * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[] }} Member
+ * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[], dropout?: string }} Member
  */
 
 /**
@@ -57,7 +58,11 @@ export class Cluster {
       assessment: /** @type {{ groups: Group[], tolerance: number, defaultTolerance: number, replicas: number } | null} */ (null),
       /** The keyspaces that every client may use, although the cluster has users. */
       open: /** @type {string[]} */ ([]),
-      summary: /** @type {{ hasLeader: boolean, counts: Record<string, number> | null } | null} */ (null),
+      /** The page's member reaches no majority, so what it misses may be serving. */
+      isMinority: false,
+      /** The ids at the ends of each broken link. */
+      links: /** @type {string[][]} */ ([]),
+      summary: /** @type {{ hasLeader: boolean, counts: Record<string, number> | null, refusing?: number } | null} */ (null),
       activity: /** @type {Map<string, Activity>} */ (new Map()),
       /** The ids of the members whose drain has ended. */
       emptied: /** @type {string[]} */ ([]),
@@ -115,15 +120,16 @@ export class Cluster {
     const { members = [], groups = [], tolerance = 0, default_tolerance: defaultTolerance = 0, replicas = 0 } = status;
     const assessment = { groups: groups.map(toGroup), tolerance: Number(tolerance), defaultTolerance: Number(defaultTolerance), replicas };
     const open = status.open_keyspaces ?? [];
-    return { members: members.map(toMember).toSorted(byName), assessment, open, summary: null };
+    const links = (status.broken_links ?? []).map((/** @type {Answer} */ link) => link.members);
+    return { members: members.map(toMember).toSorted(byName), assessment, open, links, isMinority: status.minority ?? false, summary: null };
   }
 
   async #summarize() {
     const [health, text] = await Promise.all([this.api.get("/health/cluster"), this.api.get("/metrics")]);
     const metrics = new Metrics(text);
     // The port of a keyspace has no such path.
-    const counts = health.startsWith("{") ? JSON.parse(health).groups : null;
-    const summary = { hasLeader: metrics.sum("etcd_server_has_leader") > 0, counts };
+    const { groups: counts = null, refusing = 0 } = health.startsWith("{") ? JSON.parse(health) : {};
+    const summary = { hasLeader: metrics.sum("etcd_server_has_leader") > 0, counts, refusing };
     if (this.session.needsLogin) return { summary, assessment: null };
     const { header, members = [] } = await this.api.call("cluster/member/list", { linearizable: false });
     const connected = metrics.by("etcd_network_active_peers", "Remote");
@@ -196,20 +202,20 @@ export function byName(a, b) {
  * @param {Answer} group
  * @returns {Group}
  */
-function toGroup({ kind, name = "", state = "UNKNOWN", wanted = 0, current = [], absent = [] }) {
-  return { kind, name, state, wanted, current, absent };
+function toGroup({ kind, name = "", state = "UNKNOWN", wanted = 0, current = [], absent = [], refusals = [] }) {
+  return { kind, name, state, wanted, current, absent, refusals };
 }
 
 /**
  * @param {Answer} member
  * @returns {Member}
  */
-function toMember({ id, name = "", state = "DOWN", data_disk: data, files_disk: files }) {
+function toMember({ id, name = "", state = "DOWN", data_disk: data, files_disk: files, dropout = "" }) {
   const disks = [data, files].filter(Boolean).map((disk) => ({ used: Number(disk.used_bytes ?? 0), free: Number(disk.free_bytes ?? 0) }));
   // The two are measured one after the other, so the figures of one file system can differ a little.
   const [first, second] = disks;
   const isSame = first && second && Math.abs(first.used - second.used) + Math.abs(first.free - second.free) < 10_000_000;
-  return { id, name: name || hex(id), state, disks: isSame ? [first] : disks };
+  return { id, name: name || hex(id), state, dropout, disks: isSame ? [first] : disks };
 }
 
 /**

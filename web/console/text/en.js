@@ -63,8 +63,29 @@ export const en = {
     noDefault: "Without the default keyspace, nobody can log in, and nothing can be created or moved.",
     noS3: "S3 is down: no access key can be checked.",
     recover: "Start the members that are down. If they are lost for good, “quorate recover” brings back what is left.",
-    recoverDefault:
-      "Start the members that are down. If they are lost for good, see “A lost majority” in the manual; “quorate recover” follows it.",
+    recoverDefault: "Check the network, and start the members that are down. Only if they are lost for good, see “A lost majority” in the manual.",
+    minority: "This member reaches no majority, and what follows is only its view. The others may serve without it: open the console of another.",
+    unreached: (/** @type {string} */ names) => `Not reached: ${names}.`,
+    link: (/** @type {string} */ names) => `These members do not reach each other: ${names}.`,
+    /** @param {string} name @param {string} why */
+    dropout: (name, why) => `${name} has dropped out: ${why}.`,
+    /** @param {string} groups @param {string} why */
+    refusing: (groups, why) => `Refusing requests, because ${why}: ${groups}.`,
+    /** @param {number} count */
+    refusingCount: (count) => `Refusing requests: ${number.format(count)} of the keyspaces, buckets, shards and caches. The user root sees which.`,
+    /** @type {Record<string, string>} */
+    causes: {
+      "alarm-corrupt": "the alarm CORRUPT is raised",
+      "alarm-nospace": "the alarm NOSPACE is raised",
+      "disk-full": "a disk is nearly full",
+      "disk-stalled": "a disk hangs",
+      "no-master-key": "a master key is missing",
+      "not-loaded": "the data are not loaded",
+      "port-closed": "no member has the port",
+      moved: "the clients have moved",
+      importing: "an import is open",
+      "at-limit": "the size limit is nearly reached",
+    },
     /** @param {string} kind @param {string} name */
     group: (kind, name) => `${kind} ${name}`,
     accessKeys: "the access keys of S3",
@@ -168,6 +189,7 @@ export const en = {
     replica: "replica",
     down: "down",
     stale: "not current",
+    refusing: "refusing",
     joining: "is being filled",
     leaving: "is leaving",
   },

@@ -3,7 +3,7 @@
 // Its rows come from the assessment, which needs no quorum. What only the groups themselves know is added once it is there.
 
 import { h } from "../dom.js";
-import { byUrgency, drainState, isAccessKeys, isUnavailable } from "../findings.js";
+import { byUrgency, drainState, isAccessKeys, isRefusing, isUnavailable } from "../findings.js";
 import { button, problem, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
@@ -32,9 +32,10 @@ export function groupsTable(words, { known }, list, { kind, heads, row }) {
   const memberHeads = members.map(({ id, name }) => (activity.get(id)?.isDrained ? `${name} (${words.member[drainState(known, id)]})` : name));
   const rows = groups.slice(0, list.pages * PAGE).map((group) => {
     const { name, cells, placement, action } = row(group);
-    const tone = isUnavailable(group) ? "down" : group.state === "HEALTHY" ? "up" : "warn";
+    const state = isRefusing(group) && !isUnavailable(group) ? text.refusing : text.states[group.state];
+    const tone = isUnavailable(group) || isRefusing(group) ? "down" : group.state === "HEALTHY" ? "up" : "warn";
     const replicas = members.map((member) => replica(words, group, placement, member));
-    return { key: group.name, cells: [name, h(`span.badge.${tone}`, {}, text.states[group.state]), ...cells, ...replicas, action] };
+    return { key: group.name, cells: [name, h(`span.badge.${tone}`, {}, state), ...cells, ...replicas, action] };
   });
   return [
     list.error !== "" && h("div", { key: "partial" }, h("p.soft", {}, text.partial), problem(words, list.error)),

@@ -1,7 +1,7 @@
 // The first lines of the page: what cannot be served, and why.
 
 import { h } from "../dom.js";
-import { isAccessKeys, isDefault, isNearlyFull, isUnavailable, percent, troubles } from "../findings.js";
+import { isAccessKeys, isDefault, isNearlyFull, isPerhapsLost, isUnavailable, percent, troubles } from "../findings.js";
 import { problem } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
@@ -38,26 +38,30 @@ export function verdictView(words, known, isWhole) {
  * @param {Known} known
  * @returns {Line[]}
  */
-export function findings({ verdict: text }, { assessment, summary, members, activity, open }) {
+export function findings({ verdict: text }, known) {
+  const { assessment, summary, members, activity, open, isMinority } = known;
   if (!assessment && !summary) return [];
   /** @type {Line[]} */
   const lines = assessment ? ofGroups(text, assessment.groups, members) : ofSummary(text, summary);
   const down = members.filter(({ state }) => state === "DOWN").map(({ name }) => name);
-  if (down.length > 0) lines.push({ tone: "warn", text: text.down(down.join(", ")) });
+  if (assessment && isMinority) lines.unshift({ tone: "alarm", text: text.minority });
+  if (down.length > 0) lines.push({ tone: "warn", text: (isMinority ? text.unreached : text.down)(down.join(", ")) });
   const alarms = new Set([...activity.values()].flatMap((member) => member.alarms));
   // With an alarm the default keyspace has a quorum, and yet refuses requests.
   if (alarms.size > 0) lines.push({ tone: "alarm", text: text.alarms([...alarms].join(", ")) });
   const full = members.flatMap(({ name, disks }) => disks.filter(isNearlyFull).map((disk) => `${name} (${percent(disk)} %)`));
   if (full.length > 0) lines.push({ tone: "warn", text: text.full(full.join(", ")) });
-  if (assessment) lines.push(...consequences(text, assessment.groups));
+  if (assessment) lines.push(...ofFaults(text, assessment.groups, known), ...consequences(text, assessment.groups, known));
   if (assessment && open.length > 0) {
     lines.push({ tone: "warn", text: text.open(list(text, open.map((name) => ({ kind: "keyspace", name })), 3)) });
   }
   if (assessment && assessment.tolerance >= 0) {
     const { tolerance, defaultTolerance, replicas } = assessment;
-    const needed = 2 * defaultTolerance + 1;
+    // More than five replicas are never advised, however large the cluster is.
+    const advised = Math.min(defaultTolerance, 2);
+    const needed = 2 * advised + 1;
     lines.push({ tone: "soft", text: text.survives(tolerance) });
-    if (defaultTolerance > tolerance && replicas < needed) lines.push({ tone: "soft", text: text.safer(defaultTolerance, needed) });
+    if (advised > tolerance && replicas < needed) lines.push({ tone: "soft", text: text.safer(advised, needed) });
   }
   const urgent = lines.filter(({ tone }) => tone === "alarm");
   return urgent.length > 0 ? [...urgent, ...lines.filter(({ tone }) => tone === "warn" || tone === "soft")] : lines;
@@ -82,17 +86,43 @@ function ofGroups(text, groups, members) {
 }
 
 /**
+ * Refusals, broken links, and members that have dropped out.
+ *
+ * @param {Words["verdict"]} text
+ * @param {import('../models/cluster.js').Group[]} groups
+ * @param {Known} known
+ */
+function ofFaults(text, groups, { members, links }) {
+  const names = (/** @type {string[]} */ ids) => members.filter(({ id }) => ids.includes(id)).map(({ name }) => name).join(", ");
+  // The alarms of the default keyspace have a line of their own.
+  const refusals = groups.flatMap((group) => (isDefault(group) ? [] : (group.refusals ?? [])).map((refusal) => ({ group, ...refusal })));
+  /** @type {Line[]} */
+  const lines = [...new Set(refusals.map(({ cause }) => cause))].map((cause) => {
+    const own = refusals.filter((refusal) => refusal.cause === cause);
+    const at = names(own.flatMap((refusal) => refusal.members ?? []));
+    const why = (text.causes[cause] ?? cause) + (at === "" ? "" : ` (${at})`);
+    return { tone: own[0]?.failure ? "alarm" : "warn", text: text.refusing(list(text, own.map(({ group }) => group), NAMED), why) };
+  });
+  for (const ends of links.slice(0, NAMED)) lines.push({ tone: "warn", text: text.link(names(ends)) });
+  for (const { name, dropout } of members) {
+    if (dropout) lines.push({ tone: "warn", text: text.dropout(name, text.causes[dropout] ?? dropout) });
+  }
+  return lines;
+}
+
+/**
  * What else the unavailable groups stop, and the remedy.
  *
  * @param {Words["verdict"]} text
  * @param {import('../models/cluster.js').Group[]} groups
+ * @param {Known} known
  * @returns {Line[]}
  */
-function consequences(text, groups) {
+function consequences(text, groups, { members, links, isMinority }) {
   const stopped = groups.filter(isUnavailable);
   const effects = [stopped.some(isDefault) && text.noDefault, stopped.some(isAccessKeys) && text.noS3].filter(Boolean);
-  const lost = stopped.filter(({ state }) => state !== "NO_LEADER");
-  if (lost.length > 0) effects.push(lost.some(isDefault) ? text.recoverDefault : text.recover);
+  const lost = stopped.filter((group) => isPerhapsLost(group, members, links));
+  if (lost.length > 0) effects.push(isMinority || lost.some(isDefault) ? text.recoverDefault : text.recover);
   return effects.length > 0 ? [{ tone: "alarm", text: effects.join(" ") }] : [];
 }
 
@@ -121,7 +151,7 @@ function list(text, groups, most) {
  * @returns {Line[]}
  */
 function ofSummary(text, summary) {
-  const { hasLeader = false, counts = null } = summary ?? {};
+  const { hasLeader = false, counts = null, refusing = 0 } = summary ?? {};
   const sum = (/** @type {RegExp} */ states) =>
     Object.entries(counts ?? {}).reduce((all, [state, count]) => (states.test(state) ? all + count : all), 0);
   const stopped = sum(/^no/u);
@@ -130,6 +160,7 @@ function ofSummary(text, summary) {
   const lines = [];
   if (!hasLeader) lines.push({ tone: "alarm", text: text.noLeader });
   if (stopped > 0) lines.push({ tone: "alarm", text: text.stopped(stopped) });
+  if (refusing > 0) lines.push({ tone: "alarm", text: text.refusingCount(refusing) });
   if (unknown > 0) lines.push({ tone: "warn", text: text.unknown(unknown) });
   return lines.length > 0 ? lines : [{ tone: "good", text: counts ? text.served : text.hasLeader }];
 }

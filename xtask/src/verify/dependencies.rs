@@ -68,7 +68,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "volumes", "wire",
         ],
     ),
-    ("group", &["protocol", "commit", "kv", "ring"]),
+    ("group", &["protocol", "commit", "detector", "kv", "ring"]),
     ("wal", &["crc", "protocol"]),
     ("blocks", &["crc", "wal"]),
     ("budget", &[]),

@@ -8,6 +8,9 @@
 //! directory drops a removed member at once, but the group needs that member's vote until the group has
 //! committed the removal.
 //!
+//! With [broken links](super::links), a group serves if its leader reaches a quorum. Its tolerance counts
+//! only replicas that all reach each other, because any of them may have to lead next.
+//!
 //! Invariant: the result is never better than the reports justify. A member that is up but cannot report does
 //! not count towards any quorum. Its groups are [`State::Unknown`] unless the other members form a quorum.
 
@@ -19,7 +22,8 @@ use alloc::vec::Vec;
 use quorate_kv::{DEFAULT_KEYSPACE, Directory, DirectoryEntry, GroupKind, Members};
 use quorate_protocol::NodeId;
 
-use super::report::{MemberReport, ReplicaReport};
+use super::links::Links;
+use super::report::{Dropout, MemberReport, ReplicaReport};
 use crate::{FIRST_GROUP, GroupId};
 
 /// How healthy a group or volume is. The variants are ordered from best to worst.
@@ -76,8 +80,8 @@ pub struct Health {
     pub wanted: usize,
     /// The voters that are *current*: they are running, and their replicas are up to date.
     pub current: Vec<u64>,
-    /// All voters that are not in `current`: they are down or their state is unknown, they lag far behind, or
-    /// they have lost data.
+    /// All voters that are not in `current`: they are down or their state is unknown, they lag far behind,
+    /// their leader does not reach them, they have dropped out, or they have lost data.
     pub absent: Vec<u64>,
     /// How many more members can be lost while the up-to-date replicas remain a quorum. `None` if they are
     /// not a quorum now.
@@ -101,7 +105,7 @@ impl Survey {
     pub fn assess(&self, gone: &[u64]) -> Vec<Health> {
         let left_out =
             self.answers.values().flatten().flat_map(|report| report.blocks.left_out.iter().copied());
-        let assessor = Assessor { survey: self, gone, left_out: left_out.collect() };
+        let assessor = Assessor { survey: self, gone, links: self.links(), left_out: left_out.collect() };
         let voters: Vec<u64> = self.members.voters().collect();
         let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };
         let mut all =
@@ -127,6 +131,19 @@ impl Survey {
     pub fn report(&self, member: u64) -> Option<&MemberReport> {
         self.answers.get(&member)?.as_ref()
     }
+
+    pub fn reports(&self) -> impl Iterator<Item = (u64, &MemberReport)> {
+        self.answers.iter().filter_map(|(member, report)| Some((*member, report.as_ref()?)))
+    }
+
+    pub fn dropout(&self, member: u64) -> Option<Dropout> {
+        self.report(member)?.dropout
+    }
+
+    /// Returns true if a member is up, and has not dropped out.
+    pub(super) fn is_active(&self, member: u64) -> bool {
+        self.answers.contains_key(&member) && self.dropout(member).is_none()
+    }
 }
 
 /// Returns how many members the cluster can lose while all of `groups` keep serving. `None` if one of them
@@ -138,6 +155,7 @@ pub fn tolerance<'a>(groups: impl IntoIterator<Item = &'a Health>) -> Option<usi
 struct Assessor<'a> {
     survey: &'a Survey,
     gone: &'a [u64],
+    links: Links,
     /// The members that have missed blocks of an upload and have not been told yet. Their own counts of
     /// missing blocks are therefore too low.
     left_out: Vec<u64>,
@@ -171,9 +189,14 @@ impl Assessor<'_> {
         self.survey.answers.get(&member) == Some(&None) && !self.gone.contains(&member)
     }
 
+    fn is_outdated(&self, member: u64) -> bool {
+        self.survey.report(member).is_some_and(|report| report.is_outdated)
+    }
+
     fn group(&self, entry: &DirectoryEntry) -> Finding {
         let reported = |member: &u64| Some((*member, self.survey.report(*member)?.replicas.get(&entry.id)?));
-        let all: BTreeMap<u64, &ReplicaReport> = self.survey.answers.keys().filter_map(reported).collect();
+        let mut all: BTreeMap<u64, &ReplicaReport> =
+            self.survey.answers.keys().filter_map(reported).collect();
         let mut left = all.clone();
         left.retain(|member, _| !self.gone.contains(member));
         // The next leader will be the remaining replica with the longest log. But a member in `gone` may have
@@ -187,24 +210,33 @@ impl Assessor<'_> {
         let tolerance_of = |holds: &dyn Fn(NodeId) -> bool| {
             next.membership.tolerance(holds).min(latest.membership.tolerance(holds))
         };
-        let can_vote = |node: NodeId| left.get(&node.0).is_some_and(|replica| !replica.is_repairing);
-        let is_current =
-            |node: NodeId| can_vote(node) && !all.values().any(|replica| replica.lagging.contains(&node));
-        let failure = match tolerance_of(&can_vote) {
-            None => Some(State::NoQuorum),
-            // A leader that is assumed to stop (it is in `gone`) still counts as a leader: if it stopped, the
-            // remaining quorum would elect another.
-            Some(_) => (!all.values().any(|replica| replica.is_leader)).then_some(State::NoLeader),
+        all.retain(|member, _| self.survey.is_active(*member));
+        let votes_now = |node: NodeId| all.get(&node.0).is_some_and(|replica| !replica.is_repairing);
+        let can_vote = |node: NodeId| votes_now(node) && left.contains_key(&node.0);
+        let reaches_quorum = |from: u64, votes: &dyn Fn(NodeId) -> bool| {
+            tolerance_of(&|node| votes(node) && !self.links.is_broken(from, node.0)).is_some()
+        };
+        // A leader that is assumed to stop (it is in `gone`) still counts as a leader: if it stopped, the
+        // remaining quorum would elect another.
+        let leads = |member: &u64| all[member].is_leader && reaches_quorum(*member, &votes_now);
+        let leaders: Vec<u64> = all.keys().copied().filter(leads).collect();
+        let is_current = |node: NodeId| {
+            can_vote(node)
+                && !self.is_outdated(node.0)
+                && !all.values().any(|replica| replica.lagging.contains(&node))
+                && !leaders.iter().any(|leader| self.links.is_broken(*leader, node.0))
         };
         let mut voters = next.membership.nodes();
         voters.extend(latest.membership.nodes());
         voters.retain(|node| next.membership.is_voter(*node) || latest.membership.is_voter(*node));
-        Finding {
-            failure,
-            current: voters.iter().filter(|node| is_current(**node)).map(|node| node.0).collect(),
-            voters: voters.iter().map(|node| node.0).collect(),
-            tolerance: tolerance_of(&is_current),
-        }
+        let failure = match voters.iter().any(|node| can_vote(*node) && reaches_quorum(node.0, &can_vote)) {
+            true => leaders.is_empty().then_some(State::NoLeader),
+            false => Some(State::NoQuorum),
+        };
+        let current: Vec<u64> = voters.iter().filter(|node| is_current(**node)).map(|node| node.0).collect();
+        let clique = self.links.clique(current.iter().copied());
+        let tolerance = tolerance_of(&|node| clique.contains(&node.0));
+        Finding { failure, current, voters: voters.iter().map(|node| node.0).collect(), tolerance }
     }
 
     /// Assesses a volume. A block is acknowledged once a majority of the volume's replicas has it, so every
@@ -216,11 +248,13 @@ impl Assessor<'_> {
             report.blocks.is_usable.then_some(&report.blocks)
         };
         let voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
-        let holders: Vec<u64> = voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
+        let mut holders: Vec<u64> =
+            voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
         // Blocks written before a move are on a majority of the old replicas, including the leaving ones. New
         // blocks need a majority of the new replicas.
         let has_data = |member: &&u64| !entry.joining.contains(member);
-        let with_data = holders.iter().filter(has_data).count();
+        let has_copy = holders.iter().any(|member| has_data(&member));
+        holders.retain(|member| self.survey.is_active(*member));
         let intact = || {
             holders
                 .iter()
@@ -228,20 +262,25 @@ impl Assessor<'_> {
                 .filter(|member| blocks(**member).is_some_and(|it| it.missing == 0))
         };
         let is_current = |member: &&u64| {
-            blocks(**member).is_some_and(|it| it.is_counted) && !self.left_out.contains(member)
+            blocks(**member).is_some_and(|it| it.is_counted)
+                && !self.left_out.contains(member)
+                && !self.is_outdated(**member)
         };
         let current: Vec<u64> = intact().filter(is_current).copied().collect();
         let earlier = voters.iter().filter(has_data).count();
-        let writable =
-            entry.replicas.iter().filter(|member| blocks(**member).is_some_and(|it| !it.is_full)).count();
-        let tolerance =
-            with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1));
-        let failure = match tolerance {
-            _ if with_data == 0 => Some(State::NoCopy),
+        let is_writable =
+            |member: &&u64| entry.replicas.contains(member) && blocks(**member).is_some_and(|it| !it.is_full);
+        let tolerance_of = |members: &[u64]| {
+            let with_data = members.iter().filter(has_data).count();
+            let writable = members.iter().filter(is_writable).count();
+            with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1))
+        };
+        let failure = match tolerance_of(&holders) {
+            _ if !has_copy => Some(State::NoCopy),
             None => Some(State::NoQuorum),
             Some(_) => intact().next().is_none().then_some(State::Unknown),
         };
-        let tolerance = tolerance.min(current.len().checked_sub(1));
+        let tolerance = tolerance_of(&self.links.clique(holders)).min(current.len().checked_sub(1));
         Finding { failure, voters, current, tolerance }
     }
 }

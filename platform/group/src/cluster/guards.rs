@@ -68,7 +68,7 @@ impl Survey {
         let mut groups = self.against_stop(&[member]);
         groups.retain(|group| match group.kind.has_consensus() {
             true => group.id != FIRST_GROUP && !shrinking.contains(&group.id),
-            false => !self.answers.contains_key(&member) && group.state.is_unavailable(),
+            false => !self.is_active(member) && group.state.is_unavailable(),
         });
         groups
     }
@@ -94,9 +94,10 @@ impl Survey {
     /// date.
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
-        let is_place = |id: &u64| !self.directory.is_drained(*id) && self.answers.contains_key(id);
+        let is_place = |id: &u64| !self.directory.is_drained(*id) && self.is_active(*id);
         let places: Vec<u64> = self.members.voters().filter(is_place).collect();
         let stranded = super::placement::stranded_caches(&self.members, &self.directory, member, &places);
+        let links = self.links();
         let mut groups = self.assessed(|_, _| true);
         groups.retain(|group| {
             let Some(entry) = self.directory.get(&group.kind.name(&group.name)) else { return false };
@@ -108,7 +109,10 @@ impl Survey {
                 && match self.directory.wanted_replicas(&group.name, &entry.settings) {
                     _ if stranded.contains(&entry.id) => true,
                     Some(wanted) => others(&places) + others(&kept) < wanted.min(entry.replicas.len()),
-                    None => others(&group.current) <= others(&group.absent),
+                    None => {
+                        let staying = links.clique(group.current.iter().copied().filter(|id| *id != member));
+                        2 * staying.len() <= others(&group.current) + others(&group.absent)
+                    }
                 }
         });
         groups
@@ -117,25 +121,31 @@ impl Survey {
     /// Returns the keyspace's health if it is unsafe to move the keyspace to the members `to`, and nothing
     /// otherwise. The move is unsafe if at least half of those members already vote in the keyspace but lack
     /// an up-to-date replica. New members that are down do no harm: they become voters only once they have
-    /// caught up.
+    /// caught up. It is also unsafe if broken links leave the others without a majority.
     pub fn against_move(&self, keyspace: &str, to: &[u64]) -> Vec<Health> {
         let mut groups = self.assessed(|kind, name| kind == GroupKind::Keyspace && name == keyspace);
-        groups
-            .retain(|group| 2 * to.iter().filter(|member| group.absent.contains(member)).count() >= to.len());
+        let links = self.links();
+        groups.retain(|group| {
+            let usable = to.iter().copied().filter(|member| !group.absent.contains(member));
+            2 * links.clique(usable).len() <= to.len()
+        });
         groups
     }
 
     /// Returns the selected groups and volumes that cannot safely shrink to this number of replicas.
     /// Shrinking is safe only if all replicas are up to date, because the placement algorithm chooses which
-    /// replicas stay, and may choose replicas that are down or lagging.
+    /// replicas stay, and may choose replicas that are down, lag, or do not reach each other.
     pub fn against_shrinking(
         &self,
         replicas: usize,
         is_selected: impl Fn(GroupKind, &str) -> bool,
     ) -> Vec<Health> {
         let mut groups = self.assessed(is_selected);
-        groups
-            .retain(|group| !group.absent.is_empty() && replicas < group.current.len() + group.absent.len());
+        let links = self.links();
+        groups.retain(|group| {
+            let voters = group.current.len() + group.absent.len();
+            replicas < voters && links.clique(group.current.iter().copied()).len() < voters
+        });
         groups
     }
 
@@ -155,7 +165,7 @@ impl Survey {
         groups.retain(|group| match group.id == entry.id {
             true => {
                 group.state < State::NoQuorum
-                    || self.answers.values().flatten().any(|report| report.undecided.contains(&entry.id))
+                    || self.reports().any(|(_, it)| it.is_outdated || it.undecided.contains(&entry.id))
             }
             false => group.state >= State::NoQuorum,
         });

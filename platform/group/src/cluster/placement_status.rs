@@ -28,8 +28,7 @@ impl Survey {
             }
         }
         let assess = |(name, members): (&str, Vec<u64>)| {
-            let mut at_risk = self.assess(&members);
-            at_risk.retain(|group| group.tolerance.is_none());
+            let at_risk = self.against_stop(&members);
             ZoneHealth { name: name.into(), members, at_risk }
         };
         zones.into_iter().map(assess).collect()
@@ -42,7 +41,7 @@ impl Survey {
         let situation = Situation {
             members: &self.members,
             directory: &self.directory,
-            is_up: &|member| self.answers.contains_key(&member),
+            is_up: &|member| self.answers.contains_key(&member) && self.dropout(member).is_none(),
             is_dead: &|_| false,
             space: Some(&space),
         };

@@ -6,13 +6,17 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+pub use quorate_detector::Dropout;
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status, layout};
 
+use super::refusals::Refusals;
 use crate::GroupId;
 
 /// The number of log entries by which a follower may be behind its leader and still count as up to date.
 const MAX_LAG: u64 = 10_000;
 
+/// Its own encoding is that of level 6, which ends with `undecided`. [`FullReport`] encodes all fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberReport {
     /// The replicas that are running and have their group's state.
@@ -24,7 +28,18 @@ pub struct MemberReport {
     pub files_disk: DiskSpace,
     /// The groups that take part in any transaction that is still undecided on this member.
     pub undecided: BTreeSet<GroupId>,
+    /// The members that this one has no connection to, or that do not answer its pings.
+    pub unreached: BTreeSet<u64>,
+    pub dropout: Option<Dropout>,
+    pub refusals: Refusals,
+    /// True if the member could not inspect its replicas' states in time. `blocks` and `undecided` are then
+    /// those of an earlier report, and none of its replicas counts as up to date.
+    pub is_outdated: bool,
 }
+
+/// A report in the encoding of level 7.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FullReport(pub MemberReport);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
@@ -115,7 +130,50 @@ pub struct DiskSpace {
     pub free_bytes: u64,
 }
 
-layout!(struct MemberReport { replicas, blocks, data_disk, files_disk, undecided });
+impl Encode for MemberReport {
+    fn encode(&self, out: &mut Writer) {
+        self.replicas.encode(out);
+        self.blocks.encode(out);
+        self.data_disk.encode(out);
+        self.files_disk.encode(out);
+        self.undecided.encode(out);
+    }
+}
+
+impl Decode for MemberReport {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(MemberReport {
+            replicas: Decode::decode(input)?,
+            blocks: Decode::decode(input)?,
+            data_disk: Decode::decode(input)?,
+            files_disk: Decode::decode(input)?,
+            undecided: Decode::decode(input)?,
+            ..MemberReport::default()
+        })
+    }
+}
+
+impl Encode for FullReport {
+    fn encode(&self, out: &mut Writer) {
+        self.0.encode(out);
+        self.0.unreached.encode(out);
+        self.0.dropout.encode(out);
+        self.0.refusals.encode(out);
+        out.flags([self.0.is_outdated]);
+    }
+}
+
+impl Decode for FullReport {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let mut report = MemberReport::decode(input)?;
+        report.unreached = Decode::decode(input)?;
+        report.dropout = Decode::decode(input)?;
+        report.refusals = Decode::decode(input)?;
+        [report.is_outdated] = input.flags()?;
+        Ok(FullReport(report))
+    }
+}
+
 layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
 layout!(struct DiskSpace { used_bytes, free_bytes });

@@ -55,10 +55,6 @@ impl Cluster {
         }
     }
 
-    fn replicas(&self) -> Vec<Arc<Replica>> {
-        self.first.all_others().into_iter().chain([Arc::clone(&self.first)]).collect()
-    }
-
     /// Returns true if the leadership of a group may be transferred to a peer, which then keeps it.
     pub fn can_lead(&self, peer: NodeId, group: GroupId) -> bool {
         !self.is_peer_stopping(peer) && self.node.peers.detector().can_lead(peer, group)

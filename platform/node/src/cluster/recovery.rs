@@ -26,8 +26,8 @@ pub enum NotRecovered {
     #[error("recovery needs all members at release 0.4 or a later one: see `quorate upgrade status`")]
     Level,
     #[error(
-        "the default keyspace has no majority. If most members are lost for good, start the most advanced \
-         one that is left with --force-new-cluster and --surviving-members first"
+        "this member reaches no majority of the default keyspace, and cannot tell whether the others serve \
+         without it: ask one of them. Only if they are lost for good, see \"A lost majority\" in the manual"
     )]
     NoMajority,
     #[error("member {0} runs, so it is not lost: stop it first, or use `quorate member remove`")]

@@ -18,7 +18,7 @@ use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 use quorate_volumes::Owner;
 
-use super::Cluster;
+use super::{Cluster, Refusals};
 use crate::node::Task;
 use crate::node::groups::GroupId;
 use crate::node::metrics::family::Family;
@@ -88,6 +88,11 @@ pub trait Service: Any + Send + Sync {
     fn unloaded_groups(&self) -> Vec<GroupId> {
         Vec::new()
     }
+
+    /// Adds what makes this service's groups refuse clients although they have a quorum. `leads` returns
+    /// true for the groups that this member leads; the others need no inspection. This method may read from
+    /// the disk, but must not wake a quiescent group.
+    fn report_refusals(&self, _leads: &dyn Fn(GroupId) -> bool, _refusals: &mut Refusals) {}
 
     fn metrics(&self) -> Vec<Family> {
         Vec::new()

@@ -2,8 +2,12 @@
 //!
 //! Reports are collected only on request. A member runs one survey at a time, and callers share its result,
 //! so that health probes and metrics scrapes cannot multiply the traffic between members.
+//!
+//! The report of a member that this one does not reach is fetched through a member that does.
 
-use std::collections::BTreeMap;
+mod probe;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,28 +15,38 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
-use quorate_group::cluster::report::{BlocksReport, DiskSpace, MemberReport};
+use quorate_group::cluster::refusals::{Causes, Refusals};
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport};
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
 use super::Cluster;
+use crate::node::groups::GroupId;
 use crate::node::rpc::Interface;
+use probe::Probe;
 
 /// The cluster level that introduced [`ReportCalls`].
 const LEVEL: u32 = 6;
 
+/// The cluster level that introduced [`FullReportCalls`].
+const FULL_LEVEL: u32 = 7;
+
 /// How long a member may take to report. After that it counts as down.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long this member's status report waits for the disk space to be measured. After that it uses the last
-/// known figures.
-const SPACE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long this member's report waits for the disk space and the refusals. After that it uses the last
+/// known ones.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long it waits for the [`States`]. After that it is marked as outdated.
+const STATES_TIMEOUT: Duration = Duration::from_millis(1500);
 
 struct ReportCalls;
 
 struct ReportRequest {}
 
-/// The error that a member returns instead of its report while it is stopping.
+/// The error that a member returns instead of its report while it is stopping, or instead of a report
+/// that it cannot fetch.
 struct NotServing {}
 
 layout!(
@@ -50,15 +64,27 @@ impl Interface for ReportCalls {
     type Error = NotServing;
 }
 
+struct FullReportCalls;
+
+impl Interface for FullReportCalls {
+    const PREFIX: &'static [u8] = b"\0full-report";
+
+    /// The member whose report is wanted. If that is not the called member, it forwards the request.
+    type Request = u64;
+    type Response = FullReport;
+    type Error = NotServing;
+}
+
 /// A survey with its assessment, which is computed once for all callers.
 pub struct Assessed {
     pub survey: Survey,
     pub groups: Vec<Health>,
+    pub refusals: BTreeMap<GroupId, Causes>,
 }
 
 impl Assessed {
     fn new(survey: Survey) -> Arc<Self> {
-        Arc::new(Assessed { groups: survey.assess(&[]), survey })
+        Arc::new(Assessed { groups: survey.assess(&[]), refusals: survey.refusals(), survey })
     }
 }
 
@@ -68,10 +94,18 @@ pub(super) struct Surveys {
     running: tokio::sync::Mutex<()>,
     /// The last survey, and when it began.
     last: Mutex<Option<(Instant, Arc<Assessed>)>>,
-    /// Held while the disk space is measured, so that a hung file system blocks only one thread.
-    measuring: Arc<tokio::sync::Mutex<()>>,
-    /// The disk space for the data directory and for the blocks, as last measured.
-    disks: Mutex<[DiskSpace; 2]>,
+    /// The disk space for the data directory and for the blocks.
+    disks: Probe<[DiskSpace; 2]>,
+    refusals: Probe<Refusals>,
+    states: Probe<States>,
+}
+
+/// The parts of a report that the guards depend on, and that need locks which are held during disk access.
+#[derive(Clone, Default)]
+struct States {
+    unloaded: Vec<GroupId>,
+    undecided: BTreeSet<GroupId>,
+    blocks: BlocksReport,
 }
 
 impl Cluster {
@@ -80,7 +114,14 @@ impl Cluster {
         let cluster = Arc::clone(self);
         self.rpc.serve::<ReportCalls, _>(&self.node.runtime, move |ReportRequest {}| {
             let cluster = Arc::clone(&cluster);
-            async move { cluster.own_report().await.ok_or(NotServing {}) }
+            // This encoding cannot say that the replicas do not count, so the member must count as down.
+            let is_sound = |report: &MemberReport| !report.is_outdated && report.dropout.is_none();
+            async move { cluster.own_report().await.filter(is_sound).ok_or(NotServing {}) }
+        });
+        let cluster = Arc::clone(self);
+        self.rpc.serve::<FullReportCalls, _>(&self.node.runtime, move |member| {
+            let answer = Arc::clone(&cluster).ask(member, member);
+            async move { answer.await.flatten().map(FullReport).ok_or(NotServing {}) }
         });
     }
 
@@ -119,26 +160,43 @@ impl Cluster {
 
     async fn ask_all(self: &Arc<Self>) -> Survey {
         let mut survey = self.without_answers();
-        let ask = |member: u64| {
+        let ask = |member: u64, through: u64| {
             // An RPC's future must not be dropped before it completes (see `Rpc::call`), so it runs in a task
             // that continues after the timeout.
-            let answer = self.node.runtime.spawn(Arc::clone(self).ask(member));
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask(member, through));
             async move { Some((member, timeout(REPORT_TIMEOUT, answer).await.ok()?.ok()??)) }
         };
-        let answers = join_all(survey.members.iter().map(|member| ask(member.id))).await;
+        let answers = join_all(survey.members.iter().map(|member| ask(member.id, member.id))).await;
         survey.answers = answers.into_iter().flatten().collect();
+        if self.node.level.get() >= FULL_LEVEL {
+            let missing = self.unreached().into_iter().filter(|id| !survey.answers.contains_key(id));
+            let relayed =
+                Vec::from_iter(missing.filter_map(|id| Some(ask(id, survey.relay_to(id, self.member())?))));
+            survey.answers.extend(join_all(relayed).await.into_iter().flatten());
+        }
         survey
     }
 
+    fn is_reached(&self, member: u64) -> bool {
+        member == self.member() || self.node.peers.is_reachable(NodeId(member))
+    }
+
+    fn unreached(&self) -> BTreeSet<u64> {
+        self.members().iter().map(|member| member.id).filter(|id| !self.is_reached(*id)).collect()
+    }
+
     /// Asks a member for its report. Returns `None` if the member is down, and `Some(None)` if its release is
-    /// too old to send reports.
-    async fn ask(self: Arc<Self>, member: u64) -> Option<Option<MemberReport>> {
+    /// too old to send reports. `through` is the member itself, or one that forwards the request.
+    async fn ask(self: Arc<Self>, member: u64, through: u64) -> Option<Option<MemberReport>> {
         if member == self.member() {
             return self.own_report().await.map(Some);
         }
-        let peers = &self.node.peers;
-        if !peers.is_connected(NodeId(member)) || peers.is_silent(NodeId(member)) {
+        if !self.is_reached(through) {
             return None;
+        }
+        if self.node.level.get() >= FULL_LEVEL {
+            let FullReport(report) = self.rpc.call::<FullReportCalls>(through, &member).await.ok()?.ok()?;
+            return Some(Some(report));
         }
         if self.node.level.get() < LEVEL && self.ask_levels(member).await?.max < LEVEL {
             return Some(None);
@@ -150,30 +208,63 @@ impl Cluster {
         if self.node.shutdown.is_draining() {
             return None;
         }
-        let _ = timeout(SPACE_TIMEOUT, self.measure_disks()).await;
-        let [data_disk, files_disk] = *self.surveys.disks.lock();
-        let all = Vec::from_iter(self.first.all_others().into_iter().chain([Arc::clone(&self.first)]));
+        let Surveys { disks, refusals, states, .. } = &self.surveys;
+        let (_, _, is_recent) = tokio::join!(
+            disks.refresh(PROBE_TIMEOUT, self.deferred(Self::measure_disks)),
+            refusals.refresh(PROBE_TIMEOUT, self.deferred(Self::find_refusals)),
+            states.refresh(STATES_TIMEOUT, self.deferred(Self::inspect_states)),
+        );
+        let [data_disk, files_disk] = disks.last();
+        let States { unloaded, undecided, blocks } = states.last();
+        let all = self.replicas();
         let mut replicas = BTreeMap::from_iter(all.iter().filter_map(|it| Some((it.id, it.report()?))));
         // Report a replica as lagging if it lacks the data that it needs to serve. The assessment then counts
         // its vote, but does not count it as up to date.
-        for group in self.services().iter().flat_map(|service| service.unloaded_groups()) {
+        for group in unloaded {
             replicas.entry(group).and_modify(|replica| replica.lagging.push(NodeId(self.member())));
         }
-        let machines = all.iter().filter_map(|replica| replica.machine());
-        let undecided = machines.flat_map(|machine| machine.undecided_groups()).collect();
-        Some(MemberReport { replicas, blocks: self.blocks_report(), data_disk, files_disk, undecided })
+        let dropout = self.node.peers.detector().condition().dropout;
+        Some(MemberReport {
+            replicas,
+            blocks,
+            data_disk,
+            files_disk,
+            undecided,
+            unreached: self.unreached(),
+            dropout,
+            refusals: refusals.last(),
+            is_outdated: !is_recent,
+        })
     }
 
-    async fn measure_disks(self: &Arc<Self>) {
-        let measuring = Arc::clone(&self.surveys.measuring).lock_owned().await;
+    fn deferred<T>(self: &Arc<Self>, measure: fn(&Self) -> T) -> impl FnOnce() -> T + use<T> {
         let cluster = Arc::clone(self);
-        let measured = self.node.runtime.spawn_blocking(move || {
-            let config = &cluster.node.config;
-            let disks = [disk_space(&config.data_dir), disk_space(&config.files_directory())];
-            *cluster.surveys.disks.lock() = disks;
-            drop(measuring);
-        });
-        let _ = measured.await;
+        move || measure(&cluster)
+    }
+
+    fn measure_disks(&self) -> [DiskSpace; 2] {
+        let config = &self.node.config;
+        [disk_space(&config.data_dir), disk_space(&config.files_directory())]
+    }
+
+    fn find_refusals(&self) -> Refusals {
+        let replicas = self.replicas().into_iter();
+        let led = BTreeSet::from_iter(replicas.filter(|it| it.leadership.is_leader()).map(|it| it.id));
+        let mut refusals = Refusals::default();
+        for service in self.services() {
+            service.report_refusals(&|group| led.contains(&group), &mut refusals);
+        }
+        refusals
+    }
+
+    fn inspect_states(&self) -> States {
+        let all = self.replicas();
+        let machines = all.iter().filter_map(|replica| replica.machine());
+        States {
+            unloaded: self.services().iter().flat_map(|service| service.unloaded_groups()).collect(),
+            undecided: machines.flat_map(|machine| machine.undecided_groups()).collect(),
+            blocks: self.blocks_report(),
+        }
     }
 
     fn blocks_report(&self) -> BlocksReport {

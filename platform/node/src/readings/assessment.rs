@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use prometheus_client::metrics::MetricType::Gauge;
 use quorate_group::cluster::assessment::{self, Health, State};
-use quorate_group::cluster::report::{DiskSpace, MemberReport};
+use quorate_group::cluster::report::{DiskSpace, Dropout, MemberReport};
 use quorate_kv::GroupKind;
 
-use crate::cluster::{Assessed, Cluster};
+use crate::cluster::{Assessed, Cause, Cluster};
 use crate::node::metrics::family::{Family, Value, one};
 
 /// If the last survey is older than this, the metrics that are based on it are left out.
@@ -15,12 +15,40 @@ pub const MAX_SURVEY_AGE: Duration = Duration::from_secs(30);
 
 pub fn families(cluster: &Cluster) -> Vec<Family> {
     let Some(assessed) = cluster.last_survey(MAX_SURVEY_AGE) else { return Vec::new() };
-    let Assessed { survey, groups } = &*assessed;
+    let Assessed { survey, groups, .. } = &*assessed;
     let tolerance = assessment::tolerance(groups).map_or(-1, |members| members as i64);
     let help = "Members that can be lost while everything keeps serving; -1 if something has no quorum";
     let mut families = vec![one(Gauge, "quorate_cluster_fault_tolerance", help, tolerance), by_state(groups)];
     families.extend(survey.report(cluster.member()).into_iter().flat_map(disks));
+    families.extend(faults(&assessed, cluster.member()));
     families
+}
+
+fn faults(Assessed { survey, refusals, .. }: &Assessed, own: u64) -> [Family; 4] {
+    let sample = |cause: &str, count: usize| (vec![("cause", cause.into())], Value::Number(count as i64));
+    let refusing =
+        |cause: Cause| sample(cause.name(), refusals.values().filter(|it| it.contains_key(&cause)).count());
+    let dropped = |cause: Dropout| {
+        sample(cause.name(), survey.reports().filter(|(_, it)| it.dropout == Some(cause)).count())
+    };
+    let is_in_minority = i64::from(survey.is_in_minority(own));
+    let broken = survey.links().broken().count() as i64;
+    [
+        one(Gauge, "quorate_cluster_in_minority", "1 if this member reaches no majority", is_in_minority),
+        one(Gauge, "quorate_cluster_broken_links", "Broken links between running members", broken),
+        Family {
+            name: "quorate_cluster_refusing_groups",
+            help: "Groups that have a leader and refuse requests",
+            kind: Gauge,
+            samples: Cause::ALL.map(refusing).into(),
+        },
+        Family {
+            name: "quorate_cluster_dropouts",
+            help: "Members that run, but whose replicas take no part",
+            kind: Gauge,
+            samples: Dropout::ALL.map(dropped).into(),
+        },
+    ]
 }
 
 fn by_state(groups: &[Health]) -> Family {

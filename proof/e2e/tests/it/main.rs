@@ -62,6 +62,7 @@ mod shared_threads;
 mod sick_member;
 mod snapshot_saves;
 mod snapshots;
+mod status;
 mod tls;
 mod topics;
 mod transactions;

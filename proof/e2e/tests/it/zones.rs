@@ -10,12 +10,18 @@ use serde_json::Value;
 
 use crate::caches::client as redis;
 use crate::common::{setup, start};
-use crate::files::outages::{groups, holders, status};
+use crate::files::outages::{groups, holders, said, status};
 use crate::files::space::RESERVE_BYTES;
 use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, small_blobs};
 use crate::topics::client::Client;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
+
+/// Waits until `quorate status` says this at a member.
+fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
+    let findings = || said(&cluster.run(&[at], &["status"]));
+    wait_until!(findings().contains(finding), TIMEOUT, "{}", findings());
+}
 
 fn json(cluster: &Cluster, line: &str) -> Value {
     let words = Vec::from_iter(line.split(' ').chain(["-w", "json"]));
@@ -42,6 +48,7 @@ fn a_member_records_its_zone_before_it_gets_replicas() {
     cluster.await_ready(1);
     cluster.retry(&[0], &["member", "promote", &cluster.id(1, 0)], TIMEOUT);
     assert_eq!(node(&cluster, "m1")["zone"], "b");
+    await_finding(&cluster, 0, "does not survive the loss of zone a or b.");
 
     cluster.ok(0, &["node", "drain", "m1"]);
     for flags in [&["--zone=c"][..], &[]] {
@@ -75,6 +82,28 @@ fn moved_keyspaces_stay_until_they_are_unpinned() {
     let moved = Value::from(vec![node(&cluster, "m1")["id"].clone()]);
     let shown = || json(&cluster, "keyspace show c")["keyspaces"][0].clone();
     wait_until!(shown()["replicas"] == moved, TIMEOUT, "{}", shown());
+    let listed = json(&cluster, "keyspace list");
+    assert_eq!([0, 1, 2, 3].map(|at| listed["keyspaces"][at]["pinned"] == true), [true, true, false, true]);
+}
+
+#[test]
+fn a_stalled_move_is_reported_and_a_drain_recalls_it() {
+    let mut cluster = start(3);
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas=1"]);
+    cluster.ok(0, &["keyspace", "move", "t", "m0"]);
+    cluster.retry(&[0], &["put", "k", "v", "--keyspace=t"], TIMEOUT);
+    cluster.stop(2);
+    cluster.await_write(&[0]);
+    std::thread::scope(|scope| {
+        let moved = scope.spawn(|| {
+            cluster.run(&[0], &["keyspace", "move", "t", "m2", "--force", "--command-timeout=60s"])
+        });
+        await_finding(&cluster, 0, "1 move cannot finish: m2 is down.");
+        cluster.ok(0, &["node", "drain", "m2", "--force", "--command-timeout=60s"]);
+        let error = said(&moved.join().expect("it ends"));
+        assert!(error.contains("the move was recalled"), "{error}");
+    });
+    assert_eq!(cluster.retry(&[0], &["get", "k", "--keyspace=t"], TIMEOUT), "k\nv\n");
 }
 
 mod long {
@@ -124,6 +153,8 @@ mod long {
         for (lost, zone) in ZONES.into_iter().enumerate() {
             store.cluster.start_all();
             await_three_zones(&store.cluster);
+            await_finding(&store.cluster, 0, "`quorate replicas 5`");
+            await_finding(&store.cluster, 0, "survives the loss of any one zone");
             (lost..9).step_by(3).for_each(|at| store.cluster.kill(at));
             let at = lost + 1;
             for name in keyspaces {
@@ -147,11 +178,11 @@ mod long {
     fn a_member_that_gets_its_zone_late_leaves_no_two_copies_there() {
         let cluster = Cluster::found(at_any_level(7).with_s3(), 6);
         (0..6).for_each(|at| set_zone(&cluster, at));
-        let mut cluster = Store::of(cluster).cluster;
+        let cluster = &mut Store::of(cluster).cluster;
         cluster.grow(6, 0, &[0, 1, 2, 3, 4, 5, 6]);
-        wait_until!(node(&cluster, "m6")["replicas"].as_u64() > Some(8), TIMEOUT, "{:?}", nodes(&cluster));
-        set_zone(&cluster, 6);
-        await_three_zones(&cluster);
+        wait_until!(node(cluster, "m6")["replicas"].as_u64() > Some(8), TIMEOUT, "{:?}", nodes(cluster));
+        set_zone(cluster, 6);
+        await_three_zones(cluster);
     }
 
     #[test]

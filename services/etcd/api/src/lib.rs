@@ -85,3 +85,6 @@ pub mod proto {
         include!("generated/grpc.reflection.v1.rs");
     }
 }
+
+/// The member id in the alarm `CORRUPT` with which `quorate follow` closes a store: "moved" in ASCII.
+pub const MOVED: u64 = 0x6d_6f76_6564;

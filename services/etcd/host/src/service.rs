@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 
 use quorate_config::{AuthToken, Config};
 use quorate_keyspace::Executor;
-use quorate_kv::{Directory, DirectoryEntry, GroupKind};
-use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder, by_preference};
+use quorate_kv::{AlarmKind, Directory, DirectoryEntry, GroupKind};
+use quorate_node::cluster::{
+    Cause, Hosted, Job, NewReplica, Reading, Refusals, ServiceBuilder, by_preference,
+};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::metrics::family::Family;
 use quorate_node::ports::{GroupPorts, Listener, Port, PortOpener};
@@ -182,6 +184,19 @@ impl Service for EtcdService {
 
     fn group_sockets(&self) -> usize {
         self.ports.lock().as_ref().map_or(0, |(ports, _)| ports.sockets())
+    }
+
+    fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        let directory = self.cluster.directory();
+        let ids = directory.of_kind(GroupKind::Keyspace).map(|(_, entry)| entry.id).chain([FIRST_GROUP]);
+        for id in ids.filter(|id| leads(*id)) {
+            let Some(keyspace) = self.cluster.host::<KeyspaceReplica>(id) else { continue };
+            refusals.groups.extend(keyspace.maintenance().alarms.keys().map(|alarm| match alarm.kind {
+                AlarmKind::NoSpace => (id, Cause::NoSpace),
+                AlarmKind::Corrupt if alarm.member == quorate_api::MOVED => (id, Cause::Moved),
+                AlarmKind::Corrupt => (id, Cause::Corrupt),
+            }));
+        }
     }
 
     fn metrics(&self) -> Vec<Family> {

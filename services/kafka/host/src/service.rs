@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate_commit::InDoubt;
 use quorate_config::{Config, Url};
 use quorate_kv::{Directory, GroupKind};
-use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
+use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Reading, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
 use quorate_node::ports::{Listener, Port, PortOpener};
@@ -179,6 +179,16 @@ impl Service for KafkaService {
 
     fn owner(&self, name: &str, group: GroupId) -> Option<Box<dyn Owner>> {
         Some(self.streams.owner(name, group))
+    }
+
+    fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        let Some(access) = self.cluster.volumes() else { return };
+        for (name, shard) in self.cluster.directory().of_kind(GroupKind::Shard) {
+            let is_full = || self.streams.allowance(shard) == Some(0) || !access.volumes.has_space_in(shard);
+            if name != CATALOG && leads(shard.id) && is_full() {
+                refusals.groups.insert((shard.id, Cause::DiskFull));
+            }
+        }
     }
 
     fn metrics(&self) -> Vec<Family> {

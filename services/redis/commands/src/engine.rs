@@ -127,6 +127,11 @@ impl Engine {
         }
     }
 
+    /// Returns true while an import is open, so that commands on data are refused.
+    pub fn is_importing(&self) -> bool {
+        self.db.is_importing
+    }
+
     pub fn client_count(&self) -> usize {
         self.clients.len()
     }

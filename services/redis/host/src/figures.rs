@@ -1,7 +1,7 @@
 //! A copy of a replica's numbers, which can be read while its cache is busy.
 
 use quorate_cache::Cache;
-use quorate_commands::Counters;
+use quorate_commands::{Counters, Durability};
 
 /// A cache's load is measured by its number of commands in the current and the previous period.
 const PERIOD_MS: u64 = 60_000;
@@ -10,6 +10,8 @@ const PERIOD_MS: u64 = 60_000;
 pub struct Figures {
     pub is_loaded: bool,
     pub is_serving: bool,
+    pub is_durable: bool,
+    pub is_importing: bool,
     pub can_evict: bool,
     pub used_bytes: u64,
     pub limit_bytes: u64,
@@ -30,6 +32,8 @@ impl Figures {
         let engine = cache.engine();
         self.is_loaded = cache.is_loaded();
         self.is_serving = cache.is_serving();
+        self.is_durable = engine.settings().durability != Durability::None;
+        self.is_importing = engine.is_importing();
         self.can_evict = engine.can_evict();
         self.used_bytes = engine.table().memory() as u64;
         self.limit_bytes = engine.settings().max_memory.unwrap_or(u64::MAX).min(cache.limits.memory_bytes);

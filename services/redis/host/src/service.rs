@@ -14,7 +14,7 @@ use quorate_cache::Journal;
 use quorate_commands::Origin;
 use quorate_config::Config;
 use quorate_kv::{Directory, GroupKind};
-use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
+use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
 use quorate_node::peers::tunnel::Purpose;
@@ -257,6 +257,29 @@ impl Service for RedisService {
                 .is_some_and(|it| (is_witness || it.figures().is_loaded) && it.damage.lock().is_none())
         };
         self.shared.all_routes().iter().filter(|route| !is_ready(route)).map(|route| route.group).collect()
+    }
+
+    fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        let health = self.shared.own_health();
+        let directory = self.shared.cluster.directory();
+        for (_, cache) in directory.of_kind(GroupKind::Cache) {
+            let is_closed = cache.settings.port != 0 && !health.listens_for(cache);
+            refusals.closed_ports.extend(is_closed.then_some(cache.id));
+            let Some(runner) = self.runner(cache.id).filter(|_| leads(cache.id)) else { continue };
+            let figures = runner.figures();
+            // An idle cache has not taken over the latest reports on disks, so ask its route.
+            let route = self.shared.routes.read().get(&cache.id).cloned();
+            let is_disk_full = route.is_some_and(|route| route.is_disk_full.load(Ordering::Relaxed));
+            let causes = [
+                (is_disk_full && figures.is_durable, Cause::DiskFull),
+                (!figures.is_loaded || runner.damage.lock().is_some(), Cause::NotLoaded),
+                (figures.is_importing, Cause::Importing),
+                (figures.is_full(), Cause::AtLimit),
+            ];
+            refusals
+                .groups
+                .extend(causes.into_iter().filter_map(|(holds, cause)| holds.then_some((cache.id, cause))));
+        }
     }
 
     fn metrics(&self) -> Vec<Family> {

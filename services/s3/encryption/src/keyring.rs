@@ -55,6 +55,11 @@ impl Envelope {
         }
     }
 
+    /// Returns the id of the master key that a bucket needs. `document` reads its documents by name.
+    pub fn master_key_in(document: impl FnOnce(&str) -> Option<Bytes>) -> Option<String> {
+        Some(Envelope::decode(&document(ENVELOPE)?)?.master_id)
+    }
+
     pub(crate) fn decode(text: &[u8]) -> Option<Envelope> {
         let mut fields = str::from_utf8(text).ok()?.splitn(3, ' ');
         let default = match fields.next()? {

@@ -35,7 +35,8 @@ use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
 use change::Change;
 pub(crate) use change::decode;
-pub(crate) use documents::{LOCK, QUOTA};
+pub(crate) use documents::LOCK;
+pub use documents::QUOTA;
 pub use export::HOLD_EPOCHS;
 pub use read::query;
 

@@ -93,6 +93,22 @@ impl BucketReplica {
         }
     }
 
+    pub fn local_document(&self, name: &str) -> Option<Bytes> {
+        match bucket::query(&self.state.read(), &Query::Document(name.into())) {
+            Ok(Answer::Document(text)) => text,
+            _ => None,
+        }
+    }
+
+    /// Returns true above 95 % of the quota. A bucket seldom reaches 100 %, as it refuses any excess.
+    pub fn is_nearly_at_quota(&self) -> bool {
+        let quota: Option<u64> = self.local_document(bucket::QUOTA).and_then(|it| Reader::whole(it).ok());
+        quota.is_some_and(|quota| {
+            let used = bucket::query(&self.state.read(), &Query::Bytes);
+            matches!(used, Ok(Answer::Bytes(Some(bytes))) if bytes > quota - quota / 20)
+        })
+    }
+
     pub fn local_changes(&self) -> Option<u64> {
         match bucket::query(&self.state.read(), &Query::Changes) {
             Ok(Answer::Changes { changes, .. }) => Some(changes),

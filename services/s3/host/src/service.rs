@@ -7,13 +7,14 @@ use std::time::Duration;
 use quorate_config::Config;
 use quorate_files::ObjectStore;
 use quorate_files::bucket::BucketKind;
-use quorate_node::cluster::{Hosted, Job, NewReplica, Reading, ServiceBuilder};
+use quorate_kv::GroupKind;
+use quorate_node::cluster::{Cause, Hosted, Job, NewReplica, Reading, Refusals, ServiceBuilder};
 use quorate_node::groups::GroupId;
 use quorate_node::metrics::family::Family;
 use quorate_node::ports::{Listener, Port, PortOpener};
 use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::{Cluster, Service};
-use quorate_s3::{MasterKeys, Settings};
+use quorate_s3::{Envelope, MasterKeys, Settings};
 use quorate_storage::{StorageError, Store};
 use quorate_volumes::Owner;
 use tokio::runtime::Handle;
@@ -154,6 +155,21 @@ impl Service for S3Service {
 
     fn start_replica(&self, new: NewReplica<'_>) -> Result<Hosted, StorageError> {
         Ok(Hosted::new(&Arc::new(BucketReplica::new(new.replica, new.store))))
+    }
+
+    fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        let has_port = !self.cluster.node.config.files.listen_s3_urls.is_empty();
+        refusals.master_keys = has_port.then(|| self.master_keys.ids());
+        let directory = self.cluster.directory();
+        for (_, entry) in directory.of_kind(GroupKind::Bucket).filter(|(_, entry)| leads(entry.id)) {
+            let Some(bucket) = self.cluster.host::<BucketReplica>(entry.id) else { continue };
+            let key = Envelope::master_key_in(|name| bucket.local_document(name));
+            refusals.needed_keys.extend(key.map(|key| (entry.id, key)));
+            refusals.groups.extend(bucket.is_nearly_at_quota().then_some((entry.id, Cause::AtLimit)));
+            if !self.files.volumes().has_space_in(entry) {
+                refusals.groups.insert((entry.id, Cause::DiskFull));
+            }
+        }
     }
 
     fn metrics(&self) -> Vec<Family> {

@@ -48,7 +48,7 @@ pub use encryption::Encryption;
 pub use keys::{Access, AccessKey, BUCKET as KEYS_BUCKET, Grant, KeyError};
 pub use operations::MAX_PUT_BYTES;
 pub use panics::is_reading_request;
-pub use quorate_s3_encryption::{Download, Error as EncryptionError, MasterKeys, Writer};
+pub use quorate_s3_encryption::{Download, Envelope, Error as EncryptionError, MasterKeys, Writer};
 pub use quorate_s3_policy::Network;
 pub use renamed::document_for;
 pub use s3s::Body;

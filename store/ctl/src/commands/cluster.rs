@@ -3,7 +3,9 @@
 //! status` describes the cluster's health.
 
 mod findings;
+mod placement;
 mod recover;
+mod view;
 
 use std::time::{Duration, Instant};
 
@@ -17,6 +19,7 @@ use super::{Context, Force};
 pub(super) use findings::member_state;
 use findings::{Findings, state_name};
 pub use recover::Recover;
+use view::View;
 
 /// How long a failure must last before `quorate status` reports it.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
@@ -48,14 +51,12 @@ pub(super) async fn status(context: &Context) -> Result<pb::ClusterStatusRespons
     context.client.read(&pb::ClusterStatusRequest::default()).await
 }
 
-/// Returns the cluster's status. If the status shows a failure, asks again for up to `SETTLE_TIME`, because
+/// Returns the majority's view. If the status shows a failure, asks again for up to `SETTLE_TIME`, because
 /// an election or a connection that is being opened is not worth reporting. Returns `None` if the endpoint is
 /// etcd, an earlier release or a keyspace other than `default`, or if the user is not `root`.
-pub(super) async fn lasting_status(
-    context: &Context,
-) -> Result<Option<pb::ClusterStatusResponse>, ClientError> {
+pub(super) async fn lasting_status(context: &Context) -> Result<Option<View>, ClientError> {
     let begun = Instant::now();
-    let mut latest = match status(context).await {
+    let mut latest = match View::ask(&context.client, &pb::ClusterStatusRequest::default()).await {
         Err(error) if error.is_unimplemented() || error.says("only the default keyspace") => return Ok(None),
         Err(error) if error.says("permission denied") => {
             eprintln!("The cluster as a whole is not assessed: that needs the role root.");
@@ -65,16 +66,19 @@ pub(super) async fn lasting_status(
     };
     while Findings::new(&latest).failure().is_some() && begun.elapsed() < SETTLE_TIME {
         tokio::time::sleep(SETTLE_TIME / 8).await;
-        let Ok(next) = status(context).await else { break };
-        latest = next;
+        if latest.refresh().await.is_err() {
+            break;
+        }
     }
+    latest.warn_of_level().await;
+    latest.probe_missing().await;
     Ok(Some(latest))
 }
 
-/// Prints the problems that `status` shows to standard error. Fails if a member is down or a part of the
-/// cluster is unavailable.
-pub(super) fn conclude(status: &pb::ClusterStatusResponse) -> Result<(), ClientError> {
-    let findings = Findings::new(status);
+/// Prints the problems that `view` shows to standard error. Fails if a member or a link is faulty, or a part
+/// of the cluster is not served.
+pub(super) fn conclude(view: &View) -> Result<(), ClientError> {
+    let findings = Findings::new(view);
     findings.sentences().iter().for_each(|sentence| eprintln!("{sentence}"));
     findings.failure().map_or(Ok(()), |failure| Err(ClientError::Input(failure)))
 }
@@ -82,8 +86,14 @@ pub(super) fn conclude(status: &pb::ClusterStatusResponse) -> Result<(), ClientE
 /// Lists every keyspace, bucket, shard and volume with its state.
 pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
     let request = pb::ClusterStatusRequest { all_groups: true, ..Default::default() };
-    let status = context.client.read(&request).await?;
-    let member = |member: &pb::MemberHealth| json!({ "id": member.id, "name": member.name, "state": member_state(member) });
+    let mut view = View::ask(&context.client, &request).await?;
+    view.warn_of_level().await;
+    view.probe_missing().await;
+    let status = &view.status;
+    let member = |member: &pb::MemberHealth| {
+        let dropout = Some(&member.dropout).filter(|cause| !cause.is_empty());
+        json!({ "id": member.id, "name": member.name, "state": member_state(member), "dropout": dropout })
+    };
     let json = json!({
         "members": Vec::from_iter(status.members.iter().map(member)),
         "groups": Vec::from_iter(status.groups.iter().map(in_json)),
@@ -91,16 +101,22 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
         "default_tolerance": status.default_tolerance,
         "replicas": status.replicas,
         "open_keyspaces": status.open_keyspaces,
+        "member": status.member,
+        "minority": status.minority,
+        "zones": Vec::from_iter(status.zones.iter().map(placement::zone_in_json)),
+        "stalled_moves": Vec::from_iter(status.stalled_moves.iter().map(placement::stalled_in_json)),
+        "cut_off": view.cut_off(),
+        "broken_links": Vec::from_iter(status.broken_links.iter().map(|link| &link.members)),
     });
-    let names = Findings::new(&status).names;
+    let names = Findings::new(&view).names;
     let row = |group: &pb::GroupHealth| {
         let pb::GroupHealth { kind, name, wanted, current, absent, .. } = group.clone();
         vec![kind, name, state_name(group), wanted.to_string(), names.list(&current), names.list(&absent)]
     };
     let rows: Vec<Vec<String>> = status.groups.iter().map(row).collect();
     let columns = ["KIND", "NAME", "STATE", "WANTED", "CURRENT", "ABSENT"];
-    context.output.show_rows(&(&status, json), &columns, &rows, with_commas)?;
-    conclude(&status)
+    context.output.show_rows(&(status, json), &columns, &rows, with_commas)?;
+    conclude(&view)
 }
 
 /// Fails unless all groups and volumes would stay available if these members were stopped.
@@ -108,19 +124,33 @@ pub(super) async fn can_stop(context: &Context, members: &[MemberArgument]) -> R
     let names = Names::read(context).await?;
     let stopping = names.resolve_all(members)?;
     let listed = names.list(&stopping);
-    let status = context.client.read(&pb::ClusterStatusRequest { stopping, all_groups: false }).await?;
+    let request = pb::ClusterStatusRequest { stopping, all_groups: false };
+    let mut view = View::ask(&context.client, &request).await?;
+    view.warn_of_level().await;
+    if !view.status.blocking.is_empty() {
+        view.probe_missing().await;
+    }
+    let status = &view.status;
+    let findings = Findings::new(&view);
+    findings.of_faults().iter().for_each(|sentence| eprintln!("{sentence}"));
     let can_stop = status.blocking.is_empty();
     let json =
         json!({ "can_stop": can_stop, "blocking": Vec::from_iter(status.blocking.iter().map(in_json)) });
     if can_stop {
         return context.output.show(&json, format!("Everything keeps serving without {listed}\n"));
     }
-    let lines = Findings::new(&status).of_groups(&status.blocking);
+    let lines = findings.of_groups(&status.blocking);
     context.output.show(&json, format!("Without {listed}, this would hold:\n{}\n", lines.join("\n")))?;
-    Err(ClientError::Input(format!("do not stop {listed} now")))
+    // The command fails in both cases, so that a rolling restart does not go on during an outage.
+    Err(ClientError::Input(match request.stopping.iter().all(|id| findings.is_out_of_service(*id)) {
+        true => format!("this holds already, so a restart of {listed} does no further harm"),
+        false => format!("do not stop {listed} now"),
+    }))
 }
 
 fn in_json(group: &pb::GroupHealth) -> Value {
+    let refusal =
+        |it: &pb::GroupRefusal| json!({ "cause": it.cause, "members": it.members, "failure": it.failure });
     json!({
         "kind": group.kind,
         "name": group.name,
@@ -128,5 +158,6 @@ fn in_json(group: &pb::GroupHealth) -> Value {
         "wanted": group.wanted,
         "current": group.current,
         "absent": group.absent,
+        "refusals": Vec::from_iter(group.refusals.iter().map(refusal)),
     })
 }

@@ -180,6 +180,7 @@ async fn wait_until_moved(
 ) -> Result<(), ClientError> {
     let context = &context.without_end();
     let mut shown = String::new();
+    let pinned_to = keyspace.pinned.then(|| keyspace.replicas.clone());
     while !keyspace.joining.is_empty() || !keyspace.leaving.is_empty() {
         let state = format!(
             "copied to {}, then removed from {}",
@@ -192,6 +193,12 @@ async fn wait_until_moved(
         }
         tokio::time::sleep(MOVE_CHECK_INTERVAL).await;
         keyspace = find(context, &keyspace.name).await?;
+    }
+    if pinned_to.is_some_and(|members| members != keyspace.replicas) {
+        let members = names.list(&keyspace.replicas);
+        return Err(ClientError::Input(format!(
+            "the move was recalled or replaced: the keyspace is on {members}"
+        )));
     }
     done(context, "moved", Some(keyspace))
 }
@@ -285,6 +292,7 @@ fn in_json(keyspace: &pb::Keyspace) -> Value {
         "replicas": keyspace.replicas,
         "joining": keyspace.joining,
         "leaving": keyspace.leaving,
+        "pinned": keyspace.pinned,
         "revision": keyspace.revision,
         "in_use_bytes": keyspace.in_use_bytes,
         "access": access_name(keyspace),

@@ -143,7 +143,7 @@ fn three_disks_are_lost(protocol: &str) {
     cluster.retry(&[forced], &["put", "last", "1"], TIMEOUT);
     (0..5).filter(|at| !left.contains(at)).for_each(|at| cluster.kill(at));
     cluster.shows(forced, "etcd_server_has_leader 0");
-    assert!(said(&cluster.run(&[forced], &["recover"])).contains("--surviving-members"));
+    assert!(said(&cluster.run(&[forced], &["recover"])).contains("A lost majority"));
 
     force(cluster, stale, &left);
     assert_refused(cluster, stale, &format!("member m{forced} has a later log"));

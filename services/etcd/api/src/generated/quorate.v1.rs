@@ -163,6 +163,9 @@ pub struct Keyspace {
     pub leaving: ::prost::alloc::vec::Vec<u64>,
     #[prost(enumeration = "keyspace::Access", tag = "10")]
     pub access: i32,
+    /// True if `KeyspaceMove` has chosen the members, and the balancer leaves the keyspace there.
+    #[prost(bool, tag = "11")]
+    pub pinned: bool,
 }
 /// Nested message and enum types in `Keyspace`.
 pub mod keyspace {
@@ -256,7 +259,8 @@ pub struct KeyspaceDeleteResponse {}
 pub struct KeyspaceMoveRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The ids of the target members, one for each replica of the keyspace.
+    /// The ids of the target members, one for each replica of the keyspace. From level 7 on the keyspace is
+    /// pinned to them, and an empty list unpins it.
     #[prost(uint64, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<u64>,
 }
@@ -1309,7 +1313,7 @@ pub struct ClusterStatusRequest {
 pub struct ClusterStatusResponse {
     #[prost(message, repeated, tag = "1")]
     pub members: ::prost::alloc::vec::Vec<MemberHealth>,
-    /// The keyspaces, buckets and volumes that are not healthy.
+    /// The keyspaces, buckets and volumes that are not healthy, or refuse requests.
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<GroupHealth>,
     /// The groups that would have no quorum of current replicas without the members in `stopping`.
@@ -1327,6 +1331,48 @@ pub struct ClusterStatusResponse {
     /// The keyspaces that every client may use, although the cluster's authentication is on.
     #[prost(string, repeated, tag = "7")]
     pub open_keyspaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The member that has answered.
+    #[prost(uint64, tag = "8")]
+    pub member: u64,
+    /// True if that member reaches no majority. What it lists as down or unavailable may then be serving: ask another member.
+    #[prost(bool, tag = "9")]
+    pub minority: bool,
+    #[prost(message, repeated, tag = "10")]
+    pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
+    /// The zones that members have, ordered by name.
+    #[prost(message, repeated, tag = "11")]
+    pub zones: ::prost::alloc::vec::Vec<ZoneHealth>,
+    #[prost(message, repeated, tag = "12")]
+    pub stalled_moves: ::prost::alloc::vec::Vec<StalledMoves>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ZoneHealth {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    /// The number of groups and volumes that would have no quorum of current replicas without this zone.
+    #[prost(uint32, tag = "3")]
+    pub at_risk: u32,
+}
+/// The moves of replicas that cannot finish at present, for one cause.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StalledMoves {
+    /// `member-down`, `disk-full`, `no-source` if too few of the members with the data are up, or `no-room`
+    /// if all possible targets are full.
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// The member that is down or full; 0 for the other causes.
+    #[prost(uint64, tag = "2")]
+    pub member: u64,
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+}
+/// Two running members, of which at least one does not reach the other.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokenLink {
+    #[prost(uint64, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberHealth {
@@ -1343,6 +1389,9 @@ pub struct MemberHealth {
     /// The file system of the member's blocks, which may be the same as `data_disk`.
     #[prost(message, optional, tag = "5")]
     pub files_disk: ::core::option::Option<DiskSpace>,
+    /// `disk-stalled` or `disk-full` if the member runs but its replicas take no part, and otherwise empty.
+    #[prost(string, tag = "6")]
+    pub dropout: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `MemberHealth`.
 pub mod member_health {
@@ -1359,7 +1408,7 @@ pub mod member_health {
     )]
     #[repr(i32)]
     pub enum State {
-        /// The member is not connected to the called member, does not answer, or is stopping.
+        /// The member is reached neither by the called member nor by its peers, does not answer, or is stopping.
         Down = 0,
         Up = 1,
         /// The member is up, but its release sends no report.
@@ -1395,7 +1444,7 @@ pub struct DiskSpace {
     #[prost(uint64, tag = "2")]
     pub free_bytes: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupHealth {
     /// `keyspace`, `bucket` or `volume`.
     #[prost(string, tag = "1")]
@@ -1413,6 +1462,9 @@ pub struct GroupHealth {
     /// All other voters.
     #[prost(uint64, repeated, tag = "6")]
     pub absent: ::prost::alloc::vec::Vec<u64>,
+    /// Why the group refuses requests. This is independent of `state`, which describes its replicas.
+    #[prost(message, repeated, tag = "7")]
+    pub refusals: ::prost::alloc::vec::Vec<GroupRefusal>,
 }
 /// Nested message and enum types in `GroupHealth`.
 pub mod group_health {
@@ -1467,6 +1519,18 @@ pub mod group_health {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupRefusal {
+    /// A name such as `disk-full`, from the table in docs/operate/monitoring.md.
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// The members at which the group refuses; empty if it does so as a whole.
+    #[prost(uint64, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    /// True if health checks fail for this cause.
+    #[prost(bool, tag = "3")]
+    pub failure: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicasSetRequest {
@@ -2378,7 +2442,7 @@ pub mod operations_server {
 
     #[tonic::async_trait]
     pub trait Operations: Send + Sync + 'static {
-        /// Assesses the cluster from the reports of the members that the called one reaches. It needs no quorum.
+        /// Assesses the cluster from the reports of the members that the called one reaches, directly or through another. It needs no quorum.
         async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> RpcResult<ClusterStatusResponse>;
         /// Sets the number of replicas of all volumes, and of the keyspaces and buckets without a number of their own.
         async fn replicas_set(&self, request: Request<ReplicasSetRequest>) -> RpcResult<ReplicasSetResponse>;

@@ -99,13 +99,19 @@ async fn cluster_health(State(group): State<Arc<KeyspaceReplica>>, request: Requ
     }
     let assessed = group.cluster.survey(SURVEY_AGE).await;
     let groups = &assessed.groups;
-    let serves = groups.iter().all(|group| group.state <= GroupState::UnderReplicated);
+    let refusing = assessed.refusals.values().filter(|it| it.keys().any(|cause| cause.is_failure())).count();
+    let minority = assessed.survey.is_in_minority(group.cluster.member());
+    let links = assessed.survey.links().broken().count();
+    let serves = refusing == 0 && groups.iter().all(|group| group.state <= GroupState::UnderReplicated);
     let count = |state: GroupState| {
         format!("\"{}\":{}", state.name(), groups.iter().filter(|group| group.state == state).count())
     };
     let counts = GroupState::ALL.map(count).join(",");
     let tolerance = assessment::tolerance(groups).map_or(-1, |members| members as i64);
-    let body = format!("{{\"health\":\"{serves}\",\"tolerance\":{tolerance},\"groups\":{{{counts}}}}}\n");
+    let body = format!(
+        "{{\"health\":\"{serves}\",\"tolerance\":{tolerance},\"groups\":{{{counts}}},\
+         \"refusing\":{refusing},\"broken_links\":{links},\"minority\":{minority}}}\n"
+    );
     let status = if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

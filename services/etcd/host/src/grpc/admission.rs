@@ -73,6 +73,11 @@ pub trait UnaryRequest: Protected {
         false
     }
 
+    /// Returns true if a voter that has dropped out serves the request.
+    fn is_for_dropouts(&self) -> bool {
+        self.is_for_learners()
+    }
+
     /// Checks the size of the request.
     ///
     /// # Errors
@@ -99,7 +104,7 @@ unary! {
     writes: PutRequest, DeleteRangeRequest, TxnRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
         AuthUserGrantRoleRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthenticateRequest;
     others: CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest,
-        MemberListRequest, MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberPromoteRequest,
+        MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberPromoteRequest,
         AlarmRequest, DefragmentRequest, HashRequest, HashKvRequest, MoveLeaderRequest, DowngradeRequest,
         AuthEnableRequest, AuthDisableRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
         AuthUserDeleteRequest, AuthUserRevokeRoleRequest, AuthRoleGetRequest, AuthRoleListRequest,
@@ -147,6 +152,13 @@ unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, Object
 impl UnaryRequest for proto::quorate::ActivityListRequest {
     fn is_for_learners(&self) -> bool {
         true
+    }
+}
+
+/// With this list, a client finds the members that still serve.
+impl UnaryRequest for pb::MemberListRequest {
+    fn is_for_dropouts(&self) -> bool {
+        !self.linearizable
     }
 }
 
@@ -201,7 +213,9 @@ impl Service {
         extensions: &Extensions,
         request: &impl UnaryRequest,
     ) -> Result<Caller<'_>, ApiError> {
-        let admission = self.admit_headers(headers, extensions, request.is_for_learners())?;
+        let is_local =
+            request.is_for_learners() || request.is_for_dropouts() && !self.group.replica.is_learner();
+        let admission = self.admit_headers(headers, extensions, is_local)?;
         request.check_size(self.group.node.config.max_request_bytes)?;
         let caller = Caller { group: &self.group, admission };
         caller.check(request.need())?;

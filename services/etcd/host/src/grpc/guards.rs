@@ -15,6 +15,9 @@ use tonic::{Request, Status};
 
 use super::admission::Caller;
 
+/// The maximum number of links and members that a refusal names.
+const MAX_FAULTS: usize = 5;
+
 #[derive(Clone, Copy)]
 pub enum Guard {
     Removal,
@@ -56,6 +59,25 @@ impl Caller<'_> {
     }
 }
 
+/// Describes the broken links and the dropouts among the replicas of these groups.
+fn faults(survey: &Survey, groups: &[Health]) -> Vec<String> {
+    let is_relevant = |members: &[u64]| {
+        groups.iter().any(|it| members.iter().all(|id| it.current.contains(id) || it.absent.contains(id)))
+    };
+    let name = |member| survey.members.name_of(member);
+    let link = |[a, b]: [u64; 2]| format!("the link between {} and {} is broken", name(a), name(b));
+    let dropouts = survey.reports().filter(|(id, report)| report.dropout.is_some() && is_relevant(&[*id]));
+    let dropouts = dropouts.map(|(member, _)| format!("{} has dropped out", name(member)));
+    survey
+        .links()
+        .broken()
+        .filter(|ends| is_relevant(ends))
+        .map(link)
+        .chain(dropouts)
+        .take(MAX_FAULTS)
+        .collect()
+}
+
 impl Guard {
     pub fn refusal(self, reason: &str) -> Status {
         let reason = format!("{reason}; --force overrides this check");
@@ -85,11 +107,21 @@ impl Guard {
             true => "some members".to_owned(),
             false => Vec::from_iter(absent).join(", "),
         };
+        let faults = faults(survey, groups);
         let is_unknown = |id: &u64| survey.answers.get(id) == Some(&None);
         match self {
             _ if groups.iter().flat_map(|group| &group.absent).any(is_unknown) => {
                 format!("members of an older release do not report on {names}: finish the upgrade first")
             }
+            Guard::Move if groups.iter().all(|group| group.absent.is_empty()) => {
+                format!(
+                    "too few of these members reach each other for a majority of {names}: see `quorate status`"
+                )
+            }
+            Guard::Removal | Guard::Move | Guard::Shrinking if !faults.is_empty() => format!(
+                "without the replicas on {absent} there may be no majority for {names}, while {}",
+                faults.join(", and ")
+            ),
             Guard::Removal => format!(
                 "without the replicas on {absent} there is no majority for {names}: start the members that \
                  are down, or, if all run, drain the member first. For members that are lost, see `quorate \

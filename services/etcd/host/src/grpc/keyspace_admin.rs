@@ -139,6 +139,7 @@ impl Caller<'_> {
             joining: keyspace.joining.clone(),
             leaving: keyspace.leaving.clone(),
             access: access.into(),
+            pinned: self.directory().is_pinned(keyspace.id),
         }
     }
 

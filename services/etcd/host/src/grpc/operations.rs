@@ -5,10 +5,14 @@ use std::time::Duration;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::assessment::{self, Health, State, Survey};
+use quorate_group::cluster::placement::Obstacle;
+use quorate_group::cluster::placement_status::ZoneHealth;
 use quorate_group::cluster::recovery::{Affected, Fate};
+use quorate_group::cluster::refusals::{Cause, Causes};
 use quorate_group::cluster::report::DiskSpace;
 use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
 use quorate_node::cluster::{Assessed, NotRecovered};
+use quorate_node::disk_limits::reserve_bytes;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::admission::Service;
@@ -36,10 +40,15 @@ fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
         state: state.into(),
         data_disk: report.map(|report| space(report.data_disk)),
         files_disk: report.map(|report| space(report.files_disk)),
+        dropout: survey.dropout(member.id).map_or("", |cause| cause.name()).into(),
     }
 }
 
-fn group_message(group: Health) -> pb::GroupHealth {
+fn refusal_message((cause, members): (&Cause, &Vec<u64>)) -> pb::GroupRefusal {
+    pb::GroupRefusal { cause: cause.name().into(), members: members.clone(), failure: cause.is_failure() }
+}
+
+fn group_message(group: Health, causes: Option<&Causes>) -> pb::GroupHealth {
     use pb::group_health::State as Message;
     let state = match group.state {
         State::Healthy => Message::Healthy,
@@ -56,6 +65,7 @@ fn group_message(group: Health) -> pb::GroupHealth {
         wanted: group.wanted as u32,
         current: group.current,
         absent: group.absent,
+        refusals: causes.into_iter().flatten().map(refusal_message).collect(),
     }
 }
 
@@ -69,24 +79,49 @@ fn affected_message(group: Affected) -> pb::AffectedGroup {
     pb::AffectedGroup { kind: group.kind.noun().into(), name: group.name, fate: fate.into(), member }
 }
 
+fn zone_message(zone: ZoneHealth) -> pb::ZoneHealth {
+    pb::ZoneHealth { name: zone.name, members: zone.members, at_risk: zone.at_risk.len() as u32 }
+}
+
+fn stalled_message((obstacle, count): (Obstacle, usize)) -> pb::StalledMoves {
+    let (cause, member) = match obstacle {
+        Obstacle::Down(member) => ("member-down", member),
+        Obstacle::Full(member) => ("disk-full", member),
+        Obstacle::NoSource => ("no-source", 0),
+    };
+    pb::StalledMoves { cause: cause.into(), member, count: count as u32 }
+}
+
 fn status(
     assessed: &Assessed,
+    own: u64,
     request: &pb::ClusterStatusRequest,
     open_keyspaces: Vec<String>,
 ) -> pb::ClusterStatusResponse {
-    let Assessed { survey, groups } = assessed;
+    let Assessed { survey, groups, refusals } = assessed;
     let blocking =
         if request.stopping.is_empty() { Vec::new() } else { survey.against_stop(&request.stopping) };
     let tolerance = |groups: &[Health]| assessment::tolerance(groups).map_or(-1, |members| members as i64);
-    let is_listed = |group: &&Health| request.all_groups || group.state != State::Healthy;
+    let is_listed = |group: &&Health| {
+        request.all_groups || group.state != State::Healthy || refusals.contains_key(&group.id)
+    };
     pb::ClusterStatusResponse {
         members: survey.members.iter().map(|member| member_message(survey, member)).collect(),
-        blocking: blocking.into_iter().map(group_message).collect(),
+        blocking: blocking.into_iter().map(|group| group_message(group, None)).collect(),
         tolerance: tolerance(groups),
         default_tolerance: tolerance(&groups[..1]),
         replicas: survey.directory.default_replicas(),
         open_keyspaces,
-        groups: groups.iter().filter(is_listed).cloned().map(group_message).collect(),
+        groups: groups
+            .iter()
+            .filter(is_listed)
+            .map(|it| group_message(it.clone(), refusals.get(&it.id)))
+            .collect(),
+        zones: survey.zones().into_iter().map(zone_message).collect(),
+        stalled_moves: survey.stalled_moves(reserve_bytes).into_iter().map(stalled_message).collect(),
+        member: own,
+        minority: survey.is_in_minority(own),
+        broken_links: survey.links().broken().map(|ends| pb::BrokenLink { members: ends.into() }).collect(),
     }
 }
 
@@ -108,7 +143,7 @@ impl pb::operations_server::Operations for Service {
         if request.stopping.iter().any(|id| assessed.survey.members.get(*id).is_none()) {
             return Err(ApiError::MemberNotFound.into());
         }
-        Ok(Response::new(status(&assessed, &request, open)))
+        Ok(Response::new(status(&assessed, group.cluster.member(), &request, open)))
     }
 
     async fn replicas_set(

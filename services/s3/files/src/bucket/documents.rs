@@ -14,7 +14,7 @@ use crate::system::is_system;
 /// The name of the document that holds the bucket's object lock configuration, a [`Lock`](crate::Lock).
 pub const LOCK: &str = ":lock";
 
-/// The name of the document that holds the bucket's quota: the limit on its [count of bytes](super::usage).
+/// The name of the document that holds the bucket's quota: the limit on its [bytes](crate::Query::Bytes).
 pub const QUOTA: &str = ":quota";
 
 impl Change<'_> {

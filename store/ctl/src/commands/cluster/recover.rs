@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::affected_group::Fate;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 use serde_json::json;
 
-use super::findings::{group_name, is_unavailable};
+use super::findings::{Findings, group_name, is_unavailable};
+use super::view::View;
 use crate::commands::Context;
 use crate::commands::files::counted;
 use crate::commands::files::lost::{Losses, bucket_names};
@@ -34,7 +35,10 @@ impl Recover {
     pub(in crate::commands) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let names = Names::read(context).await?;
         let request = pb::RecoverRequest { lost: names.resolve_all(&self.members)?, apply: self.apply };
-        let calls = context.without_end();
+        let calls =
+            Context { client: majority(&context.client.without_end(), &request.lost).await?, ..*context };
+        // The search for the majority must not use up the time for the plan.
+        let context = &Context { client: calls.client.for_one_command(), ..*context };
         let plan = calls.client.write(&request).await?;
         let group = |group: &pb::AffectedGroup| {
             let fate = group.fate().as_str_name().to_lowercase();
@@ -67,6 +71,26 @@ impl Recover {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns a client of a member of the majority, if one answers. Fails if one of `lost` is only cut off.
+async fn majority(client: &Client, lost: &[u64]) -> Result<Client, ClientError> {
+    let request = pb::ClusterStatusRequest::default();
+    let mut view = View::ask(client, &request).await?;
+    // Unlike a read, the recovery would not go on to the next endpoint.
+    if view.client.endpoints().len() > 1 && !view.status.minority {
+        view.choose_among(client.endpoints(), &request).await;
+    }
+    view.probe_missing().await;
+    let findings = Findings::new(&view);
+    findings.of_faults().iter().for_each(|sentence| eprintln!("{sentence}"));
+    match view.cut_off().into_iter().find(|member| lost.contains(member)) {
+        Some(member) => Err(ClientError::Input(format!(
+            "member {} runs, so it is not lost: fix its network, or stop it first",
+            findings.names.of(member)
+        ))),
+        None => Ok(view.client),
     }
 }
 

@@ -5,14 +5,12 @@
 //! alarm `NOSPACE` would not do, because it lets deletions through.) This command raises the alarm with the
 //! id of a member that does not exist, and recognises its own alarm by that id.
 
+use quorate_api::MOVED;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_client::{Client, ClientError};
 
 use super::{RETRY_INTERVAL, may_pass, revision};
-
-/// The member id in the alarm: the word "moved" in ASCII.
-const MOVED: u64 = 0x6d_6f76_6564;
 
 /// How often [`restore`] tries again after a transient error, such as a change of the leader.
 const MAX_RETRIES: u32 = 3;

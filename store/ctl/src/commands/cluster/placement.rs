@@ -1,0 +1,33 @@
+//! What the status says about zones and stalled moves.
+
+use quorate_api::proto::quorate as pb;
+use serde_json::{Value, json};
+
+use crate::commands::files::counted;
+use crate::commands::names::Names;
+
+pub(super) fn zone_in_json(zone: &pb::ZoneHealth) -> Value {
+    json!({ "name": zone.name, "members": zone.members, "at_risk": zone.at_risk })
+}
+
+pub(super) fn stalled_in_json(moves: &pb::StalledMoves) -> Value {
+    json!({ "cause": moves.cause, "member": moves.member, "count": moves.count })
+}
+
+pub(super) fn of_stalled(moves: &pb::StalledMoves, names: &Names) -> String {
+    let cause = match moves.cause.as_str() {
+        "member-down" => format!("{} is down", names.of(moves.member)),
+        "disk-full" => format!("a disk of {} is full or has failed", names.of(moves.member)),
+        "no-source" => "too few of the members with the data are up".into(),
+        unknown => unknown.into(),
+    };
+    format!("{} cannot finish: {cause}.", counted(moves.count.into(), "move"))
+}
+
+pub(super) fn of_zones(zones: &[pb::ZoneHealth]) -> Option<String> {
+    let needed = Vec::from_iter(zones.iter().filter(|zone| zone.at_risk > 0).map(|zone| zone.name.as_str()));
+    (!zones.is_empty()).then(|| match needed.is_empty() {
+        true => "The cluster survives the loss of any one zone.".into(),
+        false => format!("The cluster does not survive the loss of zone {}.", needed.join(" or ")),
+    })
+}
