@@ -3,7 +3,7 @@
 //! The advertised peer address of every member is that of a proxy, which forwards to the member's port. A
 //! member sends its messages over the connections it dialled itself, so each connection belongs to one
 //! *link*: one direction between two members. The proxy reads the first frame, the
-//! [`Hello`](quorate_wire::Hello), to learn the sender, and then forwards that frame like all other bytes.
+//! [`Hello`], to learn the sender, and then forwards that frame like all other bytes.
 //!
 //! Each link has a [`Rule`], whose fields determine what happens to the bytes:
 //!
@@ -21,9 +21,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_protocol::codec::{Malformed, Reader};
-use quorate_wire::FrameDecoder;
+use quorate_wire::{FrameDecoder, Hello};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -157,16 +155,9 @@ async fn greeting(socket: &mut TcpStream) -> io::Result<(u64, Vec<u8>)> {
         head.push(byte);
         decoder.feed(&[byte]);
         if let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
-            return Ok((speaker(frame.payload).map_err(io::Error::other)?, head));
+            return Ok((Hello::from_frame(frame).map_err(io::Error::other)?.from.0, head));
         }
     }
-}
-
-/// Returns the sender's member id from a `Hello` frame. Nothing else in it is decoded or checked.
-fn speaker(payload: Bytes) -> Result<u64, Malformed> {
-    let mut hello = Reader::new(payload);
-    let (_version, _protocol, _cluster) = (hello.u32()?, hello.bytes()?, hello.u64()?);
-    hello.u64()
 }
 
 /// Forwards bytes according to the rule of the link. When the sender closes its side, that is forwarded too,
