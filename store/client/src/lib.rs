@@ -199,6 +199,11 @@ impl Client {
         &self.settings.endpoints
     }
 
+    /// Returns the keyspace that calls name, if any.
+    pub fn keyspace(&self) -> Option<&str> {
+        self.settings.keyspace.as_ref()?.to_str().ok()
+    }
+
     /// Returns the TLS configuration for an endpoint, or `None` for a plaintext endpoint.
     pub fn tls(&self, endpoint: &Endpoint) -> Result<Option<Arc<quorate_tls::Client>>, ClientError> {
         let tls = &self.settings.tls;

@@ -344,9 +344,10 @@ async fn an_interrupted_move_opens_the_source_again() {
         if moving.ended().is_none() {
             moving.signal(rustix::process::Signal::INT);
         }
-        moving.ends();
+        let status = moving.ends();
         moving.await_output();
         if !moving.said().contains("moved at revision") {
+            assert!(!status.success(), "a script would redirect the clients");
             ok(&["put", "key", "again", "--endpoints", &from]);
             return;
         }

@@ -121,6 +121,16 @@ fn endpoints(client: &Client) -> String {
     client.endpoints().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// Returns the endpoints for a command line, followed by `flag` and the keyspace if the client names one.
+fn arguments(client: &Client, flag: &str) -> String {
+    let keyspace = client.keyspace().map(|name| format!(" {flag} {name}"));
+    endpoints(client) + &keyspace.unwrap_or_default()
+}
+
+fn same_cluster() -> ClientError {
+    ClientError::Input("--from and --to lead to the same cluster, or keyspace".into())
+}
+
 /// How far `--switch` has got in handing the clients over from the source cluster to the target cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
@@ -162,7 +172,7 @@ impl Follow {
             say(&format!(
                 "the source is closed since an earlier move: --switch completes that, and `quorate alarm disarm --endpoints {}` \
                  takes it back",
-                endpoints(&source)
+                arguments(&source, "--keyspace")
             ));
         }
         let at = revision(&target).await?;
@@ -180,7 +190,12 @@ impl Follow {
             was_source_closed,
             moving: Cell::new(Move::NotBegun),
         };
-        following.run(at, renewing).await
+        following.run(at, renewing).await?;
+        // Scripts redirect the clients after a success, so a stopped switch must fail.
+        if self.switch && following.moving.get() != Move::Done {
+            return Err(ClientError::Input("the clients have not moved".into()));
+        }
+        Ok(())
     }
 }
 
@@ -196,7 +211,7 @@ impl Following {
         if stopped.as_mut().now_or_never().is_some() {
             return Ok(());
         }
-        let mut result = alarm::set_closed(&self.target, false).await;
+        let mut result = self.open_target().await;
         if result.is_ok() {
             say("the target was closed by an earlier move, and is open again");
             result = self.follow(at, renewing, stopped).await;
@@ -210,6 +225,14 @@ impl Following {
             Err(_) => "the target could not be closed again, and may take writes: keep clients away from it",
         });
         result.and(closed)
+    }
+
+    async fn open_target(&self) -> Result<(), ClientError> {
+        alarm::set_closed(&self.target, false).await?;
+        if self.was_source_closed && !alarm::is_closed(&self.source).await? {
+            return Err(same_cluster());
+        }
+        Ok(())
     }
 
     async fn follow(

@@ -1,9 +1,9 @@
 //! A `quorate follow` that does not move the clients leaves each cluster as open or closed as it was.
 
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, Process, TIMEOUT};
 
 use super::Follower;
-use crate::common::{ok, refused, start};
+use crate::common::{ok, quorate, refused, run, start};
 
 /// Returns an old cluster, and the new one to which its clients have moved.
 fn moved() -> [Cluster; 2] {
@@ -51,4 +51,20 @@ fn a_failed_switch_does_not_open_a_source_that_was_closed() {
     let [old, _new] = moved();
     assert_refused(&old, &old, "the same cluster");
     assert_closed(&old);
+    let same = old.endpoint(0);
+    Process::start(quorate().args(["follow", "--from", &same, "--to", &same]))
+        .ends_with(1, &["the same cluster"]);
+    assert_closed(&old);
+}
+
+#[test]
+fn the_printed_ways_back_name_the_keyspace() {
+    let cluster = start(1);
+    let at = cluster.endpoint(0);
+    cluster.ok(0, &["keyspace", "create", "shop"]);
+    cluster.retry(&[0], &["put", "k", "v", "--keyspace=shop"], TIMEOUT);
+    let output = run(&["follow", "--from", &at, "--from-keyspace=shop", "--to", &at, "--switch"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains(&format!("--from {at} --to {at} --to-keyspace shop --switch")), "{said}");
+    assert!(said.contains(&format!("disarm --endpoints {at} --keyspace shop")), "{said}");
 }

@@ -5,7 +5,7 @@ use quorate_api::proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use quorate_client::{Client, ClientError};
 use tonic::Code;
 
-use super::{RETRY_INTERVAL, ZERO, after, endpoints, revision, say};
+use super::{RETRY_INTERVAL, ZERO, after, arguments, endpoints, revision, say};
 use crate::commands::load::Load;
 
 /// The revision of a store that has never been written.
@@ -55,7 +55,7 @@ pub(super) async fn load(source: &Client, target: &Client) -> Result<(), ClientE
 fn restored(error: ClientError, source: &Client) -> ClientError {
     match error {
         ClientError::Refused { code: Code::Unimplemented, endpoint, .. } => {
-            let from = endpoints(source);
+            let from = arguments(source, "--keyspace");
             ClientError::Input(format!(
                 "{endpoint} is an empty etcd, which only a snapshot can give the source's revisions. Stop it, and remove its data \
                  directory. Then make a new one, with the flags of its member:\n  quorate snapshot save source.db --endpoints \

@@ -8,7 +8,7 @@ use quorate_client::{Client, ClientError};
 
 use super::copy::Copier;
 use super::fence::Fence;
-use super::{Changes, Following, Move, alarm, endpoints, revision, say};
+use super::{Changes, Following, Move, alarm, arguments, endpoints, revision, same_cluster, say};
 
 /// The longest time that the source cluster may be closed to writes while its clients are moved to the
 /// target. After that, the attempt is abandoned, and the source accepts writes again.
@@ -18,7 +18,8 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// writes, and what to do if it does not.
 pub(super) async fn roll_back(following: &Following) -> String {
     let stage = following.moving.replace(Move::NotBegun);
-    let remedy = format!("`quorate alarm disarm --endpoints {}` opens it", endpoints(&following.source));
+    let remedy =
+        format!("`quorate alarm disarm --endpoints {}` opens it", arguments(&following.source, "--keyspace"));
     if following.was_source_closed {
         return format!("the source stays closed, as an earlier move has left it: {remedy}");
     }
@@ -73,7 +74,7 @@ pub(super) async fn switch(
         alarm::set_closed(source, true).await?;
         following.moving.set(Move::Begun);
         if alarm::is_closed(target).await? {
-            return Err(ClientError::Input("--from and --to lead to the same cluster, or keyspace".into()));
+            return Err(same_cluster());
         }
         loop {
             let last = fence.last_revision(source).await?;
@@ -89,16 +90,23 @@ pub(super) async fn switch(
     let moved = tokio::time::timeout(MOVE_TIMEOUT, moved).await;
     let moved =
         moved.unwrap_or_else(|_| Err(ClientError::Input(format!("this took longer than {MOVE_TIMEOUT:?}"))));
-    let (from, to) = (endpoints(source), endpoints(target));
     let last = match moved {
         Ok(last) => last,
         Err(error) => return Err(ClientError::Explained(Box::new(error), roll_back(following).await)),
     };
     following.moving.set(Move::Done);
+    report_move(source, target, last);
+    Ok(())
+}
+
+fn report_move(source: &Client, target: &Client, last: i64) {
+    let [from, to] = [source, target].map(|client| arguments(client, "--keyspace"));
     say(&format!("moved at revision {last}: everything is at {to}, and {from} refuses writes"));
     eprintln!(
-        "  To go back with all that is written from now on: restart the members of {from}, and then\n    quorate follow --from {to} \
-         --to {from} --switch\n  To go back without it: quorate alarm disarm --endpoints {from}"
+        "  To go back with all that is written from now on: restart the members of {}, and then\n    quorate follow --from {} \
+         --to {} --switch\n  To go back without it: quorate alarm disarm --endpoints {from}",
+        endpoints(source),
+        arguments(target, "--from-keyspace"),
+        arguments(source, "--to-keyspace"),
     );
-    Ok(())
 }
