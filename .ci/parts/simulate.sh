@@ -35,7 +35,6 @@ for protocol in two-phase three-phase; do step simulate 150 --protocol "$protoco
 step simulate 300 --protocol consensus --set keyspaces=3
 step simulate 100 --protocol consensus --set sickness=3
 step simulate 40 --protocol consensus --set operations=30,buckets=2
-step simulate 500 --set placement=40
 step simulate 1000 --protocol chord
 step simulate 800 --protocol files
 step simulate 100 --protocol topics

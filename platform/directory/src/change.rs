@@ -105,6 +105,7 @@ pub enum DirectoryChange {
     /// Like [`Place`](Self::Place), and keeps the entry on these members until it is unpinned. Requires level
     /// 7.
     Pin(Placement),
-    /// Lets the balancer move the entries with these ids again. Requires level 7.
-    Unpin(Vec<u32>),
+    /// Lets the balancer move these entries again. An entry stays pinned if another move has begun since.
+    /// Requires level 7.
+    Unpin(Vec<Move>),
 }

@@ -58,6 +58,10 @@ impl DirectoryEntry {
         self.joining.is_empty() && self.leaving.is_empty()
     }
 
+    pub fn last_move(&self) -> Move {
+        Move { id: self.id, generation: self.generation }
+    }
+
     /// Returns true if a member has to keep or create a replica.
     pub fn is_held_by(&self, member: u64) -> bool {
         self.replicas.contains(&member) || self.leaving.contains(&member)

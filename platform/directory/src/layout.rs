@@ -40,7 +40,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     18 => CacheMemory { member, bytes },
     19 => Zone { member, zone },
     20 => Pin(placed),
-    21 => Unpin(ids),
+    21 => Unpin(moves),
 });
 layout!(enum GroupKind "group: unknown kind" {
     0 => Keyspace,

@@ -289,7 +289,7 @@ impl Directory {
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
             DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
-            DirectoryChange::Unpin(ids) => self.pins.retain(|id| !ids.contains(id)),
+            DirectoryChange::Unpin(moves) => self.unpin(moves),
         }
         self.forget_removed_pins();
         Ok(())
@@ -382,6 +382,14 @@ impl Directory {
     /// Returns true if a member has the only complete replica of some group or volume.
     pub fn depends_on(&self, member: u64) -> bool {
         self.keyspaces.values().any(|keyspace| keyspace.serving().eq([member]))
+    }
+
+    /// Returns true if a member may have the only complete replica of an entry that is to have one. After a
+    /// recall, the directory does not know which of the leaving members that is.
+    pub fn may_depend_on(&self, member: u64) -> bool {
+        self.keyspaces
+            .values()
+            .any(|entry| entry.replicas.len() <= 1 && entry.serving().any(|id| id == member))
     }
 
     /// Like [`continue_alone`](Self::continue_alone), but also removes the groups that are left without a

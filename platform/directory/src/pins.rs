@@ -5,7 +5,7 @@
 
 use alloc::collections::BTreeSet;
 
-use crate::{Directory, Error, Placement};
+use crate::{Directory, Error, Move, Placement};
 
 impl Directory {
     /// Returns the ids of the pinned entries.
@@ -27,6 +27,12 @@ impl Directory {
         self.place(core::slice::from_ref(placed), voters)?;
         self.pins.insert(placed.id);
         Ok(())
+    }
+
+    pub(crate) fn unpin(&mut self, moves: &[Move]) {
+        for entry in self.keyspaces.values().filter(|entry| moves.contains(&entry.last_move())) {
+            self.pins.remove(&entry.id);
+        }
     }
 
     pub(crate) fn forget_removed_pins(&mut self) {

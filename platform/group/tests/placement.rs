@@ -8,8 +8,8 @@ use quorate_group::GroupId;
 use quorate_group::cluster::space::{Room, Space};
 use quorate_group::cluster::{self, Balancer, Moves, Timing, placement};
 use quorate_kv::{
-    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, Member, MemoryStorage, NodeSettings,
-    Placement, State,
+    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, Member, MemberChange, MemoryStorage,
+    NodeSettings, Placement, State,
 };
 use quorate_protocol::NodeId;
 
@@ -27,7 +27,7 @@ impl Cluster {
         let members =
             (1..=members).map(|id| Member { id, client_urls: vec!["url".into()], ..Member::default() });
         let mut state = State::found(MemoryStorage::new(), members, bytes::Bytes::new());
-        state.apply(1, (1, 1), &Command::Level(level)).outcome.expect("a level");
+        state.apply(2, (1, 1), &Command::Level(level)).outcome.expect("a level");
         let mut balancer = Balancer::default();
         balancer.set_level(level);
         Cluster { state, balancer, down: Vec::new(), led: BTreeSet::new(), now: 0 }
@@ -156,6 +156,9 @@ fn the_only_complete_replica_keeps_serving_through_a_recall() {
     let recall = cluster.balance().change().expect("a recall");
     cluster.change(recall);
     assert!(cluster.entry(ids[0]).serving().any(|member| member == 2));
+    let remove = Command::Member(MemberChange::Remove { id: 2, strict: true });
+    let applied = cluster.state.apply(cluster.state.meta().applied_index + 1, (1, 1), &remove);
+    assert_eq!(applied.outcome.err(), Some(quorate_kv::Error::LastReplica));
 }
 
 #[test]
@@ -251,9 +254,9 @@ fn each_member_leads_its_share_of_the_shards() {
 
 #[test]
 fn short_lived_groups_move_no_other_leader() {
-    let is_stable = |level| {
+    let is_stable = |level, lasting| {
         let mut cluster = Cluster::new(3, level);
-        GroupKind::ALL.into_iter().for_each(|kind| _ = cluster.create(kind, 2, &[1, 2, 3]));
+        GroupKind::ALL.into_iter().for_each(|kind| _ = cluster.create(kind, lasting, &[1, 2, 3]));
         let before = cluster.leaders();
         (0..360).all(|_| {
             let id = cluster.create(GroupKind::Bucket, 1, &[1, 2, 3])[0];
@@ -263,7 +266,7 @@ fn short_lived_groups_move_no_other_leader() {
             during == before
         })
     };
-    assert_eq!([6, 7].map(is_stable), [false, true]);
+    assert_eq!([6, 7].map(|level| (1..=6).all(|lasting| is_stable(level, lasting))), [false, true]);
 }
 
 #[test]
@@ -306,4 +309,43 @@ fn leaders_stay_within_their_bound_on_many_members() {
     let leaders = cluster.leaders();
     let loads = Vec::from_iter((1..=7).map(|member| leaders.values().filter(|it| it.0 == member).count()));
     assert!(loads.iter().all(|load| *load <= 44), "{loads:?}");
+}
+
+#[test]
+fn a_group_returns_to_its_full_source_and_not_again_to_the_target_that_it_has_filled() {
+    let mut cluster = Cluster::new(4, 7);
+    let ids = cluster.create(GroupKind::Bucket, 1, &[1, 2, 3]);
+    cluster.place(&ids, &[1, 2, 4]);
+    cluster.measure(&[3, 4]);
+    assert_eq!(cluster.balance().replicas[0].replicas, [1, 2, 3]);
+    cluster.place(&ids, &[1, 2, 3]);
+    cluster.measure(&[3]);
+    assert_eq!(cluster.balance().replicas, []);
+}
+
+#[test]
+fn a_late_unpin_leaves_a_newer_pin() {
+    let mut cluster = Cluster::new(4, 7);
+    let id = cluster.create(GroupKind::Keyspace, 1, &[1, 2, 3])[0];
+    cluster.change(DirectoryChange::Pin(Placement { id, replicas: vec![1, 2, 3] }));
+    cluster.kill(3);
+    let late = cluster.balance().change().expect("it unpins");
+    cluster.change(DirectoryChange::Pin(Placement { id, replicas: vec![1, 2, 4] }));
+    cluster.change(late);
+    assert!(cluster.directory().is_pinned(id));
+}
+
+#[test]
+fn a_new_group_takes_members_that_are_down_only_if_it_must() {
+    let mut cluster = Cluster::new(5, 7);
+    cluster.create(GroupKind::Keyspace, 9, &[3, 4, 5]);
+    let members = &cluster.state.meta().members;
+    let directory = cluster.directory();
+    let choose =
+        |wanted| placement::choose_among(members, &directory, GroupKind::Keyspace, wanted, &|id| id > 2);
+    assert_eq!(choose(3), [3, 4, 5]);
+    assert_eq!(choose(5), [1, 2, 3, 4, 5]);
+    let cache =
+        placement::choose_for_cache_among(members, &directory, &Default::default(), &[], &|id| id > 2);
+    assert_eq!(cache, Some(vec![3, 4, 5]));
 }

@@ -240,7 +240,9 @@ impl<S: Storage> State<S> {
     fn change_members(&mut self, change: &MemberChange) -> Result<Outcome, Error> {
         let directory = self.meta.directory.as_deref();
         if let MemberChange::Remove { id, strict: true } = change
-            && directory.is_some_and(|directory| directory.depends_on(*id))
+            && directory.is_some_and(|directory| {
+                directory.depends_on(*id) || (self.meta.level >= 7 && directory.may_depend_on(*id))
+            })
         {
             return Err(Error::LastReplica);
         }

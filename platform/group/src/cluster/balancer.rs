@@ -5,7 +5,7 @@ mod scheduler;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Placement};
+use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Move, Placement};
 use quorate_protocol::NodeId;
 
 use super::placement::{self, Leaders};
@@ -108,7 +108,7 @@ pub struct Moves {
     /// Replica moves to propose to the first group.
     pub replicas: Vec<Placement>,
     /// The pinned entries that must move, because one of their members must be replaced.
-    pub unpins: Vec<GroupId>,
+    pub unpins: Vec<Move>,
     /// The members whose disks the host should measure now, for [`Balancer::set_space`].
     pub to_measure: Vec<u64>,
     /// Leadership transfers for groups that this member leads.

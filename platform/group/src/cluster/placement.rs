@@ -12,10 +12,10 @@ use alloc::vec::Vec;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, Placement};
 use quorate_protocol::NodeId;
-use quorate_ring::{self as ring, Constraints, Evenness, Factor, Key, Node, Ring};
+use quorate_ring::{self as ring, Constraints, Evenness, Factor, Key, Node, Ring, Suitability};
 
-pub use caches::choose_for_cache;
 pub(crate) use caches::stranded_caches;
+pub use caches::{choose_for_cache, choose_for_cache_among};
 pub(super) use leaders::Leaders;
 pub(super) use planner::Planner;
 pub use situation::Obstacle;
@@ -89,38 +89,56 @@ pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u6
 
 /// Like [`choose`], but for a new group or volume of any kind. Only [`choose_for_cache`] considers memory.
 pub fn choose_for(members: &Members, directory: &Directory, kind: GroupKind, wanted: usize) -> Vec<u64> {
-    begin(members, directory, kind, wanted, 1).pop().unwrap_or_default()
+    choose_among(members, directory, kind, wanted, &|_| true)
+}
+
+/// Like [`choose_for`], but takes members that are down only if too few are up.
+pub fn choose_among(
+    members: &Members,
+    directory: &Directory,
+    kind: GroupKind,
+    wanted: usize,
+    is_up: &dyn Fn(u64) -> bool,
+) -> Vec<u64> {
+    choose_all_among(members, directory, kind, wanted, 1, is_up).pop().unwrap_or_default()
 }
 
 /// Like [`choose`], but for `count` new groups or volumes of one kind. Each gets the cluster's default number
 /// of replicas.
 pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
-    begin(members, directory, kind, directory.default_replicas() as usize, count)
+    choose_all_among(members, directory, kind, directory.default_replicas() as usize, count, &|_| true)
 }
 
 /// Leaves the existing groups where they are. They come before the index `first`.
-struct OnlyNew {
+struct OnlyNew<'a> {
+    is_up: &'a dyn Fn(u64) -> bool,
     first: usize,
 }
 
-impl Constraints for OnlyNew {
+impl Constraints for OnlyNew<'_> {
+    fn suitability(&self, _: usize, node: NodeId) -> Option<Suitability> {
+        Some(if (self.is_up)(node.0) { Suitability::Preferred } else { Suitability::LastResort })
+    }
+
     fn can_move(&self, group: usize, _: NodeId) -> bool {
         group >= self.first
     }
 }
 
-fn begin(
+/// Like [`choose_among`], for `count` new groups or volumes.
+pub fn choose_all_among(
     members: &Members,
     directory: &Directory,
     kind: GroupKind,
     wanted: usize,
     count: usize,
+    is_up: &dyn Fn(u64) -> bool,
 ) -> Vec<Vec<u64>> {
     let mut groups = groups_of(members, directory, kind);
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
     let ring = ring_of(members, directory, |_| false);
-    ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { first: old });
+    ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { is_up, first: old });
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use quorate_kv::GroupKind;
 
 use super::assessment::{Health, Survey};
-use super::placement::{Obstacle, Situation};
+use super::placement::{Obstacle, Planner, Situation};
 use super::space::Space;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl Survey {
     /// Assesses the loss of each zone, in addition to the members that are down now.
     pub fn zones(&self) -> Vec<ZoneHealth> {
         let mut zones = BTreeMap::<&str, Vec<u64>>::new();
-        for member in self.members.voters() {
+        for member in self.members.iter().map(|member| member.id) {
             if let Some(zone) = self.directory.zone_of(member) {
                 zones.entry(zone).or_default().push(member);
             }
@@ -50,6 +50,25 @@ impl Survey {
         for obstacle in moving.filter_map(|(name, entry)| situation.obstacle(GroupKind::of(name), entry)) {
             *stalled.entry(obstacle).or_default() += 1;
         }
+        let waiting: usize = GroupKind::ALL.into_iter().map(|kind| count_without_room(situation, kind)).sum();
+        stalled.extend((waiting > 0).then_some((Obstacle::NoRoom, waiting)));
         stalled
     }
+}
+
+/// Counts the entries with a missing or drained replica that would move if no disk were full.
+fn count_without_room(situation: Situation<'_>, kind: GroupKind) -> usize {
+    if !situation.members.voters().any(|member| situation.is_full(kind, member)) {
+        return 0;
+    }
+    let [wanted, possible] = [None, situation.space].map(|space| {
+        let moves = Planner::new(Situation { space, ..situation }).plan(kind);
+        BTreeMap::from_iter(moves.into_iter().map(|it| (it.id, it.replicas.len())))
+    });
+    let directory = situation.directory;
+    let waiting = directory.of_kind(kind).filter(|(_, entry)| {
+        let staying = entry.replicas.iter().filter(|member| !directory.is_drained(**member)).count();
+        entry.is_settled() && wanted.get(&entry.id) > Some(&staying) && !possible.contains_key(&entry.id)
+    });
+    waiting.count()
 }

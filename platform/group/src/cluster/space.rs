@@ -3,13 +3,13 @@
 //! A measurement is always somewhat old. So it comes with the directory of its time, and every replica that
 //! was not complete then is subtracted in full. Thus no two moves count the same free space.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind};
 
 use super::assessment::Survey;
-use super::report::DiskSpace;
+use super::report::{BlocksReport, DiskSpace};
 
 /// The bytes that new replicas may take on one disk. The default is a full disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +49,8 @@ pub struct Space {
     pub for_volumes: BTreeMap<u64, Room>,
     /// The bytes of the blocks on each member.
     pub block_bytes: BTreeMap<u64, u64>,
+    /// Members with the id of a replica that has recently not fit there. The balancer fills this in.
+    pub misfits: BTreeSet<(u64, u32)>,
 }
 
 impl Space {
@@ -67,6 +69,10 @@ impl Space {
         let mut space = Space { directory: Arc::clone(&survey.directory), ..Space::default() };
         for member in members {
             let [for_groups, for_volumes] = match survey.answers.get(&member) {
+                // The member has not inspected its blocks, so their disk only seems unusable.
+                Some(Some(report)) if report.is_outdated || report.blocks == BlocksReport::default() => {
+                    [room(report.data_disk), Room::UNKNOWN]
+                }
                 Some(Some(report)) if report.blocks.is_full || !report.blocks.is_usable => {
                     [room(report.data_disk), Room::default()]
                 }
@@ -95,7 +101,7 @@ impl Space {
         if kind.has_consensus() {
             return 0;
         }
-        // Leaving members may have only a part of a volume. They are left out, so that the estimate errs high.
+        // Leaving members may have only a part of a volume. They are left out, so the estimate errs high.
         let has_reported = |member: &u64| self.block_bytes.contains_key(member);
         let copies = |(_, volume): (&str, &DirectoryEntry)| {
             let staying =
@@ -103,6 +109,11 @@ impl Space {
             staying.count().max(holders(volume).filter(has_reported).take(1).count())
         };
         let copies: usize = self.directory.of_kind(kind).map(copies).sum();
+        let has_data = self.directory.of_kind(kind).any(|(_, volume)| holders(volume).next().is_some());
+        if copies == 0 && has_data && !self.block_bytes.is_empty() {
+            // Only members without data have reported, so nothing is known to fit.
+            return u64::MAX;
+        }
         let bytes = self.block_bytes.values().fold(0, |sum: u64, bytes| sum.saturating_add(*bytes));
         bytes.div_ceil(copies.max(1) as u64)
     }

@@ -36,3 +36,14 @@ fn a_stalled_move_is_reported_with_its_cause() {
     cluster.stop(4);
     assert_eq!(stalled(&cluster), [(Obstacle::Down(4), 2)]);
 }
+
+#[test]
+fn a_drain_that_waits_for_room_is_reported() {
+    let mut cluster = Cluster::of(4);
+    cluster.create(GroupKind::Keyspace, "a", &[1, 2, 3]);
+    let settings = NodeSettings { is_drained: true, ..NodeSettings::default() };
+    cluster.change(&DirectoryChange::Node { member: 3, settings });
+    assert!(cluster.0.stalled_moves(|_| 10).is_empty());
+    cluster.report(4).data_disk = DiskSpace { used_bytes: 90, free_bytes: 10 };
+    assert_eq!(cluster.0.stalled_moves(|_| 10), [(Obstacle::NoRoom, 1)].into());
+}

@@ -94,7 +94,11 @@ impl Volumes {
     /// # Errors
     /// Returns [`Error::NameTaken`] if a name is in use. Also fails if the directory cannot be changed.
     pub async fn create_groups(&self, kind: GroupKind, names: Vec<String>) -> Result<(), Error> {
-        let replicas = placement::choose_all(&self.host.members(), &self.host.directory(), kind, names.len());
+        let directory = self.host.directory();
+        let wanted = directory.default_replicas() as usize;
+        let is_up = |member| self.is_up(member);
+        let replicas =
+            placement::choose_all_among(&self.host.members(), &directory, kind, wanted, names.len(), &is_up);
         let write_quorum = self.host.write_quorum();
         let groups = names.into_iter().zip(replicas).collect();
         self.host.change_directory(DirectoryChange::CreateAll { kind, write_quorum, groups }).await
@@ -110,8 +114,14 @@ impl Volumes {
             return self.create_groups(kind, [name].into()).await;
         }
         let settings = GroupSettings { replicas: count, ..GroupSettings::default() };
-        let replicas =
-            placement::choose_for(&self.host.members(), &self.host.directory(), kind, count as usize);
+        let is_up = |member| self.is_up(member);
+        let replicas = placement::choose_among(
+            &self.host.members(),
+            &self.host.directory(),
+            kind,
+            count as usize,
+            &is_up,
+        );
         let write_quorum = self.host.write_quorum();
         self.host
             .change_directory(DirectoryChange::CreateGroup { kind, name, settings, write_quorum, replicas })

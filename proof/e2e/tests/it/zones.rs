@@ -15,7 +15,8 @@ use crate::files::space::RESERVE_BYTES;
 use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, small_blobs};
 use crate::topics::client::Client;
 
-const ZONES: [&str; 3] = ["a", "b", "c"];
+/// Release 0.4 counted a member without a zone to the alphabetically first one, so that must not come first.
+const ZONES: [&str; 3] = ["west", "north", "east"];
 
 /// Waits until `quorate status` says this at a member.
 fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
@@ -111,18 +112,20 @@ mod long {
 
     /// Waits until nothing moves, all replicas are current, and `is_right` accepts the members of each group.
     fn await_placement(cluster: &Cluster, is_right: impl Fn(&[usize]) -> bool) {
-        let is_placed = || {
-            std::thread::sleep(Duration::from_millis(500));
+        let obstacle = || {
+            std::thread::sleep(Duration::from_secs(1));
+            if let Some(moving) = nodes(cluster).into_iter().find(|node| node["moving"] != 0) {
+                return Some(moving);
+            }
             let status = status(cluster, 0);
-            let is_placed = |group: &Value| {
+            let is_misplaced = |group: &&Value| {
                 let members = holders(&status, group);
-                group["wanted"] == members.len() && is_right(&members)
+                group["wanted"] != members.len() || !is_right(&members)
             };
-            groups(&status).count() > 64
-                && groups(&status).all(is_placed)
-                && nodes(cluster).iter().all(|node| node["moving"] == 0)
+            let incomplete = (groups(&status).count() <= 64).then_some(&status);
+            groups(&status).find(is_misplaced).or(incomplete).cloned()
         };
-        wait_until!(is_placed(), 2 * TIMEOUT, "{}", cluster.ok(0, &["node", "list"]));
+        wait_until!(obstacle().is_none(), 2 * TIMEOUT, "{}", obstacle().unwrap_or_default());
     }
 
     fn await_three_zones(cluster: &Cluster) {

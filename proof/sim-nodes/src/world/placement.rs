@@ -152,6 +152,7 @@ impl PlacementWorld {
         self.phase = Phase::Healed;
         self.hosts.values_mut().for_each(|host| *host = Host::LARGE);
         // Skip the time for which the balancer avoids a member that has been full.
+        self.measured = None;
         self.now += 100 * TIMING.dead_ticks;
         self.stepped_at = self.now;
         self.changed_at = self.now;

@@ -175,7 +175,7 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::SetReplicas { id, replicas }),
         strategy!(DirectoryChange::Zone { member, zone: name() }),
         strategy!(Placement { id, replicas: members() }).prop_map(DirectoryChange::Pin),
-        vec(any::<u32>(), 0..3).prop_map(DirectoryChange::Unpin),
+        vec(strategy!(Move { id, generation }), 0..3).prop_map(DirectoryChange::Unpin),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

@@ -1,7 +1,7 @@
 //! Decides which of the planned moves begin now. It runs on the first group's leader.
 //!
 //! No move can hold up another for long. Limits are for each member and each kind, because a volume can take
-//! hours. Repair has a limit of its own. And a move does not count if it is known to be stalled, or is overdue.
+//! hours. Repair has a limit of its own. A move does not count if it is known to be stalled, or is overdue.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,24 +25,26 @@ pub(super) struct Scheduler {
     begun: BTreeMap<(GroupId, u64), u64>,
     /// The last measurement, and the tick of its arrival.
     space: Option<(Space, u64)>,
-    /// The members that were full while they received a replica, and the tick at which that was last seen.
-    overfilled: BTreeMap<u64, u64>,
+    /// Each member that was full while it received a replica, with the replica's id, and the tick at which
+    /// that was last seen.
+    overfilled: BTreeMap<(u64, GroupId), u64>,
 }
 
 impl Scheduler {
     /// A recall frees the space that its move has taken. So that the same move does not begin again at once,
-    /// its target gets no optional moves for a while.
+    /// for a while its target gets neither that replica nor any optional move.
     pub fn set_space(&mut self, mut space: Space, timing: Timing, now: u64) {
         self.overfilled.retain(|_, at| now < at.saturating_add(timing.overdue_ticks()));
         for (name, entry) in space.directory.iter() {
             let full = entry.joining.iter().filter(|member| space.is_full(GroupKind::of(name), **member));
-            self.overfilled.extend(full.map(|member| (*member, now)));
+            self.overfilled.extend(full.map(|member| ((*member, entry.id), now)));
         }
         for (member, room) in space.for_groups.iter_mut().chain(&mut space.for_volumes) {
-            if self.overfilled.contains_key(member) {
+            if self.overfilled.keys().any(|(other, _)| other == member) {
                 room.optional_bytes = 0;
             }
         }
+        space.misfits = self.overfilled.keys().copied().collect();
         self.space = Some((space, now));
     }
 
@@ -86,11 +88,13 @@ impl Scheduler {
             }
             for placement in planner.plan(kind) {
                 let needed = Slots::of_plan(situation, entries[&placement.id], &placement);
-                if cluster.directory.is_pinned(placement.id) {
-                    moves.unpins.push(placement.id);
-                } else if slots.has_free(&needed) {
-                    slots.take(needed);
-                    moves.replicas.push(placement);
+                if !slots.has_free(&needed) {
+                    continue;
+                }
+                slots.take(needed);
+                match cluster.directory.is_pinned(placement.id) {
+                    true => moves.unpins.push(entries[&placement.id].last_move()),
+                    false => moves.replicas.push(placement),
                 }
             }
         }

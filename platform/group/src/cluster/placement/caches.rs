@@ -106,9 +106,23 @@ pub fn choose_for_cache(
     settings: &GroupSettings,
     current: &[u64],
 ) -> Option<Vec<u64>> {
+    choose_for_cache_among(members, directory, settings, current, &|_| true)
+}
+
+/// Like [`choose_for_cache`], but takes members that are down only if too few are up.
+pub fn choose_for_cache_among(
+    members: &Members,
+    directory: &Directory,
+    settings: &GroupSettings,
+    current: &[u64],
+    is_up: &dyn Fn(u64) -> bool,
+) -> Option<Vec<u64>> {
     let mut planner = Planner::new(&ring_of(members, directory, |_| false), directory);
     let ready = planner.nodes.values().filter(|node| node.weight > 0).count();
-    let replicas = planner.place(settings, current);
+    let down = Vec::from_iter(planner.free.extract_if(.., |member, _| !is_up(*member)));
+    let up = planner.place(settings, current);
+    planner.free.extend(down);
+    let replicas = planner.place(settings, &up);
     (replicas.len() >= directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
 }
 

@@ -1,9 +1,11 @@
 //! Chooses the leader of each group, from cluster level 7 on. Every member computes the same.
 //!
 //! Each kind is spread by itself, and its system groups apart from the others. Groups choose in the order of
-//! their creation, by rendezvous hashing with a bound that counts only the groups so far. So a new group never
+//! creation, by rendezvous hashing with a bound that counts only the groups so far. So a new group never
 //! moves the leader of an older one, nor does its deletion. The result is each group's *preferred* leader. It
 //! does not depend on who is up: if a member is down, only its own groups get substitutes.
+//!
+//! Shards, which are created together, are then evened out.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -66,7 +68,7 @@ impl Choice {
         self.loads.get(&member).copied().unwrap_or(0)
     }
 
-    /// Gives the group to its first replica that leads fewer than `bound` groups, or else to the least loaded.
+    /// Gives the group to its first replica that leads fewer than `bound` groups, or to the least loaded.
     fn choose(&mut self, group: &DirectoryEntry, bound: usize, can_lead: impl Fn(u64) -> bool) {
         let rank = |member: &u64| (bound.max(self.load(*member) + 1), mix(key(group.id).0 ^ mix(*member)));
         if let Some(leader) = group.serving().filter(|member| can_lead(*member)).min_by_key(rank) {

@@ -9,7 +9,8 @@
 //! to reach the best placement.
 //!
 //! A *recall* is a new move that replaces one whose target cannot finish. It deletes nothing: every former
-//! member stays `leaving`, and keeps its data until the new move has settled.
+//! member stays `leaving`, and keeps its data until the new members have it. That includes the former target,
+//! which may have finished without its report having arrived.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -127,7 +128,12 @@ impl Constraints for Plan<'_> {
     fn suitability(&self, group: usize, NodeId(member): NodeId) -> Option<Suitability> {
         let Item { entry, staying, .. } = &self.items[group];
         let room = self.room.as_ref().map_or(Some(&Room::UNLIMITED), |room| room.get(&member))?;
-        if !(self.situation.is_up)(member) || room.required_bytes <= self.replica_bytes {
+        // After a recall, more members leave than join, and any of them may be empty.
+        let is_source = entry.leaving.contains(&member) && entry.leaving.len() <= entry.joining.len().max(1);
+        // The source of a group still replicates it, so it needs no further room.
+        let has_room = room.required_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
+        let is_misfit = self.situation.space.is_some_and(|space| space.misfits.contains(&(member, entry.id)));
+        if !(self.situation.is_up)(member) || !has_room || is_misfit {
             return None;
         }
         // A member that is leaving has little to fetch if it returns. But it then counts as joining, and is
@@ -135,7 +141,7 @@ impl Constraints for Plan<'_> {
         let has_complete = || staying.iter().any(|node| !entry.joining.contains(&node.0));
         Some(match entry.leaving.contains(&member) {
             _ if room.optional_bytes <= self.replica_bytes => Suitability::LastResort,
-            true if has_complete() => Suitability::Preferred,
+            true if is_source && has_complete() => Suitability::Preferred,
             true => Suitability::LastResort,
             false => Suitability::Normal,
         })

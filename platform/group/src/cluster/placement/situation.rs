@@ -13,6 +13,8 @@ pub enum Obstacle {
     Full(u64),
     /// Too few of the members with the data are up.
     NoSource,
+    /// The move cannot begin, because every member that could take the replica is full.
+    NoRoom,
 }
 
 #[derive(Clone, Copy)]

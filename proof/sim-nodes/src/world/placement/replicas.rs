@@ -20,10 +20,13 @@ pub struct Host {
     pub capacity_bytes: u64,
     /// True while other files take all free space.
     pub is_filled: bool,
+    /// The balancer may avoid such a member for longer than the faults last.
+    pub was_filled: bool,
 }
 
 impl Host {
-    pub const LARGE: Host = Host { is_up: true, capacity_bytes: 1 << 40, is_filled: false };
+    pub const LARGE: Host =
+        Host { is_up: true, capacity_bytes: 1 << 40, is_filled: false, was_filled: false };
 }
 
 /// The true state of one entry's replicas.
@@ -62,7 +65,7 @@ impl PlacementWorld {
             let all = directory.iter().map(|(_, it)| Move { id: it.id, generation: it.generation }).collect();
             Arc::make_mut(&mut directory).change(&DirectoryChange::SettleMoves(all), &[]).expect("a report");
         }
-        Space { directory, for_groups: rooms.clone(), for_volumes: rooms, block_bytes }
+        Space { directory, for_groups: rooms.clone(), for_volumes: rooms, block_bytes, ..Space::default() }
     }
 
     /// Returns the directory as the planted bug shows it to the balancer.

@@ -78,7 +78,14 @@ impl PlacementWorld {
                 self.alter("stops with its zone", is_in_zone, |host| host.is_up = false);
             }
             7 | 8 => self.alter("runs", |_| true, |host| host.is_up = true),
-            9 | 10 => self.alter("fills or frees its disk", |id| id == member, |host| host.is_filled ^= true),
+            9 | 10 => self.alter(
+                "fills or frees its disk",
+                |id| id == member,
+                |host| {
+                    host.is_filled ^= true;
+                    host.was_filled = true;
+                },
+            ),
             11 => self.draw_zone(member),
             12 => self.assign_equal_zones(),
             13 => {
@@ -123,7 +130,7 @@ impl PlacementWorld {
         }));
     }
 
-    /// Removes a member, if two complete replicas of everything that it holds remain, and an undrained member.
+    /// Removes a member, if two complete replicas of all that it holds remain, and an undrained member.
     fn remove(&mut self, id: u64) {
         let directory = self.directory();
         let is_safe =

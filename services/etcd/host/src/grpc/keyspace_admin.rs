@@ -203,8 +203,16 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
         let (settings, write_quorum) =
             (self::settings(settings)?, caller.as_node().replica.view.write_quorum());
-        let replicas =
-            placement::choose(&caller.members(), &caller.directory(), caller.wanted_replicas(&settings));
+        let is_up =
+            |id| id == caller.as_node().replica.member() || caller.as_node().node.peers.is_up(NodeId(id));
+        let wanted = caller.wanted_replicas(&settings);
+        let replicas = placement::choose_among(
+            &caller.members(),
+            &caller.directory(),
+            GroupKind::Keyspace,
+            wanted,
+            &is_up,
+        );
         caller.check_cluster()?;
         if caller.directory().get(&name).is_none() {
             let room = caller.as_node().cluster.check_room(&replicas).await;
@@ -272,10 +280,11 @@ impl pb::keyspaces_server::Keyspaces for Service {
     ) -> Result<Response<pb::KeyspaceMoveResponse>, Status> {
         let is_forced = is_forced(&request);
         let (caller, pb::KeyspaceMoveRequest { name, members: mut replicas }) = self.admit(request)?;
+        caller.confirm_read().await?;
         let directory = caller.directory();
         let keyspace = directory.keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?;
         if replicas.is_empty() {
-            let change = DirectoryChange::Unpin(vec![keyspace.id]);
+            let change = DirectoryChange::Unpin(vec![keyspace.last_move()]);
             let keyspace = Some(caller.change_keyspace(&name, change).await?);
             return Ok(Response::new(pb::KeyspaceMoveResponse { keyspace }));
         }
@@ -285,6 +294,11 @@ impl pb::keyspaces_server::Keyspaces for Service {
         if replicas.len() != wanted {
             let text = format!("quorate: the keyspace has {wanted} replicas, so name as many members");
             return Err(Status::invalid_argument(text));
+        }
+        if replicas.iter().any(|member| directory.is_drained(*member)) {
+            return Err(Status::failed_precondition(
+                "quorate: a named member is drained, so undrain it first",
+            ));
         }
         caller.guard(Guard::Move, is_forced, |survey| survey.against_move(&name, &replicas)).await?;
         let placement = Placement { id: keyspace.id, replicas };

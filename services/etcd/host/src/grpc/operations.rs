@@ -88,6 +88,7 @@ fn stalled_message((obstacle, count): (Obstacle, usize)) -> pb::StalledMoves {
         Obstacle::Down(member) => ("member-down", member),
         Obstacle::Full(member) => ("disk-full", member),
         Obstacle::NoSource => ("no-source", 0),
+        Obstacle::NoRoom => ("no-room", 0),
     };
     pb::StalledMoves { cause: cause.into(), member, count: count as u32 }
 }

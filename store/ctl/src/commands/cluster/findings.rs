@@ -109,7 +109,8 @@ impl<'a> Findings<'a> {
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.status.stalled_moves.iter().map(|it| placement::of_stalled(it, &self.names)));
         sentences.extend(self.of_tolerance());
-        sentences.extend(placement::of_zones(&self.status.zones).filter(|_| self.status.tolerance >= 0));
+        sentences
+            .extend(placement::of_zones(self.status, &self.names).filter(|_| self.status.tolerance >= 0));
         sentences
     }
 

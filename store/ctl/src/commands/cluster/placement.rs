@@ -19,14 +19,19 @@ pub(super) fn of_stalled(moves: &pb::StalledMoves, names: &Names) -> String {
         "member-down" => format!("{} is down", names.of(moves.member)),
         "disk-full" => format!("a disk of {} is full or has failed", names.of(moves.member)),
         "no-source" => "too few of the members with the data are up".into(),
+        "no-room" => "no member has room".into(),
         unknown => unknown.into(),
     };
     format!("{} cannot finish: {cause}.", counted(moves.count.into(), "move"))
 }
 
-pub(super) fn of_zones(zones: &[pb::ZoneHealth]) -> Option<String> {
+pub(super) fn of_zones(status: &pb::ClusterStatusResponse, names: &Names) -> Option<String> {
+    let zones = &status.zones;
+    let mut without = Vec::from_iter(status.members.iter().map(|member| member.id));
+    without.retain(|member| !zones.iter().any(|zone| zone.members.contains(member)));
     let needed = Vec::from_iter(zones.iter().filter(|zone| zone.at_risk > 0).map(|zone| zone.name.as_str()));
     (!zones.is_empty()).then(|| match needed.is_empty() {
+        true if !without.is_empty() => format!("Without a zone: {}.", names.list(&without)),
         true => "The cluster survives the loss of any one zone.".into(),
         false => format!("The cluster does not survive the loss of zone {}.", needed.join(" or ")),
     })
