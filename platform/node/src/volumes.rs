@@ -76,7 +76,7 @@ impl RunningVolumes {
             let volumes = volumes.clone();
             async move { volumes.serve(request).await }
         });
-        cluster.rpc.open(runtime);
+        cluster.rpc.open(&cluster.node.runtime);
     }
 
     /// Stops all tasks in the volumes' runtime, and closes the disk. This also breaks the reference cycle

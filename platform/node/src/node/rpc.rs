@@ -20,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Decode, Encode, Reader};
-use quorate_wire::Kind;
+use quorate_wire::{FrameDecoder, Kind};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -161,7 +161,7 @@ impl Rpc {
         }
         let peers = Arc::clone(&self.peers);
         let (tunnel, failure) = peers.open_watched_tunnel(NodeId(member), Purpose::Rpc).await?;
-        let (incoming, outgoing) = frames::split(tunnel)?;
+        let (incoming, outgoing) = frames::split(tunnel, FrameDecoder::default())?;
         let ((queue, queued), waiting) =
             (mpsc::channel(MAX_SMALL), Arc::new(Mutex::new(Some(HashMap::new()))));
         let answered = Arc::clone(&waiting);

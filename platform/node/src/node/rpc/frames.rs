@@ -38,7 +38,8 @@ pub struct Incoming {
 pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
 
 /// Splits a tunnel into its two directions. Call it within the runtime that will serve the tunnel.
-pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
+/// `decoder` has the bytes that were already read.
+pub fn split(tunnel: Tunnel, decoder: FrameDecoder) -> io::Result<(Incoming, Outgoing)> {
     let (read, write): (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>) = match tunnel
     {
         Tunnel::Tcp(socket) => {
@@ -50,28 +51,46 @@ pub fn split(tunnel: Tunnel) -> io::Result<(Incoming, Outgoing)> {
             (Box::new(read), Box::new(write))
         }
     };
-    Ok((Incoming { socket: read, decoder: FrameDecoder::default() }, Outgoing(write)))
+    Ok((Incoming { socket: read, decoder }, Outgoing(write)))
 }
 
 impl Incoming {
     /// Reads the next message, still encoded, with its token. Returns an error if reading fails, a frame is
     /// malformed, or the tunnel has ended.
     pub async fn next(&mut self) -> io::Result<(u64, Bytes)> {
-        loop {
-            if let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
-                let mut input = Reader::new(frame.payload.clone());
-                let token = u64::decode(&mut input).map_err(io::Error::other)?;
-                return Ok((token, frame.payload.slice(frame.payload.len() - input.remaining()..)));
-            }
-            let buffer = self.decoder.buffer();
-            // Grow the buffer only when it is full. The decoder has already reserved room for a frame whose
-            // length it knows, and reserving more would copy the bytes received so far.
-            if buffer.len() == buffer.capacity() {
-                buffer.reserve(READ_BYTES);
-            }
-            if self.socket.read_buf(buffer).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+        read(&mut self.socket, &mut self.decoder).await
+    }
+}
+
+/// Reads a tunnel's first message. Returns the tunnel too, so that another runtime can serve the rest.
+pub async fn read_first(tunnel: Tunnel, decoder: &mut FrameDecoder) -> io::Result<((u64, Bytes), Tunnel)> {
+    Ok(match tunnel {
+        Tunnel::Tcp(socket) => {
+            let mut socket = TcpStream::from_std(socket)?;
+            (read(&mut socket, decoder).await?, Tunnel::Tcp(socket.into_std()?))
+        }
+        Tunnel::Unix(socket) => {
+            let mut socket = UnixStream::from_std(socket)?;
+            (read(&mut socket, decoder).await?, Tunnel::Unix(socket.into_std()?))
+        }
+    })
+}
+
+async fn read(socket: &mut (impl AsyncRead + Unpin), decoder: &mut FrameDecoder) -> io::Result<(u64, Bytes)> {
+    loop {
+        if let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+            let mut input = Reader::new(frame.payload.clone());
+            let token = u64::decode(&mut input).map_err(io::Error::other)?;
+            return Ok((token, frame.payload.slice(frame.payload.len() - input.remaining()..)));
+        }
+        let buffer = decoder.buffer();
+        // Grow the buffer only when it is full. The decoder has already reserved room for a frame whose
+        // length it knows, and reserving more would copy the bytes received so far.
+        if buffer.len() == buffer.capacity() {
+            buffer.reserve(READ_BYTES);
+        }
+        if socket.read_buf(buffer).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }

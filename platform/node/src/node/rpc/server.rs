@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_protocol::codec::Reader;
-use quorate_wire::Kind;
+use quorate_wire::{FrameDecoder, Kind};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -49,7 +49,7 @@ impl Rpc {
         }));
     }
 
-    /// Accepts the tunnels that other members open, and reads them in `runtime`.
+    /// Accepts the tunnels that other members open, and reads their first requests in `runtime`.
     pub fn open(&self, runtime: &Handle) {
         let handlers = Arc::clone(&self.handlers);
         let runtime = runtime.clone();
@@ -65,28 +65,40 @@ impl Rpc {
     }
 }
 
-/// Answers the requests on a tunnel that another member has opened, until it ends.
-async fn serve(handlers: Arc<Handlers>, tunnel: Tunnel) {
-    let served = async {
-        let (incoming, outgoing) = frames::split(tunnel)?;
+/// Answers the requests on a tunnel that another member has opened, until it ends. The tunnel moves to the
+/// runtime of its interface, so that no request waits for the threads of another, which may have a low
+/// priority.
+async fn serve(handlers: Arc<Handlers>, tunnel: Tunnel) -> io::Result<()> {
+    let mut decoder = FrameDecoder::default();
+    let (request, tunnel) = frames::read_first(tunnel, &mut decoder).await?;
+    let first = accept(&handlers, request)?;
+    let runtime = first.runtime.clone();
+    let served = async move {
+        let (incoming, outgoing) = frames::split(tunnel, decoder)?;
         let (queue, queued) = mpsc::channel(MAX_SMALL);
-        tokio::try_join!(outgoing.send_all(queued), take_requests(&handlers, incoming, queue))
+        tokio::try_join!(outgoing.send_all(queued), take_requests(&handlers, first, incoming, queue))
     };
-    let ended = served.await;
-    tracing::debug!("a tunnel for calls ends: {ended:?}");
+    runtime.spawn(async move {
+        let ended = served.await;
+        tracing::debug!("a tunnel for calls ends: {ended:?}");
+    });
+    Ok(())
+}
+
+fn accept(handlers: &Handlers, (token, request): (u64, Bytes)) -> io::Result<Accepted> {
+    let accepted = handlers.read().iter().find_map(|handler| handler(token, &request));
+    accepted.ok_or_else(|| io::Error::other("the request is unknown"))
 }
 
 async fn take_requests(
     handlers: &Handlers,
+    mut next: Accepted,
     mut incoming: Incoming,
     queue: mpsc::Sender<(Frame, OwnedSemaphorePermit)>,
 ) -> io::Result<()> {
     let turns = Arc::new(Semaphore::new(MAX_SMALL));
     loop {
-        let (token, request) = incoming.next().await?;
-        let accepted = handlers.read().iter().find_map(|handler| handler(token, &request));
-        let Accepted { is_bulk, runtime, reply } =
-            accepted.ok_or_else(|| io::Error::other("the request is unknown"))?;
+        let Accepted { is_bulk, runtime, reply } = next;
         let weight = if is_bulk { MAX_SMALL / MAX_BULK } else { 1 };
         let turn = Arc::clone(&turns).acquire_many_owned(weight as u32).await.map_err(io::Error::other)?;
         let queue = queue.clone();
@@ -95,5 +107,52 @@ async fn take_requests(
                 _ = queue.send((frame, turn)).await;
             }
         });
+        next = accept(handlers, incoming.next().await?)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixStream;
+    use std::time::Duration;
+
+    use tokio::runtime::Runtime;
+
+    use super::*;
+    use crate::node::peers::any_group::peers;
+
+    struct Echo;
+
+    impl Interface for Echo {
+        const PREFIX: &'static [u8] = b"\0echo";
+
+        type Request = u64;
+        type Response = u64;
+        type Error = u64;
+    }
+
+    #[test]
+    fn a_tunnel_needs_only_the_runtime_of_its_interface() {
+        let [accepting, serving] = [(); 2].map(|()| Runtime::new().expect("a runtime"));
+        let rpc = Rpc::new(&peers(1), Duration::ZERO);
+        rpc.serve::<Echo, _>(serving.handle(), |number| async move { Ok(number) });
+        let (mut caller, called) = UnixStream::pair().expect("sockets");
+        called.set_nonblocking(true).expect("a socket");
+        accepting.spawn(serve(Arc::clone(&rpc.handlers), Tunnel::Unix(called)));
+        let mut call = |number: u64| {
+            let request = frames::encode(Kind::Request, number, Echo::PREFIX, &number).expect("a frame");
+            let expected = frames::encode(Kind::Response, number, &[], &Answer::<Echo>::Ok(number));
+            let expected = expected.expect("a frame").concat();
+            let mut reply = vec![0; expected.len()];
+            caller
+                .write_all(&request.concat())
+                .and_then(|()| caller.read_exact(&mut reply))
+                .expect("a reply");
+            assert_eq!(reply, expected);
+        };
+        call(1);
+        drop(accepting);
+        call(2);
     }
 }
