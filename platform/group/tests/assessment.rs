@@ -351,6 +351,18 @@ fn a_recovery_rebuilds_only_groups_without_a_majority_and_takes_the_most_advance
 }
 
 #[test]
+fn the_empty_target_of_a_recalled_move_hides_no_loss() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    for replicas in [vec![1, 2, 4], vec![1, 2, 3]] {
+        cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas }]));
+    }
+    [2, 3].into_iter().for_each(|member| cluster.stop(member));
+    let plan = cluster.0.plan_recovery(&[2, 3]).expect("a plan");
+    assert_eq!(Vec::from_iter(plan.affected.iter().map(|it| it.fate)), [Fate::Incomplete]);
+}
+
+#[test]
 fn two_recoveries_at_once_do_not_split_a_group() {
     let mut cluster = Cluster::of(5);
     let id = cluster.create(GroupKind::Keyspace, "k", &[1, 2, 4, 5]);

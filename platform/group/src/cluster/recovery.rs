@@ -148,13 +148,15 @@ impl Survey {
 
     /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
     /// acknowledged block is on a majority, so one of the remaining replicas has it. Without a majority, the
-    /// remaining replicas may all have missed some uploads.
+    /// remaining replicas may all have missed some uploads. During a move both the old and the new replicas
+    /// need a majority: new blocks go to the new ones, and after a recall those that leave may be empty.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
         let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
         let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();
+        let new_left = entry.replicas.iter().filter(|member| self.report(**member).is_some()).count();
         match left.len() {
             0 => Some(Fate::Lost),
-            count if 2 * count > holders.count() => None,
+            count if 2 * count > holders.count() && 2 * new_left > entry.replicas.len() => None,
             _ => Some(Fate::Incomplete),
         }
     }
