@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     /// Waits until every running member has reached [`Setup::level`].
-    fn await_level(&mut self) {
+    pub fn await_level(&mut self) {
         let Some(level) = self.setup.level else { return };
         for member in self.members.iter_mut().flatten() {
             member.says(&format!("the cluster is at level {level}"));

@@ -204,20 +204,14 @@ mod tests {
     use std::io::{Read, Write};
     use std::net;
 
-    use quorate_protocol::codec::Writer;
-    use quorate_wire::{Kind, encode_frame};
+    use quorate_protocol::{Levels, NodeId};
 
     use super::*;
     use crate::{Setup, TIMEOUT};
 
     fn hello(from: u64) -> Vec<u8> {
-        let mut payload = Writer::new();
-        payload.u32(7);
-        payload.slice(b"raft");
-        payload.u64(1);
-        payload.u64(from);
-        payload.slice(b"and whatever comes after");
-        encode_frame(Kind::Hello, payload).expect("a frame").concat()
+        let hello = Hello { levels: Some(Levels::OWN), from: NodeId(from), ..Hello::stranger("raft", 1) };
+        hello.to_frame().concat()
     }
 
     /// Connects through the proxy as the member with the id `from`. Returns both ends of the connection.

@@ -138,6 +138,8 @@ fn a_leader_whose_clock_is_a_year_ahead_expires_nothing() {
     let mut cluster = Cluster::prepare(setup(3));
     let Some(wrapper) = program_a_year_ahead(cluster.home()) else { return };
     cluster.start_all();
+    // The choice of leaders depends on the level.
+    cluster.await_level();
     super::create(&cluster, "--no-password");
     retry(&cluster, 0, "SET before 1 EX 3600");
     let ahead = leader(&cluster);
