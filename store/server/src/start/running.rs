@@ -177,12 +177,15 @@ impl Node {
     }
 
     /// Returns true if a group can elect another leader: this member is not a quorum by itself, but forms one
-    /// with the voters that are connected to it.
+    /// with the voters that are connected to it. A silent voter counts, since it may only be stalled.
     fn can_elect_another(&self, group: &Replica) -> bool {
         let is_own = |voter: NodeId| voter.0 == self.id();
-        let is_replicating = |voter| self.node.peers.detector().is_replicating(voter, group.id);
+        let may_vote = |voter| {
+            let detector = self.node.peers.detector();
+            detector.is_replicating(voter, group.id) || detector.is_silent(voter)
+        };
         !group.view.has_election_quorum(is_own)
-            && group.view.has_election_quorum(|voter| is_own(voter) || is_replicating(voter))
+            && group.view.has_election_quorum(|voter| is_own(voter) || may_vote(voter))
     }
 
     /// Refuses new connections, answers the requests in progress, and tells clients to go elsewhere.
