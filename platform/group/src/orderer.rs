@@ -134,6 +134,11 @@ impl<C: Consensus> Orderer<C> {
         self.core.withdraw_priority();
     }
 
+    /// See [`Consensus::abandon_forwards`].
+    pub fn abandon_forwards(&mut self, successor: NodeId) {
+        self.core.abandon_forwards(successor);
+    }
+
     /// Returns the sequence number of the last write that is known to be durable.
     pub fn durable(&self) -> Seq {
         self.durable

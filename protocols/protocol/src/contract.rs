@@ -285,6 +285,10 @@ pub trait Consensus: Sized {
         self.set_priority(0);
     }
 
+    /// Gives up the proposals that were forwarded to leaders other than `successor` and the current one. The
+    /// default does nothing, which suits a core that never forwards a proposal twice.
+    fn abandon_forwards(&mut self, _successor: NodeId) {}
+
     /// Returns the violation of the protocol that a step has detected, if any. The call is cheap: a host
     /// makes it after every step, and stops the replica on a violation.
     fn broken(&self) -> Option<Violation>;

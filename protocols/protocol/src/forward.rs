@@ -15,6 +15,8 @@
 //! * A former leader that has restarted no longer knows which messages it took. The proposals that it may
 //!   have taken are not proposed again: they may have been committed, and only the client can decide what to
 //!   do.
+//! * A former leader may answer much later, when clients have been told of a failure and have written newer
+//!   values. So the host abandons the stream before it tells them.
 //!
 //! The alternative is a table of requests in the replicated state, with which any leader could recognise a
 //! duplicate, even after a restart. But that would cost a record for every write, and etcd's snapshot format
@@ -172,6 +174,13 @@ impl Forwards {
         let rest: Vec<Bytes> = stream.pending.drain(..).flat_map(|(proposals, _)| proposals).collect();
         self.bytes -= total_bytes(&rest);
         rest
+    }
+
+    /// Forgets the streams to the given leaders. Their proposals are neither resent nor proposed again.
+    pub fn abandon(&mut self, is_former: impl Fn(NodeId) -> bool) {
+        self.streams.retain(|stream| !is_former(stream.leader));
+        let pending = self.streams.iter().flat_map(|stream| &stream.pending);
+        self.bytes = pending.map(|(proposals, _)| total_bytes(proposals)).sum();
     }
 
     /// Returns the `Forward` messages to resend to `peer` after the connection to it was lost or

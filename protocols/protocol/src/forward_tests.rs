@@ -96,6 +96,19 @@ fn what_a_former_leader_did_not_take_comes_back() {
 }
 
 #[test]
+fn abandoned_proposals_do_not_come_back() {
+    let mut pair = Pair::new();
+    let late = pair.send("abandoned");
+    pair.sender.send((NodeId(3), 2), commands("kept"), &config()).expect("it is forwarded");
+    pair.sender.abandon(|leader| leader == LEADER);
+    pair.can_take = None;
+    let answer = pair.receive(late).expect("it knows");
+    assert!(pair.answer(answer).is_empty() && pair.resend().is_empty());
+    assert_eq!(pair.sender.resend(NodeId(3)).len(), 1);
+    assert_eq!(pair.sender.bytes, "kept".len());
+}
+
+#[test]
 fn a_leader_that_could_not_answer_is_asked_again_within_a_heartbeat() {
     let mut pair = Pair::new();
     pair.send("a");

@@ -297,6 +297,11 @@ impl Node {
         }
     }
 
+    /// See [`Consensus::abandon_forwards`](crate::Consensus::abandon_forwards).
+    pub fn abandon_forwards(&mut self, successor: NodeId) {
+        self.forwards.abandon(|leader| leader != successor && Some(leader) != self.leader);
+    }
+
     /// Resends forwarded proposals after the connection to `peer` was lost or re-established.
     pub fn resend_forwards<S: Copy, M: From<(S, ClientMessage)>>(
         &self,

@@ -93,6 +93,10 @@ impl<R: Rules> Consensus for Raft<R> {
         &self.node.config
     }
 
+    fn abandon_forwards(&mut self, successor: NodeId) {
+        self.node.abandon_forwards(successor);
+    }
+
     fn set_priority(&mut self, priority: u8) {
         self.node.config.priority = priority;
     }

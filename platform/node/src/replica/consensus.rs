@@ -58,6 +58,7 @@ pub enum ConsensusInput<M> {
     /// Rebuild the group with this replica as its only voter: see [`Orderer::rebuild`]. Ignored unless
     /// `Orderer::needs_rebuild` is true.
     Rebuild(Index),
+    AbandonForwards(NodeId),
     Priority(u8),
     WithdrawPriority,
     Stop,
@@ -116,6 +117,7 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::Clock => {}
                 ConsensusInput::RewriteLog => self.rewrite_log(),
                 ConsensusInput::Rebuild(index) => self.rebuild = Some(index),
+                ConsensusInput::AbandonForwards(successor) => self.orderer.abandon_forwards(successor),
                 ConsensusInput::Priority(priority) => self.orderer.set_priority(priority),
                 ConsensusInput::WithdrawPriority => self.orderer.withdraw_priority(),
                 ConsensusInput::Stop => return false,

@@ -110,6 +110,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn transfer_leadership(&self, to: NodeId) {
         self.submit(Event::Transfer(to).into());
     }
+    fn abandon_forwards(&self, successor: NodeId) {
+        self.submit(ConsensusInput::AbandonForwards(successor));
+    }
     fn set_priority(&self, priority: u8) {
         self.submit(ConsensusInput::Priority(priority));
     }

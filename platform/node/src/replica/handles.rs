@@ -32,6 +32,9 @@ pub trait AnyOrderer: Send + Sync {
 
     fn transfer_leadership(&self, to: NodeId);
 
+    /// See [`Orderer::abandon_forwards`](quorate_group::Orderer::abandon_forwards).
+    fn abandon_forwards(&self, _successor: NodeId) {}
+
     /// Changes the election priority, unless it has been withdrawn.
     fn set_priority(&self, _priority: u8) {}
 

@@ -205,6 +205,8 @@ impl<T> Proposer<T> {
     /// are still unanswered after the no-op are failed.
     pub(super) async fn fail_lost(&self, before: u64, leader: NodeId, noop: impl FnOnce(Origin) -> Bytes) {
         tokio::time::sleep(FORWARDING_GRACE).await;
+        // Otherwise a failed write could be proposed when the former leader returns, and replace a newer one.
+        self.replica.orderer().abandon_forwards(leader);
         let unanswered = || self.waiters.sent_to_others(before, leader.0);
         if unanswered().is_empty() {
             return;

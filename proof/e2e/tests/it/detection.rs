@@ -83,6 +83,32 @@ fn a_leader_with_a_broken_link_hands_over_despite_its_priority() {
 }
 
 #[test]
+fn a_write_that_failed_with_its_leader_is_not_proposed_when_that_leader_returns() {
+    let mut cluster = Cluster::prepare(setup(3).proxied());
+    let proxies = Proxies::start(&cluster).expect("proxies");
+    cluster.start_all();
+    let ids = ids(&cluster);
+    // On a busy machine, the election may end before the write arrives, which then succeeds.
+    let fails_with_its_leader = |_| {
+        proxies.heal();
+        cluster.retry(&[0, 1, 2], &["move-leader", "m2"], TIMEOUT);
+        cluster.await_write(&[0]);
+        for link in [(ids[0], 2), (ids[1], 2), (ids[2], 0), (ids[2], 1)] {
+            proxies.set(link, |rule| rule.cut = true);
+        }
+        let put = cluster.run(&[0], &["put", "k", "old", "--command-timeout=30s"]);
+        String::from_utf8_lossy(&put.stderr).contains("previous leader failure")
+    };
+    assert!((0..5).any(fails_with_its_leader));
+    cluster.retry(&[0], &["put", "k", "new"], TIMEOUT);
+    proxies.heal();
+    cluster.await_write(&[2]);
+    // A former leader is asked about forwarded writes at every heartbeat.
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(cluster.ok(0, &["get", "k", "--print-value-only"]).trim(), "new");
+}
+
+#[test]
 fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up() {
     let mut cluster = Cluster::prepare(setup(3).with_kafka().with_caches());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES) else { return };
