@@ -242,3 +242,17 @@ fn a_deletion_whose_answers_are_lost_is_finished_in_the_background() {
     assert_eq!(runner.run(streams.append(late)), [Err(Error::NoSuchTopic); 3]);
     assert!(!has_blocks(&runner));
 }
+
+#[test]
+fn a_member_that_reaches_no_replica_refuses_an_append_at_once() {
+    let mut runner = Runner::new(1, None);
+    let cluster = runner.cluster.clone();
+    let place = create(&mut runner).unwrap().partition(0).unwrap();
+    let (replicas, _) = runner.run(cluster.member(1).placements()).swap_remove(place.0.into());
+    let outsider = MEMBERS.into_iter().find(|member| !replicas.contains(member)).unwrap();
+    cluster.world().down.insert(outsider);
+    let begun_ms = cluster.elapsed_ms();
+    let results = runner.run(cluster.member(outsider).append(vec![append(place, Batch::plain(0))]));
+    assert_eq!(results[0].err(), Some(Error::Unavailable));
+    assert!(cluster.elapsed_ms() - begun_ms < 100, "the producer is kept from trying another member");
+}
