@@ -161,9 +161,11 @@ impl Detector {
         peer.liveness = peer.judge(self.own, self.now_ms, self.timing);
         if peer.liveness == Liveness::Alive {
             // The peer may have missed entries of groups that have become quiescent since.
-            if mem::take(&mut peer.has_timed_out) && before == Liveness::Down {
+            if peer.has_timed_out && before == Liveness::Down {
                 self.actions.push(Action::ResetLink { peer: id, group: None });
             }
+            // Until it has been dialled again, the peer must not look like one that has ended.
+            peer.has_timed_out &= peer.connected_ms.is_none();
         } else if peer.connected_ms.is_some() && !mem::replace(&mut peer.has_timed_out, true) {
             self.actions.push(Action::Suspect(id));
         }

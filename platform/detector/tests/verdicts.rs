@@ -109,6 +109,17 @@ fn a_peer_that_hangs_before_its_first_ping_is_silent() {
 }
 
 #[test]
+fn a_peer_that_resumes_is_silent_until_it_is_connected_again() {
+    let mut detector = connected(A);
+    (0..21).for_each(|_| _ = detector.tick(TICK_MS, DiskSample::default(), &[]));
+    detector.on_disconnected(B);
+    detector.on_pong(B);
+    assert!(detector.is_silent(B) && detector.was_alive_within(B, 9_000));
+    detector.on_connected(B);
+    assert!(!detector.is_silent(B) && detector.is_responsive(B));
+}
+
+#[test]
 fn a_peer_that_has_ended_is_unlisted_at_once_and_is_up_with_its_next_connection() {
     let mut cluster = Cluster::new();
     cluster.isolate(C);
