@@ -160,6 +160,11 @@ fn a_missing_master_key_fails_the_status_and_allows_the_restart() {
     cluster.launch_with(2, &[&flag]);
     cluster.await_ready(2);
     succeeds(&cluster, "status");
+
+    let folder = cluster.home().join("backup").display().to_string();
+    cluster.retry(&[0], &["backup", &folder], TIMEOUT);
+    let keyless = Cluster::start(setup(1).with_s3());
+    says(&keyless, &[0], &format!("restore {folder}"), 0, "m0 lacks the master key");
 }
 
 #[test]

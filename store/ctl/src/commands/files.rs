@@ -17,6 +17,7 @@ mod status;
 mod upkeep;
 
 pub use master_keys::add_master_key;
+pub(super) use master_keys::warn_of_missing_master_keys;
 pub(super) use status::total;
 
 /// Administer the object store: access keys, buckets, repairs

@@ -28,6 +28,7 @@ use super::pool::Pool;
 use super::session::{Session, has_code};
 use super::{Group, Result, census, sealed};
 use crate::commands::Context;
+use crate::commands::files::warn_of_missing_master_keys;
 
 const DEFAULT_KEYSPACE: &str = "default";
 
@@ -74,7 +75,9 @@ struct Task<'a> {
 
 impl Restore {
     pub(in crate::commands) async fn run(self, context: &Context) -> Result<()> {
-        Session::run(context, move |session| self.restore(session)).await
+        Session::run(context, move |session| self.restore(session)).await?;
+        warn_of_missing_master_keys(context).await;
+        Ok(())
     }
 
     fn restore(&self, session: &Session) -> Result<()> {

@@ -120,6 +120,16 @@ pub(super) fn in_words(lacking: &[Lack]) -> String {
     lacking.iter().map(sentence).collect()
 }
 
+/// Names the members that lack a master key, if the cluster tells.
+pub(in crate::commands) async fn warn_of_missing_master_keys(context: &Context) {
+    if let Ok(listed) = buckets::list(context).await
+        && !needed(&listed).is_empty()
+        && let Ok(status) = context.client.read(&pb::FilesStatusRequest {}).await
+    {
+        eprint!("{}", in_words(&lacking(&status, &listed)));
+    }
+}
+
 pub(super) fn in_json(lacking: &[Lack]) -> Value {
     lacking.iter().map(|Lack(member, id)| json!({ "member": member, "id": id })).collect()
 }
