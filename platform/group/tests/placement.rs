@@ -349,3 +349,36 @@ fn a_new_group_takes_members_that_are_down_only_if_it_must() {
         placement::choose_for_cache_among(members, &directory, &Default::default(), &[], &|id| id > 2);
     assert_eq!(cache, Some(vec![3, 4, 5]));
 }
+
+#[test]
+fn a_replica_that_stays_withdrawn_is_replaced_if_another_member_has_room() {
+    for kind in [GroupKind::Shard, GroupKind::Cache] {
+        let mut cluster = Cluster::new(4, 7);
+        cluster.create(GroupKind::Keyspace, 1, &[1, 2, 3]);
+        let id = cluster.create(kind, 1, &[1, 2, 3])[0];
+        let mut later = |withdrawn: &[(u64, GroupId)], full: &[u64]| {
+            cluster.now += Timing::default().dead_ticks / 2;
+            cluster.balancer.set_withdrawn(withdrawn.iter().copied(), cluster.now);
+            cluster.measure(full);
+            cluster.balance().replicas
+        };
+        assert_eq!(later(&[(3, id)], &[]), []);
+        assert_eq!(later(&[], &[]), []);
+        (0..2).for_each(|_| assert_eq!(later(&[(3, id)], &[]), [], "the time starts again"));
+        assert_eq!(later(&[(3, id)], &[4]), []);
+        assert_eq!(later(&[(3, id), (4, id + 1)], &[]), []);
+        assert_eq!(later(&[(3, id)], &[]), [Placement { id, replicas: vec![1, 2, 4] }], "{kind:?}");
+
+        cluster.place(&[id], &[1, 2, 4]);
+        cluster.change(DirectoryChange::SettleMoves(vec![cluster.entry(id).last_move()]));
+        for member in [2, 4] {
+            cluster.change(DirectoryChange::Zone { member, zone: "a".into() });
+        }
+        cluster.balancer.set_withdrawn([], cluster.now);
+        cluster.measure(&[]);
+        assert_eq!(cluster.balance().replicas, [], "{kind:?} returns at once");
+        cluster.now += 12 * Timing::default().dead_ticks;
+        cluster.measure(&[]);
+        assert_ne!(cluster.balance().replicas, []);
+    }
+}

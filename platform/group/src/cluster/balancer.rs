@@ -161,6 +161,12 @@ impl Balancer {
         self.scheduler.set_space(space, self.timing, now);
     }
 
+    /// Takes all replicas, by member and group, that are now withdrawn for lack of space. One that stays so
+    /// for [`Timing::dead_ticks`] is replaced.
+    pub fn set_withdrawn(&mut self, replicas: impl IntoIterator<Item = (u64, GroupId)>, now: u64) {
+        self.scheduler.set_withdrawn(replicas.into_iter(), now);
+    }
+
     /// Returns the member that should lead each group at the cluster's level.
     pub fn leaders(&self, cluster: &Cluster<'_>) -> BTreeMap<GroupId, NodeId> {
         self.first_leaders(cluster, |_| false)

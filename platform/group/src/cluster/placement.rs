@@ -19,7 +19,7 @@ pub use caches::{choose_for_cache, choose_for_cache_among};
 pub(super) use leaders::Leaders;
 pub(super) use planner::Planner;
 pub use situation::Obstacle;
-pub(super) use situation::Situation;
+pub(super) use situation::{Situation, Withdrawals};
 
 /// The number of points that each member has on the consistent-hashing ring.
 const RING_POINTS: u32 = 64;
@@ -150,8 +150,14 @@ pub fn plan(
     kind: GroupKind,
     is_dead: impl Fn(u64) -> bool,
 ) -> Vec<Placement> {
-    let situation =
-        Situation { members, directory, is_up: &|id| !is_dead(id), is_dead: &is_dead, space: None };
+    let situation = Situation {
+        members,
+        directory,
+        is_up: &|id| !is_dead(id),
+        is_dead: &is_dead,
+        space: None,
+        withdrawals: &Withdrawals::default(),
+    };
     Planner::new(situation).plan(kind)
 }
 

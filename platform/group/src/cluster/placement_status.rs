@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use quorate_kv::GroupKind;
 
 use super::assessment::{Health, Survey};
-use super::placement::{Obstacle, Planner, Situation};
+use super::placement::{Obstacle, Planner, Situation, Withdrawals};
 use super::space::Space;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,7 @@ impl Survey {
             is_up: &|member| self.answers.contains_key(&member) && self.dropout(member).is_none(),
             is_dead: &|_| false,
             space: Some(&space),
+            withdrawals: &Withdrawals::default(),
         };
         let moving = self.directory.iter().filter(|(_, entry)| !entry.is_settled());
         let mut stalled = BTreeMap::new();

@@ -16,7 +16,7 @@ use crate::http::get;
 use crate::topics::client::{Client, batch, production};
 
 /// A disk of this size has the least reserve, 16 MiB.
-const DISK_BYTES: u64 = 320 << 20;
+pub const DISK_BYTES: u64 = 320 << 20;
 
 /// Awaits no level, so that the tests can be tried on an earlier release.
 fn setup(members: usize) -> Setup {
@@ -27,7 +27,7 @@ fn ids(cluster: &Cluster) -> Vec<u64> {
     (0..cluster.len()).map(|at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id")).collect()
 }
 
-fn has_fault(cluster: &Cluster, at: usize, fault: &str) -> bool {
+pub fn has_fault(cluster: &Cluster, at: usize, fault: &str) -> bool {
     metric(cluster, at, &format!("quorate_member_fault{{fault=\"{fault}\"}}")) == 1
 }
 
@@ -35,7 +35,7 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
     metric(cluster, at, "etcd_server_is_leader") == 1
 }
 
-fn leave_free(cluster: &Cluster, at: usize, disk: &Tmpfs, bytes: u64) {
+pub fn leave_free(cluster: &Cluster, at: usize, disk: &Tmpfs, bytes: u64) {
     let space = rustix::fs::statvfs(cluster.data_dir(at)).expect("a file system");
     disk.resize((space.f_blocks - space.f_bfree) * space.f_frsize + bytes);
 }

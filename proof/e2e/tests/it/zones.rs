@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::caches::client as redis;
 use crate::common::{setup, start};
+use crate::detection::{DISK_BYTES, has_fault, leave_free};
 use crate::files::outages::{groups, holders, said, status};
 use crate::files::space::RESERVE_BYTES;
 use crate::files::store::{BLOCK_BYTES, BUCKET, Objects, Store, small_blobs};
@@ -237,6 +238,30 @@ mod long {
         await_placement(&store.cluster, |_| true);
         store.cluster.kill(3);
         store.verify(0, BUCKET, &objects);
+    }
+
+    #[test]
+    fn withdrawn_replicas_are_replaced_after_five_minutes() {
+        let mut cluster = Cluster::prepare(setup(4).with_kafka().with_caches());
+        let Some(disk) = Tmpfs::mount(&cluster.data_dir(3), DISK_BYTES) else { return };
+        cluster.start_all();
+        // With three zones, m3 gets a replica of everything.
+        (0..2).for_each(|at| _ = json(&cluster, &format!("node zone m{at} a")));
+        json(
+            &cluster,
+            &format!("cache create c --memory 8MB --port {} --no-password", cluster.cache_port(0)),
+        );
+        let mut kafka = Client::new(vec![cluster.kafka_port(0)]);
+        kafka.create_topic("t", 12, &[]);
+        (0..12).for_each(|partition| _ = kafka.producer("t", partition).send(&mut kafka, &["v"]));
+        leave_free(&cluster, 3, &disk, 14 << 20);
+        wait_until!(has_fault(&cluster, 3, "withdrawn"), TIMEOUT, "m3 does not withdraw");
+        std::thread::sleep(Duration::from_secs(300));
+        await_placement(&cluster, |_| true);
+        cluster.kill(1);
+        (0..12).for_each(|partition| assert_eq!(kafka.values("t", partition), ["v"]));
+        redis::retry(&cluster, 0, "SET k v");
+        cluster.kill(3);
     }
 
     #[test]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use quorate_group::cluster::space::Space;
 use quorate_kv::GroupKind;
 use quorate_node::disk_limits::reserve_bytes;
+use quorate_node::groups::GroupId;
 use quorate_node::{Cluster, ManagerInput};
+use quorate_protocol::NodeId;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 /// How long a member may take to report the size of its blocks.
@@ -40,6 +42,14 @@ impl Measurement {
         }
         result.ok()
     }
+}
+
+/// Returns the replicas, by member and group, that are withdrawn for lack of space.
+pub fn withdrawn_replicas(cluster: &Cluster) -> Vec<(u64, GroupId)> {
+    let members = cluster.members();
+    let detector = cluster.node.peers.detector();
+    let conditions = members.voters().filter_map(|id| Some((id, detector.condition_of(NodeId(id))?)));
+    conditions.flat_map(|(id, it)| it.withdrawn.iter().map(move |group| (id, *group))).collect()
 }
 
 async fn measure(cluster: &Arc<Cluster>, members: Vec<u64>) -> Space {

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup};
-use super::measurement::Measurement;
+use super::measurement::{Measurement, withdrawn_replicas};
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
 use crate::caches::memory;
@@ -409,6 +409,7 @@ impl ReplicaManager {
     fn balance(&mut self) -> Duration {
         self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
+        self.balancer.set_withdrawn(withdrawn_replicas(&self.cluster), now);
         if let Some(space) = self.measurement.take() {
             self.balancer.set_space(space, now);
         }

@@ -10,7 +10,7 @@ use quorate_kv::{DirectoryEntry, GroupKind, Placement};
 
 use super::{Cluster, Moves, Timing};
 use crate::GroupId;
-use crate::cluster::placement::{Planner, Situation};
+use crate::cluster::placement::{Planner, Situation, Withdrawals};
 use crate::cluster::space::Space;
 
 /// The most replicas of one kind that a member receives at a time for repair. It takes part in at most as
@@ -21,12 +21,14 @@ const MAX_MOVING: usize = 16;
 pub(super) struct Scheduler {
     /// For each unreachable member, the tick at which this leader first failed to reach it.
     silent: BTreeMap<u64, u64>,
+    /// For each withdrawn replica, by member and id, the tick at which this leader first saw it withdrawn.
+    withdrawn: BTreeMap<(u64, GroupId), u64>,
     /// For each move in progress, by id and generation, the tick at which this leader first saw it.
     begun: BTreeMap<(GroupId, u64), u64>,
     /// The last measurement, and the tick of its arrival.
     space: Option<(Space, u64)>,
-    /// Each member that was full while it received a replica, with the replica's id, and the tick at which
-    /// that was last seen.
+    /// Each member that was full while it received a replica, or has lastingly withdrawn one, with the
+    /// replica's id, and the tick at which that was last seen.
     overfilled: BTreeMap<(u64, GroupId), u64>,
 }
 
@@ -48,6 +50,24 @@ impl Scheduler {
         self.space = Some((space, now));
     }
 
+    pub fn set_withdrawn(&mut self, replicas: impl Iterator<Item = (u64, GroupId)>, now: u64) {
+        self.withdrawn = replicas.map(|it| (it, *self.withdrawn.get(&it).unwrap_or(&now))).collect();
+    }
+
+    /// A member may have room again once its withdrawn replicas are gone. So that they do not return at once,
+    /// it is recorded as overfilled.
+    fn observe_withdrawals(&mut self, cluster: &Cluster<'_>, timing: Timing, now: u64) -> Withdrawals {
+        let lasting = self.withdrawn.iter().filter(|(_, since)| now - **since >= timing.dead_ticks);
+        let withdrawals = Withdrawals {
+            members: self.withdrawn.keys().map(|(member, _)| *member).collect(),
+            lasting: lasting.map(|(replica, _)| *replica).collect(),
+        };
+        let joining = cluster.directory.iter().flat_map(|(_, it)| it.joining.iter().map(|id| (*id, it.id)));
+        let recalled = joining.filter(|replica| self.withdrawn.contains_key(replica));
+        self.overfilled.extend(recalled.chain(withdrawals.lasting.iter().copied()).map(|it| (it, now)));
+        withdrawals
+    }
+
     fn observe(&mut self, cluster: &Cluster<'_>, now: u64) {
         let down = cluster.members.voters().filter(|member| !cluster.is_up(*member));
         self.silent = down.map(|member| (member, *self.silent.get(&member).unwrap_or(&now))).collect();
@@ -59,6 +79,7 @@ impl Scheduler {
     /// Returns the moves of replicas to begin now. If `is_measuring`, none begins without a recent [`Space`].
     pub fn schedule(&mut self, cluster: &Cluster<'_>, timing: Timing, is_measuring: bool, now: u64) -> Moves {
         self.observe(cluster, now);
+        let withdrawals = self.observe_withdrawals(cluster, timing, now);
         self.space.take_if(|(_, at)| now > *at + 2 * timing.idle_ticks);
         let situation = Situation {
             members: cluster.members,
@@ -66,6 +87,7 @@ impl Scheduler {
             is_up: &|member| !self.silent.contains_key(&member),
             is_dead: &|member| self.silent.get(&member).is_some_and(|since| now - since >= timing.dead_ticks),
             space: self.space.as_ref().map(|(space, _)| space),
+            withdrawals: &withdrawals,
         };
         let mut moves = Moves::default();
         if is_measuring {

@@ -42,14 +42,25 @@ impl<'a> Planner<'a> {
     /// Returns the members that should hold the replicas of a cache. Subtracts the memory of each new replica
     /// from `free`.
     fn place(&mut self, settings: &GroupSettings, current: &[u64]) -> Vec<u64> {
+        self.replace(settings, current, |_| false)
+    }
+
+    /// Like [`place`](Self::place), but treats a withdrawn replica like one on a dead member.
+    fn replace(
+        &mut self,
+        settings: &GroupSettings,
+        current: &[u64],
+        is_withdrawn: impl Fn(u64) -> bool,
+    ) -> Vec<u64> {
         let directory = self.directory;
         let wanted = directory.replicas_for(settings);
         let may_stay = |member: &u64| {
             !directory.is_drained(*member) && directory.caches().memory.get(member) != Some(&0)
         };
         let is_alive = |member: &u64| self.nodes.get(member).is_some_and(|node| node.weight > 0);
-        let (mut replicas, dead): (Vec<u64>, Vec<u64>) =
-            current.iter().copied().filter(may_stay).partition(is_alive);
+        let (mut replicas, mut dead): (Vec<u64>, Vec<u64>) =
+            current.iter().copied().filter(may_stay).partition(|id| is_alive(id) && !is_withdrawn(*id));
+        dead.sort_by_key(|member| !is_alive(member));
         while replicas.len() > wanted {
             let worst = replicas.iter().copied().max_by_key(|member| self.rank(*member, &replicas));
             replicas.retain(|member| Some(*member) != worst);
@@ -76,7 +87,7 @@ impl<'a> Planner<'a> {
         // The memory of a leaving member is still set aside for this cache.
         kept.extend(cache.leaving.iter().filter(|member| self.free.contains_key(member)));
         kept.truncate(wanted);
-        let replicas = self.place(&cache.settings, &kept);
+        let replicas = self.replace(&cache.settings, &kept, |id| situation.is_lastingly_withdrawn(cache, id));
         (cache.leaving.is_empty() || replicas.len() >= wanted.min(cache.replicas.len())).then_some(replicas)
     }
 
@@ -87,7 +98,8 @@ impl<'a> Planner<'a> {
         let mut replicas = Vec::from_iter(cache.replicas.iter().copied().filter(|member| *member != from));
         let with_room = self.free.iter().filter(|(_, free)| **free >= cache.settings.quota_bytes);
         let others = with_room.map(|(member, _)| *member).filter(|member| !cache.replicas.contains(member));
-        let to = others.min_by_key(|member| self.rank(*member, &replicas))?;
+        let fitting = others.filter(|member| !situation.is_misfit(cache, *member));
+        let to = fitting.min_by_key(|member| self.rank(*member, &replicas))?;
         if self.rank(to, &replicas).0 >= self.rank(from, &replicas).0 {
             return None;
         }
@@ -139,8 +151,9 @@ pub(super) fn plan(situation: Situation<'_>, ring: &Ring) -> Vec<Placement> {
     let mut moves = Vec::new();
     let mut unchanged = Vec::new();
     for cache in caches {
+        let is_withdrawn = |member| situation.is_lastingly_withdrawn(cache, member);
         let replicas = match cache.is_settled() {
-            true => Some(planner.place(&cache.settings, &cache.replicas)),
+            true => Some(planner.replace(&cache.settings, &cache.replicas, is_withdrawn)),
             false => planner.recall(situation, cache),
         };
         // A drained member keeps its replica while a member that could take it is down or full.

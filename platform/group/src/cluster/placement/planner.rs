@@ -83,6 +83,7 @@ impl<'a> Planner<'a> {
             let stays = |member: &NodeId| {
                 self.ring.node(*member).is_some_and(|node| node.weight > 0)
                     && !situation.is_failed_target(kind, entry, member.0)
+                    && !situation.is_lastingly_withdrawn(entry, member.0)
             };
             let staying = entry.replicas.iter().copied().map(NodeId).filter(stays).collect();
             Item { entry, wanted, can_plan: situation.can_plan(kind, entry, wanted), staying, position: None }
@@ -132,7 +133,8 @@ impl Constraints for Plan<'_> {
         let is_source = entry.leaving.contains(&member) && entry.leaving.len() <= entry.joining.len().max(1);
         // The source of a group still replicates it, so it needs no further room.
         let has_room = room.required_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
-        let is_misfit = self.situation.space.is_some_and(|space| space.misfits.contains(&(member, entry.id)));
+        let is_misfit =
+            self.situation.is_misfit(entry, member) || self.situation.would_withdraw(self.kind, member);
         if !(self.situation.is_up)(member) || !has_room || is_misfit {
             return None;
         }

@@ -1,7 +1,10 @@
 //! What the planner knows of the members, and what follows from that for a single directory entry.
 
+use alloc::collections::BTreeSet;
+
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members};
 
+use crate::GroupId;
 use crate::cluster::space::{Space, holders};
 
 /// Why a move cannot finish at present.
@@ -17,6 +20,15 @@ pub enum Obstacle {
     NoRoom,
 }
 
+/// The replicas that have stopped replicating because their members are low on space.
+#[derive(Debug, Default)]
+pub struct Withdrawals {
+    /// The members that have withdrawn any replica.
+    pub members: BTreeSet<u64>,
+    /// The replicas that have been withdrawn for so long that they are replaced.
+    pub lasting: BTreeSet<(u64, GroupId)>,
+}
+
 #[derive(Clone, Copy)]
 pub struct Situation<'a> {
     pub members: &'a Members,
@@ -26,11 +38,27 @@ pub struct Situation<'a> {
     pub is_dead: &'a dyn Fn(u64) -> bool,
     /// Without a measurement, all disks have room.
     pub space: Option<&'a Space>,
+    pub withdrawals: &'a Withdrawals,
 }
 
 impl Situation<'_> {
     pub fn is_full(&self, kind: GroupKind, member: u64) -> bool {
-        self.space.is_some_and(|space| space.is_full(kind, member))
+        self.would_withdraw(kind, member) || self.space.is_some_and(|space| space.is_full(kind, member))
+    }
+
+    /// Returns true if a member would withdraw a new replica, too. A measurement need not show that: topics
+    /// need more than the reserve, and the log may have a disk of its own.
+    pub fn would_withdraw(&self, kind: GroupKind, member: u64) -> bool {
+        matches!(kind, GroupKind::Shard | GroupKind::Cache) && self.withdrawals.members.contains(&member)
+    }
+
+    /// Returns true if the entry's replica has recently not fit on `member`.
+    pub fn is_misfit(&self, entry: &DirectoryEntry, member: u64) -> bool {
+        self.space.is_some_and(|space| space.misfits.contains(&(member, entry.id)))
+    }
+
+    pub fn is_lastingly_withdrawn(&self, entry: &DirectoryEntry, member: u64) -> bool {
+        self.withdrawals.lasting.contains(&(member, entry.id))
     }
 
     /// Returns why a member cannot take data now.
@@ -54,7 +82,7 @@ impl Situation<'_> {
     }
 
     pub fn live_copies(&self, entry: &DirectoryEntry) -> usize {
-        holders(entry).filter(|member| (self.is_up)(*member)).count()
+        holders(entry).filter(|id| (self.is_up)(*id) && !self.is_lastingly_withdrawn(entry, *id)).count()
     }
 
     /// Returns true if the entry is moving to `member`, and that move should be recalled.
@@ -72,8 +100,11 @@ impl Situation<'_> {
         if entry.is_settled() {
             return !kind.has_consensus() || !entry.replicas.is_empty();
         }
-        let has_failed =
-            |member: &u64| (self.is_dead)(*member) || self.is_failed_target(kind, entry, *member);
+        let has_failed = |member: &u64| {
+            (self.is_dead)(*member)
+                || self.is_lastingly_withdrawn(entry, *member)
+                || self.is_failed_target(kind, entry, *member)
+        };
         let is_due = entry.replicas.len() < wanted || entry.replicas.iter().any(has_failed);
         is_due && entry.generation > 0 && self.live_copies(entry) > 0
     }
