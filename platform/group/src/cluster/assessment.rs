@@ -261,10 +261,12 @@ impl Assessor<'_> {
                 .filter(has_data)
                 .filter(|member| blocks(**member).is_some_and(|it| it.missing == 0))
         };
+        let is_partial = |id| self.survey.report(id).is_some_and(|it| it.partial_volumes.contains(&entry.id));
         let is_current = |member: &&u64| {
             blocks(**member).is_some_and(|it| it.is_counted)
                 && !self.left_out.contains(member)
                 && !self.is_outdated(**member)
+                && (entry.replicas.contains(member) || !is_partial(**member))
         };
         let current: Vec<u64> = intact().filter(is_current).copied().collect();
         let earlier = voters.iter().filter(has_data).count();

@@ -1,6 +1,7 @@
 //! Which zones can be lost, and which moves are stalled.
 
 use quorate_group::cluster::placement::Obstacle;
+use quorate_group::cluster::report::WholeVolumes;
 
 use super::*;
 
@@ -46,4 +47,21 @@ fn a_drain_that_waits_for_room_is_reported() {
     assert!(cluster.0.stalled_moves(|_| 10).is_empty());
     cluster.report(4).data_disk = DiskSpace { used_bytes: 90, free_bytes: 10 };
     assert_eq!(cluster.0.stalled_moves(|_| 10), [(Obstacle::NoRoom, 1)].into());
+}
+
+#[test]
+fn the_source_of_a_recalled_move_counts_as_a_copy_but_its_former_target_does_not() {
+    let mut cluster = Cluster::of(5);
+    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
+    let mut members = [3, 4].map(|member| (member, WholeVolumes::default()));
+    for third in 3..=5 {
+        cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: vec![1, 2, third] }]));
+        for (member, whole) in &mut members {
+            whole.observe(&cluster.0.directory, *member);
+            cluster.report(*member).partial_volumes = whole.partial(&cluster.0.directory, *member);
+        }
+    }
+    assert_eq!(cluster.health(id).0, State::Healthy);
+    cluster.stop(3);
+    assert_eq!(cluster.health(id).0, State::UnderReplicated);
 }

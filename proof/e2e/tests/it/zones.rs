@@ -108,6 +108,30 @@ fn a_stalled_move_is_reported_and_a_drain_recalls_it() {
     assert_eq!(cluster.retry(&[0], &["get", "k", "--keyspace=t"], TIMEOUT), "k\nv\n");
 }
 
+#[test]
+fn the_former_target_of_a_move_relays_requests_to_the_source() {
+    let cluster = &start(5);
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas=1"]);
+    cluster.ok(0, &["keyspace", "move", "t", "m0"]);
+    cluster.retry(&[0], &["put", "k", "v", "--keyspace=t"], TIMEOUT);
+    (3..5).for_each(|at| cluster.hang(at, true));
+    cluster.await_write(&[0]);
+    let answers = std::thread::scope(|scope| {
+        for to in ["m3", "m4"] {
+            let line = ["keyspace", "move", "t", to, "--force", "--command-timeout=60s"];
+            scope.spawn(move || cluster.run(&[0], &line));
+            await_finding(cluster, 0, &format!("1 move cannot finish: {to} is down."));
+        }
+        cluster.hang(3, false);
+        cluster.await_write(&[3]);
+        let get = |at| said(&cluster.run(&[at], &["get", "k", "--keyspace=t", "--command-timeout=20s"]));
+        let answers = [3, 2, 1, 3].map(get);
+        cluster.hang(4, false);
+        answers
+    });
+    assert!(answers.iter().all(|answer| answer.contains("k\nv\n")), "{answers:?}");
+}
+
 mod long {
     use super::*;
 

@@ -112,7 +112,8 @@ impl Caller<'_> {
     async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
         let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
         let is_here = serving.contains(&NodeId(self.as_node().replica.member()));
-        match self.keyspaces().get(name).filter(|group| is_here && group.replica.id == keyspace.id) {
+        let local = self.keyspaces().get(name).filter(|it| !it.cluster.is_former_target(&it.replica));
+        match local.filter(|group| is_here && group.replica.id == keyspace.id) {
             Some(group) => Some(Condition::of(&group)),
             None => self.ask_remote(keyspace.id, &serving).await,
         }
