@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_group::GroupId;
+use quorate_group::cluster::placement::Fitness;
 use quorate_group::cluster::space::{Room, Space};
 use quorate_group::cluster::{self, Balancer, Moves, Timing, placement};
 use quorate_kv::{
-    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, Member, MemberChange, MemoryStorage,
-    NodeSettings, Placement, State,
+    Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Member, MemberChange,
+    MemoryStorage, NodeSettings, Placement, State,
 };
 use quorate_protocol::NodeId;
 
@@ -336,18 +337,28 @@ fn a_late_unpin_leaves_a_newer_pin() {
 }
 
 #[test]
-fn a_new_group_takes_members_that_are_down_only_if_it_must() {
+fn a_new_group_takes_full_members_and_then_those_that_are_down_only_if_it_must() {
     let mut cluster = Cluster::new(5, 7);
     cluster.create(GroupKind::Keyspace, 9, &[3, 4, 5]);
+    (2..=5).for_each(|member| cluster.change(DirectoryChange::Zone { member, zone: "a".into() }));
     let members = &cluster.state.meta().members;
     let directory = cluster.directory();
-    let choose =
-        |wanted| placement::choose_among(members, &directory, GroupKind::Keyspace, wanted, &|id| id > 2);
-    assert_eq!(choose(3), [3, 4, 5]);
-    assert_eq!(choose(5), [1, 2, 3, 4, 5]);
-    let cache =
-        placement::choose_for_cache_among(members, &directory, &Default::default(), &[], &|id| id > 2);
-    assert_eq!(cache, Some(vec![3, 4, 5]));
+    let fitness = |member: u64| match member {
+        1 => Fitness::Down,
+        2 => Fitness::LowOnSpace,
+        _ => Fitness::Fit,
+    };
+    for best in [vec![3, 4, 5], vec![2, 3, 4, 5], vec![1, 2, 3, 4, 5]] {
+        assert_eq!(
+            placement::choose_among(members, &directory, GroupKind::Keyspace, best.len(), &fitness),
+            best
+        );
+        let settings = GroupSettings { replicas: best.len() as u32, ..GroupSettings::default() };
+        assert_eq!(
+            placement::choose_for_cache_among(members, &directory, &settings, &[], &fitness),
+            Some(best)
+        );
+    }
 }
 
 #[test]

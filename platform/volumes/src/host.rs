@@ -9,6 +9,7 @@ use core::pin::Pin;
 
 use bytes::Bytes;
 use quorate_directory::{Directory, DirectoryChange, GroupKind};
+use quorate_group::cluster::placement::Fitness;
 use quorate_kv::Members;
 use quorate_protocol::layout;
 
@@ -99,6 +100,11 @@ pub trait Host: Send + Sync {
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>>;
 
     fn is_connected(&self, member: u64) -> bool;
+
+    /// Returns how well a member, which may be this one, suits a new group or volume.
+    fn fitness_of(&self, member: u64) -> Fitness {
+        if member == self.member() || self.is_connected(member) { Fitness::Fit } else { Fitness::Down }
+    }
 
     /// Asks a member, which may be this one, to [`serve`](crate::Volumes::serve) a request. The call starts
     /// at once, and continues whether or not the task is polled. Fails with [`Error::Unavailable`] if the

@@ -94,8 +94,8 @@ fn no_memory(cluster: &Cluster, need: &str, among: &[u64]) -> Status {
 fn place(cluster: &Cluster, settings: &GroupSettings, current: &[u64]) -> Result<Vec<u64>, Status> {
     let directory = cluster.directory();
     let members = cluster.members();
-    let is_up = |id| id == cluster.member() || cluster.node.peers.is_up(NodeId(id));
-    placement::choose_for_cache_among(&members, &directory, settings, current, &is_up).ok_or_else(|| {
+    let fitness = |member| cluster.fitness_of(member);
+    placement::choose_for_cache_among(&members, &directory, settings, current, &fitness).ok_or_else(|| {
         let voters = Vec::from_iter(members.voters());
         let replicas = directory.replicas_for(settings).min(voters.len());
         let need = format!("{}MB on {replicas} of the members", settings.quota_bytes.div_ceil(1 << 20));

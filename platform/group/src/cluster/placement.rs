@@ -12,7 +12,9 @@ use alloc::vec::Vec;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, Placement};
 use quorate_protocol::NodeId;
-use quorate_ring::{self as ring, Constraints, Evenness, Factor, Key, Node, Ring, Suitability};
+use quorate_ring::{
+    self as ring, Constraints, Evenness, Factor, Key, Node, Placement as _, Ring, Suitability,
+};
 
 pub(crate) use caches::stranded_caches;
 pub use caches::{choose_for_cache, choose_for_cache_among};
@@ -29,6 +31,18 @@ const MAX_LOAD_PERCENT: u32 = 110;
 
 /// The replicas of dead members are replaced only while at least this many members are alive.
 const MIN_ALIVE: usize = 3;
+
+/// How well a member suits a new group, from best to worst. A member that is low on space can still vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    Fit,
+    LowOnSpace,
+    Down,
+}
+
+impl Fitness {
+    const ALL: [Fitness; 3] = [Fitness::Fit, Fitness::LowOnSpace, Fitness::Down];
+}
 
 fn key(id: u32) -> Key {
     Key::of(&id.to_le_bytes())
@@ -89,39 +103,45 @@ pub fn choose(members: &Members, directory: &Directory, wanted: usize) -> Vec<u6
 
 /// Like [`choose`], but for a new group or volume of any kind. Only [`choose_for_cache`] considers memory.
 pub fn choose_for(members: &Members, directory: &Directory, kind: GroupKind, wanted: usize) -> Vec<u64> {
-    choose_among(members, directory, kind, wanted, &|_| true)
+    choose_among(members, directory, kind, wanted, &|_| Fitness::Fit)
 }
 
-/// Like [`choose_for`], but takes members that are down only if too few are up.
+/// Like [`choose_for`], but takes a less fit member only if there are too few fitter ones.
 pub fn choose_among(
     members: &Members,
     directory: &Directory,
     kind: GroupKind,
     wanted: usize,
-    is_up: &dyn Fn(u64) -> bool,
+    fitness: &dyn Fn(u64) -> Fitness,
 ) -> Vec<u64> {
-    choose_all_among(members, directory, kind, wanted, 1, is_up).pop().unwrap_or_default()
+    choose_all_among(members, directory, kind, wanted, 1, fitness).pop().unwrap_or_default()
 }
 
 /// Like [`choose`], but for `count` new groups or volumes of one kind. Each gets the cluster's default number
 /// of replicas.
 pub fn choose_all(members: &Members, directory: &Directory, kind: GroupKind, count: usize) -> Vec<Vec<u64>> {
-    choose_all_among(members, directory, kind, directory.default_replicas() as usize, count, &|_| true)
+    choose_all_among(members, directory, kind, directory.default_replicas() as usize, count, &|_| {
+        Fitness::Fit
+    })
 }
 
 /// Leaves the existing groups where they are. They come before the index `first`.
 struct OnlyNew<'a> {
-    is_up: &'a dyn Fn(u64) -> bool,
+    fitness: &'a BTreeMap<NodeId, Fitness>,
+    worst: Fitness,
     first: usize,
 }
 
 impl Constraints for OnlyNew<'_> {
     fn suitability(&self, _: usize, node: NodeId) -> Option<Suitability> {
-        Some(if (self.is_up)(node.0) { Suitability::Preferred } else { Suitability::LastResort })
+        match *self.fitness.get(&node)? {
+            Fitness::Fit => Some(Suitability::Preferred),
+            fitness => (fitness <= self.worst).then_some(Suitability::LastResort),
+        }
     }
 
     fn can_move(&self, group: usize, _: NodeId) -> bool {
-        group >= self.first
+        group >= self.first && self.worst == Fitness::Fit
     }
 }
 
@@ -132,13 +152,17 @@ pub fn choose_all_among(
     kind: GroupKind,
     wanted: usize,
     count: usize,
-    is_up: &dyn Fn(u64) -> bool,
+    fitness: &dyn Fn(u64) -> Fitness,
 ) -> Vec<Vec<u64>> {
     let mut groups = groups_of(members, directory, kind);
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
     let ring = ring_of(members, directory, |_| false);
-    ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { is_up, first: old });
+    // Each member is judged once, since the answers may change meanwhile.
+    let fitness = &BTreeMap::from_iter(ring.nodes().iter().map(|node| (node.id, fitness(node.id.0))));
+    for worst in BTreeSet::from_iter(fitness.values().copied()) {
+        ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { fitness, worst, first: old });
+    }
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
 

@@ -9,6 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_group::cluster::placement::Fitness;
 use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse};
 
@@ -35,6 +36,16 @@ impl fmt::Display for NoRoom {
 }
 
 impl Cluster {
+    /// Returns how well a member, which may be this one, suits a new group.
+    pub fn fitness_of(&self, member: u64) -> Fitness {
+        let detector = self.node.peers.detector();
+        match detector.condition_of(NodeId(member)) {
+            _ if member != self.member() && !detector.is_up(NodeId(member)) => Fitness::Down,
+            Some(condition) if condition.handicap.is_low_on_space => Fitness::LowOnSpace,
+            _ => Fitness::Fit,
+        }
+    }
+
     /// Checks that each of `members` can start another replica.
     ///
     /// # Errors

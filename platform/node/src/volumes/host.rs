@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_group::Now;
+use quorate_group::cluster::placement::Fitness;
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
 use quorate_protocol::NodeId;
 use quorate_volumes::{
@@ -144,6 +145,10 @@ impl Host for VolumeHost {
 
     fn owner(&self, kind: GroupKind, name: &str, id: u32) -> Option<Box<dyn Owner>> {
         self.cluster.service(kind)?.owner(name, id)
+    }
+
+    fn fitness_of(&self, member: u64) -> Fitness {
+        self.cluster.fitness_of(member)
     }
 
     fn is_connected(&self, member: u64) -> bool {

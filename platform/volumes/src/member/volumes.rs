@@ -96,9 +96,15 @@ impl Volumes {
     pub async fn create_groups(&self, kind: GroupKind, names: Vec<String>) -> Result<(), Error> {
         let directory = self.host.directory();
         let wanted = directory.default_replicas() as usize;
-        let is_up = |member| self.is_up(member);
-        let replicas =
-            placement::choose_all_among(&self.host.members(), &directory, kind, wanted, names.len(), &is_up);
+        let fitness = |member| self.host.fitness_of(member);
+        let replicas = placement::choose_all_among(
+            &self.host.members(),
+            &directory,
+            kind,
+            wanted,
+            names.len(),
+            &fitness,
+        );
         let write_quorum = self.host.write_quorum();
         let groups = names.into_iter().zip(replicas).collect();
         self.host.change_directory(DirectoryChange::CreateAll { kind, write_quorum, groups }).await
@@ -114,13 +120,13 @@ impl Volumes {
             return self.create_groups(kind, [name].into()).await;
         }
         let settings = GroupSettings { replicas: count, ..GroupSettings::default() };
-        let is_up = |member| self.is_up(member);
+        let fitness = |member| self.host.fitness_of(member);
         let replicas = placement::choose_among(
             &self.host.members(),
             &self.host.directory(),
             kind,
             count as usize,
-            &is_up,
+            &fitness,
         );
         let write_quorum = self.host.write_quorum();
         self.host

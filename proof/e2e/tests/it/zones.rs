@@ -132,6 +132,19 @@ fn the_former_target_of_a_move_relays_requests_to_the_source() {
     assert!(answers.iter().all(|answer| answer.contains("k\nv\n")), "{answers:?}");
 }
 
+#[test]
+fn new_keyspaces_avoid_a_member_that_is_low_on_space() {
+    let mut cluster = Cluster::prepare(setup(2));
+    let Some(disk) = Tmpfs::mount(&cluster.data_dir(1), DISK_BYTES) else { return };
+    cluster.start_all();
+    leave_free(&cluster, 1, &disk, 14 << 20);
+    wait_until!(has_fault(&cluster, 1, "low_space"), TIMEOUT, "it is not noticed");
+    cluster.await_write(&[1]);
+    (0..6).for_each(|at| _ = json(&cluster, &format!("keyspace create k{at} --replicas=1")));
+    assert_eq!(node(&cluster, "m0")["replicas"], 6);
+    cluster.kill(1);
+}
+
 mod long {
     use super::*;
 

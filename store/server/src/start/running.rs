@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Receiver;
 use quorate_api::ApiError;
 use quorate_group::cluster::placement;
-use quorate_kv::{Command, DirectoryChange, GroupSettings};
+use quorate_kv::{Command, DirectoryChange, GroupKind, GroupSettings};
 use quorate_protocol::NodeId;
 use tokio::runtime::Runtime;
 
@@ -100,10 +100,12 @@ impl Node {
         let settings = GroupSettings::default();
         let (name, write_quorum) = (name.to_owned(), self.cluster.first.view.write_quorum());
         let directory = self.cluster.directory();
-        let replicas = placement::choose(
+        let replicas = placement::choose_among(
             &self.cluster.first.view.table(),
             &directory,
+            GroupKind::Keyspace,
             directory.replicas_for(&settings),
+            &|member| self.cluster.fitness_of(member),
         );
         let change = DirectoryChange::Create { name, settings, write_quorum, replicas };
         match self.node.runtime.block_on(self.first().propose_as_node(&Command::Keyspace(change)))?.outcome {

@@ -11,7 +11,7 @@ use core::cmp::Reverse;
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, GroupSettings, Members, Placement};
 use quorate_ring::{Node, Placement as _, Ring};
 
-use super::{Situation, ring_of};
+use super::{Fitness, Situation, ring_of};
 
 struct Planner<'a> {
     directory: &'a Directory,
@@ -118,23 +118,25 @@ pub fn choose_for_cache(
     settings: &GroupSettings,
     current: &[u64],
 ) -> Option<Vec<u64>> {
-    choose_for_cache_among(members, directory, settings, current, &|_| true)
+    choose_for_cache_among(members, directory, settings, current, &|_| Fitness::Fit)
 }
 
-/// Like [`choose_for_cache`], but takes members that are down only if too few are up.
+/// Like [`choose_for_cache`], but takes a less fit member only if there are too few fitter ones.
 pub fn choose_for_cache_among(
     members: &Members,
     directory: &Directory,
     settings: &GroupSettings,
     current: &[u64],
-    is_up: &dyn Fn(u64) -> bool,
+    fitness: &dyn Fn(u64) -> Fitness,
 ) -> Option<Vec<u64>> {
     let mut planner = Planner::new(&ring_of(members, directory, |_| false), directory);
     let ready = planner.nodes.values().filter(|node| node.weight > 0).count();
-    let down = Vec::from_iter(planner.free.extract_if(.., |member, _| !is_up(*member)));
-    let up = planner.place(settings, current);
-    planner.free.extend(down);
-    let replicas = planner.place(settings, &up);
+    let mut others = core::mem::take(&mut planner.free);
+    let mut replicas = current.to_vec();
+    for worst in Fitness::ALL {
+        planner.free.extend(others.extract_if(.., |member, _| fitness(*member) <= worst));
+        replicas = planner.place(settings, &replicas);
+    }
     (replicas.len() >= directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
 }
 

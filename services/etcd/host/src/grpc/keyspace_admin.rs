@@ -204,15 +204,13 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
         let (settings, write_quorum) =
             (self::settings(settings)?, caller.as_node().replica.view.write_quorum());
-        let is_up =
-            |id| id == caller.as_node().replica.member() || caller.as_node().node.peers.is_up(NodeId(id));
         let wanted = caller.wanted_replicas(&settings);
         let replicas = placement::choose_among(
             &caller.members(),
             &caller.directory(),
             GroupKind::Keyspace,
             wanted,
-            &is_up,
+            &|member| caller.as_node().cluster.fitness_of(member),
         );
         caller.check_cluster()?;
         if caller.directory().get(&name).is_none() {
