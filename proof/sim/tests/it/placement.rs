@@ -20,6 +20,12 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(run(&options(), None), run(&options(), None));
 }
 
+#[test]
+fn a_volume_is_repaired_from_a_member_that_is_still_listed_as_joining() {
+    assert_passes(421..422, options());
+    assert_passes(793..794, options());
+}
+
 mod long {
     use super::*;
 

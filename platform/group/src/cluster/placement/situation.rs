@@ -94,8 +94,8 @@ impl Situation<'_> {
     /// Returns true if the planner may choose members for an entry that should have `wanted` replicas.
     ///
     /// A move in progress is planned again only if one of its members has failed or is missing. It needs a
-    /// generation, or a late report could settle the new move. It also needs a live copy: without one, no
-    /// other target could finish either, and the directory would no longer show who has the data.
+    /// generation, or a late report could settle the new move. And one of its members must be up, or no
+    /// other target could finish either. A joining one suffices: it may have the only live copy.
     pub fn can_plan(&self, kind: GroupKind, entry: &DirectoryEntry, wanted: usize) -> bool {
         if entry.is_settled() {
             return !kind.has_consensus() || !entry.replicas.is_empty();
@@ -106,7 +106,8 @@ impl Situation<'_> {
                 || self.is_failed_target(kind, entry, *member)
         };
         let is_due = entry.replicas.len() < wanted || entry.replicas.iter().any(has_failed);
-        is_due && entry.generation > 0 && self.live_copies(entry) > 0
+        let mut members = entry.replicas.iter().chain(&entry.leaving);
+        is_due && entry.generation > 0 && members.any(|member| (self.is_up)(*member))
     }
 
     /// Returns true if the replica on `member` may move although it need not. The other replicas must be

@@ -23,11 +23,8 @@ impl PlacementWorld {
             let is_repaired = entry.is_settled()
                 && entry.replicas.len() == wanted
                 && entry.replicas.iter().all(|member| self.is_up(*member) && !directory.is_drained(*member));
-            // The balancer cannot know that a joining member is complete before the move has settled.
-            let mut holders = entry.replicas.iter().chain(&entry.leaving);
-            let is_known = holders.any(|member| self.is_up(*member) && !entry.joining.contains(member));
             // The balancer replaces no member while fewer than three are left.
-            if !is_repaired && is_known && self.has_source(copies) && sound >= wanted.max(3) {
+            if !is_repaired && self.has_source(copies) && sound >= wanted.max(3) {
                 self.base.env.checks.fail("Repaired", format!("{name} stays at {entry:?} with {copies:?}"));
             }
         }
