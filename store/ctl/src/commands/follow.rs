@@ -21,7 +21,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_client::side::{From, To};
-use quorate_client::{Client, ClientError, Options, Watcher};
+use quorate_client::{Client, ClientError, Options};
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -39,9 +39,10 @@ mod fill;
 mod lag;
 mod leases;
 mod progress;
+mod source;
 mod switch;
 
-use change::{Change, changes};
+use change::Change;
 use compaction::Compaction;
 use copy::Copier;
 use fence::Fence;
@@ -155,6 +156,10 @@ struct Following {
 impl Follow {
     async fn run(&self, options: &Options) -> Result<(), ClientError> {
         let (source, target) = (self.from.over(options).client()?, self.to.over(options).client()?);
+        let has_common_endpoint = source.endpoints().iter().any(|it| target.endpoints().contains(it));
+        if has_common_endpoint && source.keyspace() == target.keyspace() {
+            return Err(same_cluster());
+        }
         revision(&source).await?;
         if self.switch {
             // Refuse before the target changes. The switch checks this again.
@@ -217,6 +222,15 @@ impl Following {
             result = self.follow(at, renewing, stopped).await;
         }
         if self.moving.get() == Move::Done {
+            return result;
+        }
+        if !self.is_switching
+            && !self.was_source_closed
+            && alarm::is_closed(&self.source).await.unwrap_or(true)
+        {
+            say(
+                "the target stays open: the source is closed or gone, so the clients may have moved meanwhile",
+            );
             return result;
         }
         let closed = alarm::restore(&self.target, true).await;
@@ -315,7 +329,7 @@ impl Following {
         let at = revision(&self.target).await?;
         let connection = self.target.connect().await?;
         let (sender, mut changes) = mpsc::channel(MAX_READ);
-        let reading = tokio::spawn(read(self.source.clone(), at + 1, sender));
+        let reading = tokio::spawn(source::read(self.source.clone(), at + 1, sender));
         let mut copier = Copier::new(connection, Arc::clone(&self.leases), at, applied.clone());
         let ended = self.copy(&mut copier, &mut changes, progress).await;
         reading.abort();
@@ -374,28 +388,6 @@ impl Following {
                      --switch moves the clients"
                 ));
             }
-        }
-    }
-}
-
-/// Watches the source cluster from `start_revision` on, and sends its changes to `changes_to`.
-async fn read(source: Client, start_revision: i64, changes_to: mpsc::Sender<Result<Change, ClientError>>) {
-    let request = pb::WatchCreateRequest { key: ZERO, range_end: ZERO, start_revision, ..Default::default() };
-    let mut watcher = Watcher::new(&source, request);
-    loop {
-        let result = watcher.next().await.map_err(|error| fill::explain(error, &source));
-        let (changes, error) = match result {
-            Ok(response) => (changes(&response.events), None),
-            Err(error) => (Vec::new(), Some(Err(error))),
-        };
-        let is_over = error.is_some();
-        for change in changes.into_iter().map(Ok).chain(error) {
-            if changes_to.send(change).await.is_err() {
-                return;
-            }
-        }
-        if is_over {
-            return;
         }
     }
 }

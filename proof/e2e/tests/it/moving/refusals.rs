@@ -1,6 +1,12 @@
 //! A `quorate follow` that does not move the clients leaves each cluster as open or closed as it was.
 
-use quorate_harness::{Cluster, Process, TIMEOUT};
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use quorate_harness::{Cluster, Process, TIMEOUT, wait_until};
 
 use super::Follower;
 use crate::common::{ok, quorate, refused, run, start};
@@ -47,12 +53,21 @@ fn a_stopped_move_back_closes_the_old_cluster_again() {
 }
 
 #[test]
+fn a_leftover_command_does_not_close_the_cluster_that_the_clients_have_moved_to() {
+    let [old, new] = moved();
+    let leftover = Follower::start(&new.endpoint(0), &old.endpoint(0));
+    ok(&["follow", "--from", &new.endpoint(0), "--to", &old.endpoint(0), "--switch"]);
+    leftover.stop();
+    old.ok(0, &["put", "k", "open"]);
+}
+
+#[test]
 fn a_failed_switch_does_not_open_a_source_that_was_closed() {
     let [old, _new] = moved();
     assert_refused(&old, &old, "the same cluster");
     assert_closed(&old);
-    let same = old.endpoint(0);
-    Process::start(quorate().args(["follow", "--from", &same, "--to", &same]))
+    let alias = old.endpoint(0).replace("127.0.0.1", "localhost");
+    Process::start(quorate().args(["follow", "--from", &old.endpoint(0), "--to", &alias]))
         .ends_with(1, &["the same cluster"]);
     assert_closed(&old);
 }
@@ -67,4 +82,44 @@ fn the_printed_ways_back_name_the_keyspace() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains(&format!("--from {at} --to {at} --to-keyspace shop --switch")), "{said}");
     assert!(said.contains(&format!("disarm --endpoints {at} --keyspace shop")), "{said}");
+}
+
+/// Forwards a connection. The first request to disarm an alarm gets no answer, and sets `is_held`.
+fn hold_first_disarm(mut client: &TcpStream, port: u16, is_held: &AtomicBool) -> io::Result<()> {
+    let server = TcpStream::connect(("127.0.0.1", port))?;
+    let [mut from, mut to] = [server.try_clone()?, client.try_clone()?];
+    thread::spawn(move || io::copy(&mut from, &mut to));
+    let mut chunk = [0; 4096];
+    loop {
+        let count = client.read(&mut chunk)?;
+        // These bytes are gRPC's prefix, the action DEACTIVATE, and the tag of the member's id.
+        let disarms = chunk[..count].windows(8).any(|it| matches!(it, [0, 0, 0, 0, _, 8, 2, 16]));
+        if count == 0 || disarms && !is_held.swap(true, Ordering::SeqCst) {
+            return Ok(());
+        }
+        (&server).write_all(&chunk[..count])?;
+    }
+}
+
+#[test]
+fn a_signal_during_a_rollback_does_not_leave_the_source_closed() {
+    let cluster = start(1);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let from = format!("http://{}", listener.local_addr().expect("bound"));
+    let port = cluster.client_port(0);
+    let is_held = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&is_held);
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let is_held = Arc::clone(&shared);
+            thread::spawn(move || hold_first_disarm(&client, port, &is_held));
+        }
+    });
+    // Both sides are the same cluster, which the switch finds out after it has closed the source.
+    let words = ["follow", "--from", &from, "--to", &cluster.endpoint(0), "--switch", "--command-timeout=1h"];
+    let mut switch = Process::start(quorate().args(words));
+    wait_until!(is_held.load(Ordering::SeqCst), TIMEOUT, "{}", switch.everything());
+    switch.signal(rustix::process::Signal::TERM);
+    switch.ends_with(1, &["takes writes again"]);
+    cluster.ok(0, &["put", "k", "open"]);
 }

@@ -5,10 +5,10 @@ use std::path::Path;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::request_op::Request;
 use quorate_api::proto::quorate::{TransactionCommitRequest, TransactionPart};
-use quorate_harness::{Cluster, Setup, TIMEOUT, raw, wait_until};
+use quorate_harness::{Cluster, Process, Setup, TIMEOUT, raw, wait_until};
 use tokio::task::JoinSet;
 
-use crate::common::{ok, refused, setup, start};
+use crate::common::{ok, quorate, refused, setup, start};
 use crate::released::{folder, program_of, releases};
 
 fn put_op() -> pb::RequestOp {
@@ -155,4 +155,34 @@ async fn refuse_while_a_member_is_silent(release: &Path, level: Option<u32>) {
     new.ok(0, &["keyspace", "create", "shop"]);
     new.retry(&[0], &["get", "k", "--keyspace=shop"], TIMEOUT);
     ok(&[&switch[..], &["--keyspace=shop"]].concat());
+}
+
+#[test]
+fn members_that_relay_are_recognised_without_their_advertised_urls() {
+    let Some(release) = folder("-0.4") else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let unused = format!("--advertise-client-urls=http://127.0.0.1:{}", crate::common::free_ports(1));
+    let setup = Setup::new(program_of(&release, directory.path()), 2).flag(&unused);
+    let old = Cluster::start(Setup { level: Some(6), ..setup });
+    let new = start(1);
+    create_shop(&old, 1);
+    let from = old.endpoints().join(",");
+    ok(&["follow", "--from", &from, "--from-keyspace=shop", "--to", &new.endpoint(0), "--switch"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_watch_leaves_a_member_that_hangs_before_its_connection_times_out() {
+    let old = Cluster::start(setup(3).with_stable_leader());
+    let new = start(1);
+    let leader = old.leader().await;
+    let hung = (leader + 1) % 3;
+    let from = old.endpoints_of(&[hung, leader]);
+    let words = ["follow", "--from", &from, "--to", &new.endpoint(0), "--keepalive-timeout=1h"];
+    let mut follower = Process::start(quorate().args(words));
+    follower.says("has caught up with the source");
+    for value in ["before", "after"] {
+        old.ok(leader, &["put", "k", value]);
+        wait_until!(new.ok(0, &["get", "k"]).contains(value), TIMEOUT, "{}", follower.everything());
+        old.hang(hung, true);
+    }
 }

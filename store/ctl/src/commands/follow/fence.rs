@@ -77,7 +77,8 @@ async fn reach(
             let request = pb::RangeRequest { key: ZERO, count_only: true, ..Default::default() };
             let header = client.read(&request).await.ok().and_then(|answer| answer.header).ok_or(())?;
             // A member without a replica of the keyspace relays the call, so the answer has another's id.
-            let is_member = Some(header.cluster_id) == cluster && (is_own || header.member_id == member.id);
+            let is_member = Some(header.cluster_id) == cluster
+                && (is_own || header.member_id == member.id || member_at(&client).await == Some(member.id));
             is_member.then_some(client).ok_or(())
         })
     };
@@ -93,4 +94,10 @@ async fn reach(
             member.name, member.id
         ))),
     }
+}
+
+/// Returns the id of the member at a client's endpoint. Calls to the default keyspace are never relayed.
+async fn member_at(client: &Client) -> Option<u64> {
+    let status = client.with_keyspace("default").ok()?.read(&pb::StatusRequest {}).await.ok()?;
+    Some(status.header?.member_id)
 }

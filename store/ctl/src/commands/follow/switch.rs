@@ -17,7 +17,14 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Undoes a switch that has begun. Returns a message for the operator, which says whether the source takes
 /// writes, and what to do if it does not.
 pub(super) async fn roll_back(following: &Following) -> String {
-    let stage = following.moving.replace(Move::NotBegun);
+    // A signal can cancel this call. The stage changes last, so that the rollback is then repeated.
+    let message = reopen_source(following).await;
+    following.moving.set(Move::NotBegun);
+    message
+}
+
+async fn reopen_source(following: &Following) -> String {
+    let stage = following.moving.get();
     let remedy =
         format!("`quorate alarm disarm --endpoints {}` opens it", arguments(&following.source, "--keyspace"));
     if following.was_source_closed {
