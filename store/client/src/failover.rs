@@ -103,6 +103,16 @@ impl Client {
         }
     }
 
+    /// Returns true if `error` says that the connection's member has corrupt data. The next connection then
+    /// goes to another endpoint.
+    pub fn avoid_if_corrupt(&self, connection: &Connection, error: &ClientError) -> bool {
+        let is_corrupt = error.says("corrupt cluster");
+        if is_corrupt {
+            self.avoid(&connection.endpoint);
+        }
+        is_corrupt
+    }
+
     /// Makes the next call probe the endpoints.
     pub(crate) fn expire_last_answer(&self) {
         if let Some(preferred) = &mut self.session().preferred {
@@ -201,7 +211,8 @@ impl Client {
             Ok(answer) => Ok((connection, answer)),
             Err(status) => {
                 let (refused, is_lost) = (connection.refused(&status), error::is_answer_lost(&status));
-                let is_transient = is_lost || refused.is_transient();
+                // A replica that differs from the majority refuses reads with `DataLoss`.
+                let is_transient = is_lost || refused.is_transient() || status.code() == Code::DataLoss;
                 Err((refused, is_transient))
             }
         }

@@ -126,7 +126,7 @@ impl Watcher {
     }
 
     /// Classifies an error. Returns `Ok(Err(reason))` to retry at another endpoint: if the current server is
-    /// gone or has no leader, or if the login has expired. Other errors are final.
+    /// gone, has no leader or has corrupt data, or if the login has expired. Other errors are final.
     fn lost(&self, error: ClientError) -> Result<Result<pb::WatchResponse, String>, ClientError> {
         match error {
             // A reset connection is reported as `Unknown`, `Internal` or `Cancelled`.
@@ -134,6 +134,9 @@ impl Watcher {
                 code: Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled,
                 ..
             } => Ok(Err(error.to_string())),
+            ClientError::Refused { code: Code::DataLoss, .. } if self.client.endpoints().len() > 1 => {
+                Ok(Err(error.to_string()))
+            }
             ClientError::Refused { code: Code::Unauthenticated, .. } if self.was_created => {
                 self.client.log_out();
                 Ok(Err(error.to_string()))

@@ -179,7 +179,10 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
     let snapshot = cluster.home().join("snapshot").display().to_string();
     assert!(!cluster.run(&[named], &["snapshot", "save", &snapshot]).status.success());
     wait_until!(!leads(&cluster, named), TIMEOUT, "it keeps the leadership");
-    cluster.retry(&[other], &["get", "k"], TIMEOUT);
+    let backup = cluster.home().join("backup").display().to_string();
+    for words in [&["get", "k"][..], &["snapshot", "save", &snapshot], &["backup", &backup]] {
+        cluster.retry(&[named, other], words, TIMEOUT);
+    }
     cluster.raw(named).call(alarm(pb::alarm_request::AlarmAction::Deactivate)).await.expect("cleared");
     cluster.await_write(&[named]);
 }

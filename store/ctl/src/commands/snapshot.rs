@@ -61,14 +61,14 @@ impl Snapshot {
             Action::Save { file } => file,
             Action::Restore(restore) => return (context.restore)(&restore).map_err(ClientError::Input),
         };
-        let connection = context.client.connect().await?;
+        let mut connection = context.client.connect().await?;
         let part = file.with_added_extension("part");
         let timeout = context.client.whole_timeout();
-        let saved =
-            match tokio::time::timeout(timeout.unwrap_or(Duration::MAX), save(&connection, &part)).await {
-                Ok(saved) => saved,
-                Err(_) => Err(late(timeout.unwrap_or_default(), "is not there")),
-            };
+        let saving = save_with_failover(context, &mut connection, &part);
+        let saved = match tokio::time::timeout(timeout.unwrap_or(Duration::MAX), saving).await {
+            Ok(saved) => saved,
+            Err(_) => Err(late(timeout.unwrap_or_default(), "is not there")),
+        };
         let saved =
             saved.and_then(|bytes| std::fs::rename(&part, &file).map(|()| bytes).map_err(failed(&file)));
         if saved.is_err() {
@@ -121,6 +121,24 @@ fn late(time: Duration, what: &str) -> ClientError {
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
     let what = path.display().to_string();
     move |error| ClientError::Io { what, error }
+}
+
+/// Like [`save`], but passes over members whose data are corrupt.
+async fn save_with_failover(
+    context: &Context,
+    connection: &mut Connection,
+    path: &Path,
+) -> Result<u64, ClientError> {
+    let client = &context.client;
+    for _ in 1..client.endpoints().len() {
+        match save(connection, path).await {
+            Err(error) if client.avoid_if_corrupt(connection, &error) => {
+                *connection = client.connect().await?
+            }
+            saved => return saved,
+        }
+    }
+    save(connection, path).await
 }
 
 /// Writes the server's snapshot to a file. Returns its size.

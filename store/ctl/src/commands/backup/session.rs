@@ -84,9 +84,13 @@ impl Session {
     pub fn retry<T>(&self, mut attempt: impl FnMut(&Connection) -> Result<T>) -> Result<T> {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
-            let result =
-                self.runtime.block_on(self.client.connect()).and_then(|connection| attempt(&connection));
+            let mut is_corrupt = false;
+            let result = self.runtime.block_on(self.client.connect()).and_then(|connection| {
+                attempt(&connection)
+                    .inspect_err(|it| is_corrupt = self.client.avoid_if_corrupt(&connection, it))
+            });
             match (result, pauses.next()) {
+                (Err(_), Some(_)) if is_corrupt => {}
                 (Err(error), Some(ms)) if is_transient(&error) => thread::sleep(Duration::from_millis(ms)),
                 (result, _) => return result,
             }
