@@ -224,14 +224,19 @@ impl Following {
         if self.moving.get() == Move::Done {
             return result;
         }
-        if !self.is_switching
-            && !self.was_source_closed
-            && alarm::is_closed(&self.source).await.unwrap_or(true)
-        {
-            say(
-                "the target stays open: the source is closed or gone, so the clients may have moved meanwhile",
-            );
-            return result;
+        // A second command may have switched the clients, and the source may have been shut down since.
+        if !self.is_switching && !self.was_source_closed {
+            match alarm::retry(&self.source, || alarm::is_closed(&self.source)).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    say("the target stays open, because another command has closed the source");
+                    return result;
+                }
+                Err(error) => {
+                    say("the target stays open: unless the clients have moved there, keep them away from it");
+                    return Err(error);
+                }
+            }
         }
         let closed = alarm::restore(&self.target, true).await;
         say(match closed {

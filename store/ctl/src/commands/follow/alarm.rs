@@ -12,7 +12,7 @@ use quorate_client::{Client, ClientError};
 
 use super::{RETRY_INTERVAL, may_pass, revision};
 
-/// How often [`restore`] tries again after a transient error, such as a change of the leader.
+/// How often [`retry`] tries again after a transient error, such as a change of the leader.
 const MAX_RETRIES: u32 = 3;
 
 fn request(action: AlarmAction) -> pb::AlarmRequest {
@@ -33,10 +33,17 @@ pub(super) async fn set_closed(client: &Client, is_closed: bool) -> Result<(), C
 
 /// Like [`set_closed`], for use after a failure: it connects and logs in anew, and retries.
 pub(super) async fn restore(client: &Client, is_closed: bool) -> Result<(), ClientError> {
+    retry(client, || set_closed(client, is_closed)).await
+}
+
+pub(super) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+) -> Result<T, ClientError> {
     let mut retries = 0;
     loop {
         client.start_over();
-        match set_closed(client, is_closed).await {
+        match attempt().await {
             Err(error) if may_pass(&error) && retries < MAX_RETRIES => retries += 1,
             result => return result,
         }

@@ -35,6 +35,7 @@ pub(super) async fn read(source: Client, mut next: i64, changes_to: Sender<Resul
                 continue;
             }
         };
+        timeout = STALL_TIMEOUT;
         next = events.last().and_then(|event| event.kv.as_ref()).map_or(next, |kv| kv.mod_revision + 1);
         for change in changes(&events) {
             if changes_to.send(Ok(change)).await.is_err() {
