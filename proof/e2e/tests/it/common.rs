@@ -37,6 +37,14 @@ pub fn setup(members: usize) -> Setup {
     Setup::new(program(), members).at_highest_level()
 }
 
+/// Like [`setup`], but `QUORATE_TEST_PROGRAM` may name release 0.4, which stays at level 6.
+pub fn setup_of_any_release(members: usize) -> Setup {
+    match ok(&["--version"]).contains("quorate-0.4.") {
+        true => Setup { level: Some(6), ..setup(members) },
+        false => setup(members),
+    }
+}
+
 /// Starts a cluster, and waits until it serves.
 pub fn start(members: usize) -> Cluster {
     Cluster::start(setup(members))

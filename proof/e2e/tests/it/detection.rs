@@ -3,25 +3,21 @@
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_harness::proxy::Proxies;
 use quorate_harness::tmpfs::Tmpfs;
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use quorate_kafka::Code;
 use serde_json::Value;
 
-use crate::caches::client::{Redis, retry};
-use crate::common::program;
+use crate::caches::client::retry;
+use crate::common::setup_of_any_release as setup;
 use crate::files::monitoring::metric;
 use crate::http::get;
 use crate::topics::client::{Client, batch, production};
 
 /// A disk of this size has the least reserve, 16 MiB.
 pub const DISK_BYTES: u64 = 320 << 20;
-
-/// Awaits no level, so that the tests can be tried on an earlier release.
-fn setup(members: usize) -> Setup {
-    Setup::new(program(), members)
-}
 
 fn ids(cluster: &Cluster) -> Vec<u64> {
     (0..cluster.len()).map(|at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id")).collect()
@@ -67,6 +63,7 @@ fn a_leader_with_a_broken_link_hands_over_despite_its_priority() {
     let mut cluster = Cluster::prepare(setup(3).proxied());
     let proxies = Proxies::start(&cluster).expect("proxies");
     cluster.start_all();
+    cluster.await_level();
     cluster.stop(0);
     cluster.launch_with(0, &["--election-priority=9"]);
     cluster.await_ready(0);
@@ -74,9 +71,11 @@ fn a_leader_with_a_broken_link_hands_over_despite_its_priority() {
     proxies.set((ids(&cluster)[0], 1), |rule| rule.cut = true);
     cluster.await_write(&[1]);
     wait_until!(has_fault(&cluster, 0, "broken_link") && leads(&cluster, 2), TIMEOUT, "m2 does not lead");
+    let handovers = || cluster.log(0).matches("is healthier").count();
+    let before = handovers();
     // A leader looks for a voter of higher priority once in each election timeout.
     std::thread::sleep(Duration::from_secs(3));
-    assert!(cluster.log(0).matches("is healthier").count() <= 1, "{}", cluster.log(0));
+    assert_eq!(handovers(), before, "{}", cluster.log(0));
     (0..3).for_each(|at| cluster.await_write(&[at]));
     proxies.heal();
     wait_until!(leads(&cluster, 0), TIMEOUT, "the priority does not return");
@@ -87,6 +86,7 @@ fn a_write_that_failed_with_its_leader_is_not_proposed_when_that_leader_returns(
     let mut cluster = Cluster::prepare(setup(3).proxied());
     let proxies = Proxies::start(&cluster).expect("proxies");
     cluster.start_all();
+    cluster.await_level();
     let ids = ids(&cluster);
     // On a busy machine, the election may end before the write arrives, which then succeeds.
     let fails_with_its_leader = |_| {
@@ -105,7 +105,7 @@ fn a_write_that_failed_with_its_leader_is_not_proposed_when_that_leader_returns(
     cluster.await_write(&[2]);
     // A former leader is asked about forwarded writes at every heartbeat.
     std::thread::sleep(Duration::from_secs(1));
-    assert_eq!(cluster.ok(0, &["get", "k", "--print-value-only"]).trim(), "new");
+    assert_eq!(cluster.retry(&[0], &["get", "k", "--print-value-only"], TIMEOUT).trim(), "new");
 }
 
 #[test]
@@ -113,6 +113,7 @@ fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up()
     let mut cluster = Cluster::prepare(setup(3).with_kafka().with_caches());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES) else { return };
     cluster.start_all();
+    cluster.await_level();
     let port = format!("--port={}", cluster.cache_port(0));
     cluster
         .ok(0, &["cache", "create", "c", "--memory=16MB", &port, "--no-password", "--command-timeout=30s"]);
@@ -142,8 +143,8 @@ fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up()
     disk.resize(DISK_BYTES);
     cluster.retry(&[0], &["node", "can-stop", "m1"], TIMEOUT);
     assert_eq!(kafka(2).values("t", 0).last().map(String::as_str), Some("full"));
-    assert_eq!(Redis::at(&cluster, 2).call("GET k"), "full");
-    assert!(cluster.ok(2, &["get", "k"]).contains("full"));
+    assert_eq!(retry(&cluster, 2, "GET k"), "full");
+    assert!(cluster.retry(&[2], &["get", "k"], TIMEOUT).contains("full"));
     cluster.kill(2);
 }
 
@@ -168,12 +169,13 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
     let named = cluster.leader().await;
     let other = (named + 1) % 3;
     let member_id = ids(&cluster)[named];
-    let alarm = |action: pb::alarm_request::AlarmAction| pb::AlarmRequest {
+    let alarm = |action: AlarmAction| pb::AlarmRequest {
         action: action as i32,
         member_id,
         alarm: pb::AlarmType::Corrupt as i32,
     };
-    cluster.raw(named).call(alarm(pb::alarm_request::AlarmAction::Activate)).await.expect("raised");
+    let member = cluster.raw(named);
+    wait_until!(member.call(alarm(AlarmAction::Activate)).await.is_ok(), TIMEOUT, "it is not raised");
     let refused = cluster.client(named).await.get("k", None).await.expect_err("it is refused");
     assert!(refused.to_string().contains("corrupt cluster"), "{refused}");
     let snapshot = cluster.home().join("snapshot").display().to_string();
@@ -183,6 +185,6 @@ async fn a_replica_that_the_alarm_corrupt_names_neither_leads_nor_serves() {
     for words in [&["get", "k"][..], &["snapshot", "save", &snapshot], &["backup", &backup]] {
         cluster.retry(&[named, other], words, TIMEOUT);
     }
-    cluster.raw(named).call(alarm(pb::alarm_request::AlarmAction::Deactivate)).await.expect("cleared");
+    wait_until!(member.call(alarm(AlarmAction::Deactivate)).await.is_ok(), TIMEOUT, "it is not cleared");
     cluster.await_write(&[named]);
 }

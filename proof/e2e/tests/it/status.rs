@@ -5,30 +5,26 @@ use std::process::Output;
 use quorate_harness::proxy::Proxies;
 use quorate_harness::s3::Request;
 use quorate_harness::tmpfs::Tmpfs;
-use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::{Value, json};
 
 use crate::caches::client::Redis;
+use crate::common::setup_of_any_release as setup;
+use crate::detection::leave_free;
 use crate::files::outages::said;
 use crate::http::get;
 
 const DISK_BYTES: u64 = 1 << 30;
-
-/// `QUORATE_TEST_PROGRAM` may name release 0.4, which stays at level 6.
-fn setup(members: usize) -> Setup {
-    let setup = crate::common::setup(members);
-    match crate::common::ok(&["--version"]).contains("quorate-0.4.") {
-        true => Setup { level: Some(6), ..setup },
-        false => setup,
-    }
-}
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 fn succeeds(cluster: &Cluster, line: &str) {
-    cluster.retry(&[0], &words(line), TIMEOUT);
+    // An attempt to create something may have failed after it took effect.
+    let is_done = |output: Output| output.status.success() || said(&output).contains("exists");
+    let run = || cluster.run(&[0], &words(line));
+    wait_until!(is_done(run()), TIMEOUT, "`{line}` fails: {:?}", run());
 }
 
 /// Repeats a command until it exits with `code` and says `text`.
@@ -48,12 +44,6 @@ fn assert_no_loss(output: &Output) {
     }
 }
 
-/// Shrinks the disk of the first member.
-fn leave_free(cluster: &Cluster, disk: &Tmpfs, bytes: u64) {
-    let space = rustix::fs::statvfs(cluster.data_dir(0)).expect("a file system");
-    disk.resize((space.f_blocks - space.f_bfree) * space.f_frsize + bytes);
-}
-
 struct Network {
     cluster: Cluster,
     proxies: Proxies,
@@ -66,6 +56,7 @@ impl Network {
         let mut cluster = Cluster::prepare(setup(3).proxied());
         let proxies = Proxies::start(&cluster).expect("free ports");
         cluster.start_all();
+        cluster.await_level();
         for line in ["keyspace create k --replicas=1", "keyspace move k m2", "node can-stop m1"] {
             succeeds(&cluster, line);
         }
@@ -150,6 +141,7 @@ fn a_missing_master_key_fails_the_status_and_allows_the_restart() {
     let flag = format!("--s3-master-key-file={}", file.display());
     (0..2).for_each(|at| cluster.launch_with(at, &[&flag]));
     cluster.start_all();
+    cluster.await_level();
     cluster.create_s3_key(0);
     succeeds(&cluster, "files bucket create secrets");
     succeeds(&cluster, "status");
@@ -193,11 +185,12 @@ fn topics_and_caches_that_lack_disk_space_fail_the_status() {
     let mut cluster = Cluster::prepare(setup(1).with_kafka().with_caches());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), DISK_BYTES) else { return };
     cluster.start_all();
+    cluster.await_level();
     let cache = format!("cache create jobs --memory 64MB --no-password --port {}", cluster.cache_port(0));
     for line in [&cache, "topic create t", "topic write t one", "status"] {
         succeeds(&cluster, line);
     }
-    leave_free(&cluster, &disk, 12 << 20);
+    leave_free(&cluster, 0, &disk, 12 << 20);
     wait_until!(Redis::at(&cluster, 0).call("SET a 1").starts_with("-MISCONF"), TIMEOUT, "it takes data");
     let output =
         says(&cluster, &[0], "status", 1, "for lack of disk space: cache jobs, 12 shards of topics.");
@@ -212,13 +205,14 @@ fn a_member_with_a_full_disk_is_named_and_no_other_may_stop() {
     let mut cluster = Cluster::prepare(setup(3).with_caches());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(0), DISK_BYTES) else { return };
     cluster.start_all();
+    cluster.await_level();
     succeeds(&cluster, &format!("cache create jobs --memory 64MB --port {}", cluster.cache_port(0)));
     succeeds(&cluster, "node can-stop m1");
-    leave_free(&cluster, &disk, 12 << 20);
+    leave_free(&cluster, 0, &disk, 12 << 20);
     says(&cluster, &[1], "node can-stop m1", 1, "do not stop m1");
     says(&cluster, &[1], "status", 0, "Too few current replicas: cache jobs.");
 
-    leave_free(&cluster, &disk, 3 << 20);
+    leave_free(&cluster, 0, &disk, 3 << 20);
     let dropout = "m0 has dropped out: its disk is nearly full.";
     assert_no_loss(&says(&cluster, &[1], "status", 1, dropout));
     says(&cluster, &[0], "node can-stop m1", 1, dropout);

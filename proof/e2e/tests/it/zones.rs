@@ -9,7 +9,7 @@ use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use serde_json::Value;
 
 use crate::caches::client as redis;
-use crate::common::{setup, start};
+use crate::common::setup;
 use crate::detection::{DISK_BYTES, has_fault, leave_free};
 use crate::files::outages::{groups, holders, said, status};
 use crate::files::space::RESERVE_BYTES;
@@ -18,6 +18,10 @@ use crate::topics::client::Client;
 
 /// Release 0.4 counted a member without a zone to the alphabetically first one, so that must not come first.
 const ZONES: [&str; 3] = ["west", "north", "east"];
+
+fn start(members: usize) -> Cluster {
+    Cluster::start(setup(members).with_stable_leader())
+}
 
 /// Waits until `quorate status` says this at a member.
 fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
@@ -71,7 +75,7 @@ fn moved_keyspaces_stay_until_they_are_unpinned() {
     let names = ["a", "b", "c", "d"];
     for name in names {
         cluster.ok(0, &["keyspace", "create", name, "--replicas=1"]);
-        cluster.ok(0, &["keyspace", "move", name, "m0"]);
+        cluster.retry(&[0], &["keyspace", "move", name, "m0"], TIMEOUT);
     }
     (0..2).for_each(|at| cluster.stop(at));
     cluster.start_all();
@@ -92,7 +96,7 @@ fn moved_keyspaces_stay_until_they_are_unpinned() {
 fn a_stalled_move_is_reported_and_a_drain_recalls_it() {
     let mut cluster = start(3);
     cluster.ok(0, &["keyspace", "create", "t", "--replicas=1"]);
-    cluster.ok(0, &["keyspace", "move", "t", "m0"]);
+    cluster.retry(&[0], &["keyspace", "move", "t", "m0"], TIMEOUT);
     cluster.retry(&[0], &["put", "k", "v", "--keyspace=t"], TIMEOUT);
     cluster.stop(2);
     cluster.await_write(&[0]);
@@ -112,7 +116,7 @@ fn a_stalled_move_is_reported_and_a_drain_recalls_it() {
 fn the_former_target_of_a_move_relays_requests_to_the_source() {
     let cluster = &start(5);
     cluster.ok(0, &["keyspace", "create", "t", "--replicas=1"]);
-    cluster.ok(0, &["keyspace", "move", "t", "m0"]);
+    cluster.retry(&[0], &["keyspace", "move", "t", "m0"], TIMEOUT);
     cluster.retry(&[0], &["put", "k", "v", "--keyspace=t"], TIMEOUT);
     (3..5).for_each(|at| cluster.hang(at, true));
     cluster.await_write(&[0]);
@@ -134,9 +138,10 @@ fn the_former_target_of_a_move_relays_requests_to_the_source() {
 
 #[test]
 fn new_keyspaces_avoid_a_member_that_is_low_on_space() {
-    let mut cluster = Cluster::prepare(setup(2));
+    let mut cluster = Cluster::prepare(setup(2).with_stable_leader());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(1), DISK_BYTES) else { return };
     cluster.start_all();
+    cluster.await_level();
     leave_free(&cluster, 1, &disk, 14 << 20);
     wait_until!(has_fault(&cluster, 1, "low_space"), TIMEOUT, "it is not noticed");
     cluster.await_write(&[1]);

@@ -69,6 +69,7 @@ async fn wake_after_the_switch(keyspace: &str) {
     followers.iter().for_each(|(at, _)| old.hang(*at, true));
     // These writes are ahead of the alarm in the log, so the members that wake take a while to reach it.
     let awake = (0..5).find(|at| followers.iter().all(|(hung, _)| hung != at)).expect("a member");
+    old.await_write(&[awake]);
     let serving = old.raw(awake).with_keyspace(keyspace);
     for _ in 0..20 {
         wait_until!(serving.call(raw::put("k", vec![0; 50_000])).await.is_ok(), TIMEOUT, "no leader");
@@ -101,7 +102,7 @@ async fn a_member_that_wakes_after_the_switch_of_a_named_keyspace_takes_no_write
 /// A member without a replica of a keyspace does not know its alarms.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_a_moved_keyspace_changes_no_keyspace() {
-    let [old, new] = [2, 1].map(start);
+    let [old, new] = [2, 1].map(|members| Cluster::start(setup(members).with_stable_leader()));
     create_shop(&old, 1);
     ok(&["follow", "--from", &old.endpoint(0), "--from-keyspace=shop", "--to", &new.endpoint(0), "--switch"]);
     for at in 0..2 {
@@ -162,7 +163,7 @@ fn members_that_relay_are_recognised_without_their_advertised_urls() {
     let Some(release) = folder("-0.4") else { return };
     let directory = tempfile::tempdir().expect("a directory");
     let unused = format!("--advertise-client-urls=http://127.0.0.1:{}", crate::common::free_ports(1));
-    let setup = Setup::new(program_of(&release, directory.path()), 2).flag(&unused);
+    let setup = Setup::new(program_of(&release, directory.path()), 2).with_stable_leader().flag(&unused);
     let old = Cluster::start(Setup { level: Some(6), ..setup });
     let new = start(1);
     create_shop(&old, 1);
