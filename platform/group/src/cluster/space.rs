@@ -106,7 +106,9 @@ impl Space {
         let copies = |(_, volume): (&str, &DirectoryEntry)| {
             let staying =
                 holders(volume).filter(|member| volume.replicas.contains(member)).filter(has_reported);
-            staying.count().max(holders(volume).filter(has_reported).take(1).count())
+            // Together they have a copy, but any single one may be the empty target of a recalled move.
+            let has_copy = holders(volume).next().is_some() && holders(volume).all(|id| has_reported(&id));
+            staying.count().max(usize::from(has_copy))
         };
         let copies: usize = self.directory.of_kind(kind).map(copies).sum();
         let has_data = self.directory.of_kind(kind).any(|(_, volume)| holders(volume).next().is_some());
