@@ -138,6 +138,10 @@ impl Connections {
         }
     }
 
+    pub fn end_all(&self) {
+        self.state.lock().open.values().for_each(|client| _ = client.end());
+    }
+
     pub fn usage(&self) -> Usage {
         let state = self.state.lock();
         Usage {

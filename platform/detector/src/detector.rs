@@ -52,6 +52,7 @@ pub struct Detector {
     broken_link: Debounced,
     lastingly_broken_link: Debounced,
     diverged: BTreeSet<GroupId>,
+    is_starting: bool,
     condition: Condition,
     announced_ms: u64,
     /// The actions that the next tick returns.
@@ -69,6 +70,7 @@ impl Detector {
             broken_link: Debounced::default(),
             lastingly_broken_link: Debounced::default(),
             diverged: BTreeSet::new(),
+            is_starting: false,
             condition: Condition::default(),
             announced_ms: 0,
             actions: Vec::new(),
@@ -77,6 +79,11 @@ impl Detector {
 
     pub fn set_timing(&mut self, timing: Timing) {
         self.timing = timing;
+    }
+
+    /// A member that is starting does not drop out, since it needs its peers to open its ports.
+    pub fn set_starting(&mut self, is_starting: bool) {
+        self.is_starting = is_starting;
     }
 
     /// Begins to watch a peer. Inputs about other members are ignored.
@@ -206,7 +213,8 @@ impl Detector {
         // A replica without a membership is still joining, so its group does not need it.
         let joined = || replicas.iter().filter(|replica| !replica.membership.is_empty());
         let may_drop_out = |cause: &Dropout| {
-            joined().next().is_some()
+            !self.is_starting
+                && joined().next().is_some()
                 && joined().all(|it| self.is_dispensable(it, *cause == Dropout::DiskFull))
         };
         let must_withdraw = |replica: &&LocalReplica| {

@@ -205,6 +205,8 @@ impl Replica {
     pub(crate) fn report(&self) -> Option<ReplicaReport> {
         let mut report = self.view.report(self.leadership.is_leader())?;
         report.lagging.extend((self.is_withdrawn() || self.is_diverged()).then_some(NodeId(self.member())));
+        // It acknowledges no entries, so it must not count towards a quorum.
+        report.is_repairing |= self.node.peers.lacks_room_for_snapshot(self.id);
         Some(report)
     }
 

@@ -117,7 +117,8 @@ const REMEDIES: &[(&str, &str)] = &[
     ("unhealthy cluster", "a voter is not connected; `quorate status` shows the members"),
     ("in sync with leader", "wait until it has caught up"),
     ("member not found", "`quorate member list` shows the ids"),
-    ("bad leader transferee", "name a voting member; `quorate member list` shows the ids"),
+    ("bad leader transferee", "name a voting member that is up; `quorate member list` shows the ids"),
+    ("no connection available", "this member has dropped out: ask another one; `quorate status` says why"),
     ("etcdserver: no leader", "a majority of the members must run; `quorate status` shows them"),
     (
         "once all members run release",

@@ -79,7 +79,7 @@ pub struct ReplicaReport {
     pub lagging: Vec<NodeId>,
     pub is_leader: bool,
     /// True if the replica's log has lost entries. The replica does not vote until it has those entries
-    /// again.
+    /// again. It is also true while the disk has no room for a snapshot that the replica needs.
     pub is_repairing: bool,
 }
 

@@ -38,8 +38,10 @@ impl Cluster {
         let peers = &self.node.peers;
         peers.report_arrivals();
         let before = peers.detector().condition().clone();
-        // A member that is not ready has its ports closed, so it could not tell why it has dropped out.
-        let is_sick = peers.detector().needs_replicas() && self.node.readiness.is_set();
+        // A member that has no room for the first group's snapshot will not become ready.
+        let is_starting = !self.node.readiness.is_set() && !peers.lacks_room_for_snapshot(self.first.id);
+        peers.detector.write().set_starting(is_starting);
+        let is_sick = peers.detector().needs_replicas();
         let was_withdrawn = before.dropout.is_some() || !before.withdrawn.is_empty();
         let replicas = if is_sick || was_withdrawn { self.replicas() } else { Vec::new() };
         let described = Vec::from_iter(replicas.iter().map(|replica| replica.for_detector()));
@@ -47,6 +49,9 @@ impl Cluster {
         let actions = peers.detector.write().tick(elapsed_ms, disk, &described);
         let after = peers.detector().condition().clone();
         replicas.iter().for_each(|replica| replica.set_withdrawn(after.has_withdrawn(replica.id)));
+        if before.dropout.is_none() && after.dropout.is_some() {
+            peers.dropouts.send_replace(());
+        }
         actions.iter().for_each(|action| peers.carry_out(*action));
         if actions.iter().any(|action| matches!(action, Action::Announce | Action::ResetLink { .. })) {
             self.node.groups.connected.notify_waiters();

@@ -51,6 +51,12 @@ pub trait Frontend: Send + Sync {
         true
     }
 
+    /// Returns true if the port is served while the member has dropped out. Otherwise its connections are
+    /// closed, so that clients turn to another member as they do after a crash.
+    fn serves_during_dropout(&self) -> bool {
+        false
+    }
+
     /// Returns true if requests may take minutes. A stopping member finishes such requests first, while its
     /// other ports are still served.
     fn has_long_transfers(&self) -> bool {

@@ -174,6 +174,7 @@ impl Accepting {
         if self.frontend.waits_for_readiness() {
             tokio::select! {
                 () = self.node.readiness.wait() => {}
+                never = self.turn_away_during_dropout(&port) => match never {},
                 // The member is stopping before it became ready. No request of a waiting client has been
                 // read, so the port can just be dropped.
                 () = open.closing() => return,
@@ -181,6 +182,7 @@ impl Accepting {
         }
         tokio::select! {
             never = self.accept(&port) => match never {},
+            () = self.end_connections_on_dropout(), if !self.frontend.serves_during_dropout() => {}
             () = open.closing() => port.refuse(),
         }
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, self.accept(&port)).await;
@@ -190,6 +192,22 @@ impl Accepting {
         // Close the port before the guard `open` is dropped: a task that waits for that guard assumes that
         // the port is closed by then.
         drop(port);
+    }
+
+    /// Closes the connections that wait for a member which has dropped out before it became ready.
+    async fn turn_away_during_dropout(&self, port: &Port) -> Infallible {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            while self.node.peers.has_dropped_out() && port.accept_waiting().is_ok() {}
+        }
+    }
+
+    /// Runs for as long as the member exists.
+    async fn end_connections_on_dropout(&self) {
+        let mut dropouts = self.node.peers.dropouts.subscribe();
+        while dropouts.changed().await.is_ok() {
+            self.frontend.connections().end_all();
+        }
     }
 
     async fn accept(&self, port: &Port) -> Infallible {
@@ -207,6 +225,9 @@ impl Accepting {
     }
 
     fn serve(&self, port: &Port, socket: Socket, slot: Option<Slot>) {
+        if !self.frontend.serves_during_dropout() && self.node.peers.has_dropped_out() {
+            return;
+        }
         // Without a slot (a permit from the connection budget), the socket is dropped, which closes it.
         if let Some(slot) = slot {
             tokio::spawn(connect(

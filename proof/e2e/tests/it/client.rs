@@ -260,7 +260,7 @@ fn is_same(due: &Result<String, String>, got: &Result<String, String>, format: &
     }
 }
 
-fn etcdctls() -> Vec<PathBuf> {
+pub fn etcdctls() -> Vec<PathBuf> {
     let named = std::env::var_os("ETCDCTL_BIN").unwrap_or_else(|| "etcdctl".into());
     let works = |program: &PathBuf| bare(program).arg("version").env("ETCDCTL_API", "3").output().is_ok();
     let found: Vec<PathBuf> = std::env::split_paths(&named).filter(works).collect();

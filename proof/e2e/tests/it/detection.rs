@@ -1,18 +1,22 @@
 //! Tests that the failure detector keeps a hung member, a broken link or a full disk from harming the others.
 
+use std::io::Read;
+use std::net::TcpStream;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_harness::proxy::Proxies;
 use quorate_harness::tmpfs::Tmpfs;
-use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, wait_until};
 use quorate_kafka::Code;
 use serde_json::Value;
 
 use crate::caches::client::retry;
 use crate::common::setup_of_any_release as setup;
 use crate::files::monitoring::metric;
+use crate::files::outages::said;
 use crate::http::get;
 use crate::topics::client::{Client, batch, production};
 
@@ -34,6 +38,16 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
 pub fn leave_free(cluster: &Cluster, at: usize, disk: &Tmpfs, bytes: u64) {
     let space = rustix::fs::statvfs(cluster.data_dir(at)).expect("a file system");
     disk.resize((space.f_blocks - space.f_bfree) * space.f_frsize + bytes);
+}
+
+fn connect(port: u16) -> TcpStream {
+    TcpStream::connect(("127.0.0.1", port)).expect("it listens")
+}
+
+fn assert_closed(mut connection: TcpStream) {
+    // The member closes an idle connection, too, but later than this.
+    connection.set_read_timeout(Some(Duration::from_secs(8))).expect("a socket");
+    assert_eq!(connection.read(&mut [0]).ok(), Some(0), "the connection stays open");
 }
 
 #[test]
@@ -135,9 +149,11 @@ fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up()
     (0..3).for_each(|at| write(at, "withdrawn"));
     assert!(!cluster.run(&[0], &["node", "can-stop", "m1"]).status.success());
 
+    let earlier = connect(cluster.kafka_port(2));
     leave_free(&cluster, 2, &disk, 3_900 << 10);
     let readiness = || get(&cluster.endpoint(2), "/readyz").body;
     wait_until!(readiness().contains("[-]disk failed: it is full"), TIMEOUT, "{}", readiness());
+    [earlier, connect(cluster.kafka_port(2))].into_iter().for_each(assert_closed);
     (0..2).for_each(|at| write(at, "full"));
 
     disk.resize(DISK_BYTES);
@@ -145,6 +161,67 @@ fn topics_and_caches_go_on_without_a_member_whose_disk_fills_and_it_catches_up()
     assert_eq!(kafka(2).values("t", 0).last().map(String::as_str), Some("full"));
     assert_eq!(retry(&cluster, 2, "GET k"), "full");
     assert!(cluster.retry(&[2], &["get", "k"], TIMEOUT).contains("full"));
+    cluster.kill(2);
+}
+
+/// Starts three members, and fills the disk of the last one until it drops out.
+fn start_with_dropout(setup: Setup) -> Option<(Cluster, Tmpfs)> {
+    let mut cluster = Cluster::prepare(setup);
+    let disk = Tmpfs::mount(&cluster.data_dir(2), DISK_BYTES)?;
+    cluster.start_all();
+    cluster.await_level();
+    leave_free(&cluster, 2, &disk, 3_900 << 10);
+    wait_until!(has_fault(&cluster, 2, "full_disk"), TIMEOUT, "m2 does not drop out");
+    cluster.await_write(&[0]);
+    Some((cluster, disk))
+}
+
+fn await_answer(cluster: &Cluster, words: &[&str], text: &str) {
+    let answer = || said(&cluster.run(&[0, 1], words));
+    wait_until!(answer().contains(text), TIMEOUT, "{}", answer());
+}
+
+#[test]
+fn etcd_clients_pass_over_a_member_that_has_dropped_out() {
+    let Some((mut cluster, _disk)) = start_with_dropout(setup(3).with_stable_leader()) else { return };
+    for etcdctl in crate::client::etcdctls() {
+        for _ in 0..12 {
+            let words =
+                ["put", "k", "v", "--command-timeout=30s", "--endpoints", &cluster.endpoints_of(&[2, 0])];
+            let output = Command::new(&etcdctl).args(words).output().expect("it starts");
+            assert!(output.status.success(), "{output:?}");
+        }
+    }
+    await_answer(&cluster, &["move-leader", "m2"], "bad leader transferee");
+    let nodes = || cluster.retry(&[0], &["node", "list", "-w", "table"], TIMEOUT);
+    wait_until!(nodes().contains("dropped-out"), TIMEOUT, "{}", nodes());
+    cluster.kill(2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_member_that_restarts_and_needs_a_snapshot_drops_out_again() {
+    let Some((mut cluster, disk)) = start_with_dropout(setup(3).flag("--snapshot-count=1")) else { return };
+    cluster.kill(2);
+    leave_free(&cluster, 2, &disk, 2 << 20);
+    (0..10).for_each(|_| cluster.await_write(&[0]));
+    cluster.await_checkpoint(&[0, 1]).await;
+    cluster.await_write(&[0]);
+    // The snapshot must not arrive before m2 has measured its disk, on which the start frees some space.
+    (0..2).for_each(|at| cluster.hang(at, true));
+    cluster.launch(2);
+    cluster.member_mut(2).says("the disk is low on space");
+    leave_free(&cluster, 2, &disk, 2 << 20);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    (0..2).for_each(|at| cluster.hang(at, false));
+    await_answer(&cluster, &["status"], "m2 has dropped out");
+    assert_closed(connect(cluster.client_port(2)));
+
+    // The group now needs m2, which votes but cannot take entries.
+    cluster.kill(1);
+    cluster.member_mut(2).says("this is over: this member has dropped out");
+    await_answer(&cluster, &["status"], "no majority of the replicas is left");
+    disk.resize(DISK_BYTES);
+    cluster.await_write(&[2]);
     cluster.kill(2);
 }
 

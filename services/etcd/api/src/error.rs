@@ -176,6 +176,9 @@ errors! {
     // The member and the cluster as a whole.
     /// This member has no leader.
     NoLeader: Unavailable, "etcdserver: no leader";
+    /// This member has dropped out, and has not begun the request. After this text, unlike after `NoLeader`,
+    /// etcd's Go client repeats even a write at its next endpoint (`isSafeRetryMutableRPC`).
+    DroppedOut: Unavailable, "there is no connection available";
     /// Only the leader can do this.
     NotLeader: FailedPrecondition, "etcdserver: not leader";
     /// The leader changed while a linearizable read was waiting for it to confirm its commit index.

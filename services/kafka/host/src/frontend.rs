@@ -55,7 +55,7 @@ impl Frontend for KafkaFrontend {
             let result = tokio::select! {
                 biased;
                 result = self.kafka.serve(Paced::new(socket, &client), peer, open.closing()) => result,
-                () = client.ended() => return tracing::debug!("a Kafka client's connection is closed to make room"),
+                () = client.ended() => return tracing::debug!("a Kafka client's connection is closed by the member"),
             };
             let Err(error) = result else { return };
             let now_ms = self.node.now_ms();

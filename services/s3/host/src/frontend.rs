@@ -86,6 +86,6 @@ async fn serve(s3: quorate_s3::Service, Accepted { socket, mut open, info, .. }:
         result = open.run(connection, http1::Connection::graceful_shutdown) => if let Err(error) = result {
             tracing::debug!("an S3 client's connection ends: {error}");
         },
-        () = client.ended() => tracing::debug!("an S3 client's connection is closed to make room"),
+        () = client.ended() => tracing::debug!("an S3 client's connection is closed by the member"),
     }
 }

@@ -179,6 +179,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
             let space =
                 |disk: pb::DiskSpace| json!({ "used_bytes": disk.used_bytes, "free_bytes": disk.free_bytes });
             json["state"] = cluster::member_state(member).into();
+            json["dropout"] = json!(Some(&member.dropout).filter(|cause| !cause.is_empty()));
             json["data_disk"] = member.data_disk.map(space).into();
             json["files_disk"] = member.files_disk.map(space).into();
         }
@@ -194,7 +195,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
     let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));
-    [cluster::member_state(member), bytes(|disk| disk.used_bytes), bytes(|disk| disk.free_bytes)]
+    let state = if member.dropout.is_empty() { cluster::member_state(member) } else { "dropped-out".into() };
+    [state, bytes(|disk| disk.used_bytes), bytes(|disk| disk.free_bytes)]
 }
 
 fn in_json(node: &pb::Node, leads: Option<usize>) -> Value {

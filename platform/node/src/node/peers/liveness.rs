@@ -46,6 +46,17 @@ impl Peers {
         self.detector().is_responsive(peer)
     }
 
+    /// Returns true while this member takes no part in its groups, because of its disk.
+    pub fn has_dropped_out(&self) -> bool {
+        self.detector().condition().dropout.is_some()
+    }
+
+    /// Returns true if the local replica of a group needs a snapshot for which the disk has no room.
+    pub(crate) fn lacks_room_for_snapshot(&self, group: GroupId) -> bool {
+        let was_refused = self.refused_snapshots.lock().contains(&group);
+        was_refused && self.detector().is_disk_full()
+    }
+
     /// Removes and returns the one of `replicas` to try next. See [`Detector::choose_replica`].
     pub fn take_replica(&self, group: GroupId, replicas: &mut Vec<NodeId>) -> Option<NodeId> {
         let chosen = self.detector().choose_replica(group, replicas.iter().copied())?;

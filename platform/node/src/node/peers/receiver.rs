@@ -306,8 +306,10 @@ impl InboundConnection<'_> {
         let unknown = || io::Error::other(Malformed("snapshot: no such group"));
         let group = GroupId::try_from(chunk.stream).map_err(|_| unknown())?;
         if self.peers.detector().is_disk_full() {
+            self.peers.refused_snapshots.lock().insert(group);
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a snapshot"));
         }
+        self.peers.refused_snapshots.lock().remove(&group);
         let mut incoming = match self.incoming.take() {
             Some(incoming) => incoming,
             None => {

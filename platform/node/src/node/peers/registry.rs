@@ -88,6 +88,10 @@ pub struct Peers {
     pub(super) groups: Arc<Groups>,
     names: MemberNames,
     pub(crate) detector: RwLock<Detector>,
+    /// Signals each time that this member drops out.
+    pub(crate) dropouts: tokio::sync::watch::Sender<()>,
+    /// The groups whose last snapshot was refused because the disk was full.
+    pub(super) refused_snapshots: Mutex<BTreeSet<GroupId>>,
     pub(super) links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// For each group, the addresses of the peers to which it needs links.
     pub(super) wanted: Mutex<BTreeMap<GroupId, PeerAddresses>>,
@@ -132,6 +136,8 @@ impl Peers {
         Peers {
             next_token: AtomicU64::new(local.incarnation << 20),
             detector: RwLock::new(Detector::new(local.node, Timing::new(0))),
+            dropouts: tokio::sync::watch::Sender::new(()),
+            refused_snapshots: Mutex::default(),
             local,
             tls,
             groups,

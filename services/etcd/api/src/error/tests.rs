@@ -54,6 +54,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (2, "bcrypt: password length exceeds 72 bytes"),
     (2, "auth: token signing attempted with verify-only key"),
     (14, "etcdserver: no leader"),
+    (14, "there is no connection available"),
     (9, "etcdserver: not leader"),
     (14, "etcdserver: leader changed"),
     (9, "etcdserver: not capable"),

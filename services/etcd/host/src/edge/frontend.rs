@@ -72,6 +72,10 @@ impl Frontend for EtcdFrontend {
         if self.kind == PortKind::Clients { PREFACE } else { &[] }
     }
 
+    fn serves_during_dropout(&self) -> bool {
+        true
+    }
+
     fn waits_for_readiness(&self) -> bool {
         self.kind != PortKind::Metrics
     }

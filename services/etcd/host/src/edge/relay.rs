@@ -119,7 +119,7 @@ impl Relay {
                 Route::Here(group) => Some(Hop::Here(group)),
                 Route::RemoteKeyspace(now) => choose(&now.members).map(Hop::Member),
             };
-            if hop.is_some() || self.node.peers.detector().condition().dropout.is_some() {
+            if hop.is_some() || self.node.peers.has_dropped_out() {
                 return hop;
             }
             tokio::select! {
@@ -160,10 +160,14 @@ async fn open(node: Arc<NodeContext>, to: NodeId) -> io::Result<TokioIo<Abortabl
 
 async fn pass_on(State(relay): State<Relay>, request: Request) -> Response {
     let is_grpc = is_grpc(&request);
-    if let Some(response) = relay.deliver(request).await {
-        return response;
-    }
-    let error = ApiError::KeyspaceUnreachable;
+    // Clients repeat writes after this error, so it is only for requests that were not sent on.
+    let error = match relay.node.peers.has_dropped_out() {
+        true => ApiError::DroppedOut,
+        false => match relay.deliver(request).await {
+            Some(response) => return response,
+            None => ApiError::KeyspaceUnreachable,
+        },
+    };
     match is_grpc {
         true => Status::from(error).into_http::<Body>(),
         false => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", error.text())).into_response(),

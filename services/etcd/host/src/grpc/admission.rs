@@ -186,6 +186,10 @@ impl UnaryRequest for pb::SnapshotRequest {
     }
 }
 
+fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get(&HAS_LEADER).is_some_and(|value| value == "true")
+}
+
 impl Service {
     pub fn new(group: Arc<KeyspaceReplica>) -> Self {
         Service { group }
@@ -228,7 +232,12 @@ impl Service {
     /// Fails if this member is a learner, if the client requires a leader and there is none, or if the caller
     /// may not make the call.
     pub fn admit_stream<T: Protected>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
-        let admission = self.admit_headers(request.metadata().as_ref(), request.extensions(), false)?;
+        let headers: &HeaderMap = request.metadata().as_ref();
+        // etcd's client cancels such a stream only on this error, and reopens it forever on others.
+        if requires_leader(headers) && self.group.replica.is_withdrawn() {
+            return Err(ApiError::NoLeader);
+        }
+        let admission = self.admit_headers(headers, request.extensions(), false)?;
         let (caller, request) = (Caller { group: &self.group, admission }, request.into_inner());
         caller.check(request.need())?;
         Ok((caller, request))
@@ -249,9 +258,9 @@ impl Service {
             return Err(ApiError::NotSupportedForLearner);
         }
         if !is_for_learners && self.group.replica.is_withdrawn() {
-            return Err(ApiError::NoLeader);
+            return Err(ApiError::DroppedOut);
         }
-        let requires_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");
+        let requires_leader = requires_leader(headers);
         if requires_leader && self.group.replica.leadership.leader().is_none() {
             return Err(ApiError::NoLeader);
         }

@@ -46,7 +46,7 @@ impl health_server::Health for Health {
 fn status(node: &NodeContext, service: &str) -> ServingStatus {
     match service {
         "" if node.shutdown.is_draining() => ServingStatus::NotServing,
-        "" if node.peers.detector().condition().dropout.is_some() => ServingStatus::NotServing,
+        "" if node.peers.has_dropped_out() => ServingStatus::NotServing,
         "" => ServingStatus::Serving,
         _ => ServingStatus::ServiceUnknown,
     }

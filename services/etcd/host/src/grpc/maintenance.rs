@@ -67,12 +67,18 @@ impl Caller<'_> {
             return Err(ApiError::NotLeader);
         }
         let is_voter = self.members().get(target).is_some_and(|member| !member.is_learner);
-        if !is_voter {
+        let peers = &self.as_node().node.peers;
+        if !is_voter
+            || peers.is_connected(NodeId(target)) && peers.detector().dropout_of(NodeId(target)).is_some()
+        {
             return Err(ApiError::BadLeaderTransferee);
         }
         while self.leadership().leader() != Some(target) {
-            // Repeat the request: consensus abandons a transfer after an election timeout.
-            self.as_node().replica.orderer().transfer_leadership(NodeId(target));
+            // Repeat the request: consensus abandons a transfer after an election timeout. Writes pause
+            // meanwhile, so none is begun in vain.
+            if peers.is_up(NodeId(target)) {
+                self.as_node().replica.orderer().transfer_leadership(NodeId(target));
+            }
             self.pause(MOVE_CHECK_INTERVAL).await?;
         }
         Ok(())

@@ -238,6 +238,9 @@ impl<'a> Findings<'a> {
             let what = match state {
                 State::NoQuorum if self.status.minority => "Unavailable at this member",
                 State::NoQuorum if self.is_impaired(group) => "Unavailable, too few replicas can take part",
+                State::NoQuorum if group.kind == "volume" && group.absent.is_empty() => {
+                    "Taking no uploads, for lack of disk space"
+                }
                 State::NoCopy => "Unavailable, no replica is left",
                 State::NoQuorum => "Unavailable, no majority of the replicas is left",
                 State::NoLeader => "Unavailable, no leader is elected",
@@ -314,7 +317,8 @@ impl<'a> Findings<'a> {
         }
         let advised = default.min(MAX_ADVISED_TOLERANCE);
         let needed = 2 * advised + 1;
-        if advised > all && u64::from(self.status.replicas) < needed {
+        let is_degraded = self.status.groups.iter().any(|group| !group.absent.is_empty());
+        if !is_degraded && advised > all && u64::from(self.status.replicas) < needed {
             let effect = if advised == default { "as safe" } else { "safer" };
             sentence += &format!(". `quorate replicas {needed}` makes the others {effect}");
         }
