@@ -388,8 +388,26 @@ fn a_replica_that_stays_withdrawn_is_replaced_if_another_member_has_room() {
         cluster.balancer.set_withdrawn([], cluster.now);
         cluster.measure(&[]);
         assert_eq!(cluster.balance().replicas, [], "{kind:?} returns at once");
+        let settings = NodeSettings { is_drained: true, ..NodeSettings::default() };
+        cluster.change(DirectoryChange::Node { member: 1, settings });
+        assert!(cluster.balance().replicas.iter().all(|it| it.id != id), "{kind:?} returns for a drain");
+        cluster.change(DirectoryChange::Node { member: 1, settings: NodeSettings::default() });
         cluster.now += 12 * Timing::default().dead_ticks;
         cluster.measure(&[]);
         assert_ne!(cluster.balance().replicas, []);
+    }
+}
+
+#[test]
+fn a_withdrawn_replica_is_replaced_before_a_drained_one() {
+    for [withdrawn, drained] in [[1, 2], [2, 1]] {
+        let mut cluster = Cluster::new(4, 7);
+        let id = cluster.create(GroupKind::Shard, 1, &[1, 2, 3])[0];
+        cluster.balancer.set_withdrawn([(withdrawn, id)], cluster.now);
+        cluster.now += Timing::default().dead_ticks;
+        let settings = NodeSettings { is_drained: true, ..NodeSettings::default() };
+        cluster.change(DirectoryChange::Node { member: drained, settings });
+        cluster.measure(&[]);
+        assert_eq!(cluster.balance().replicas, [Placement { id, replicas: vec![drained, 3, 4] }]);
     }
 }

@@ -154,10 +154,13 @@ pub(super) fn plan(situation: Situation<'_>, ring: &Ring) -> Vec<Placement> {
     let mut unchanged = Vec::new();
     for cache in caches {
         let is_withdrawn = |member| situation.is_lastingly_withdrawn(cache, member);
+        let misfits = Vec::from_iter(planner.free.extract_if(.., |id, _| situation.is_misfit(cache, *id)));
+        let has_absent = has_absent || !misfits.is_empty();
         let replicas = match cache.is_settled() {
             true => Some(planner.replace(&cache.settings, &cache.replicas, is_withdrawn)),
             false => planner.recall(situation, cache),
         };
+        planner.free.extend(misfits);
         // A drained member keeps its replica while a member that could take it is down or full.
         let needed =
             if has_absent { directory.replicas_for(&cache.settings).min(cache.replicas.len()) } else { 1 };

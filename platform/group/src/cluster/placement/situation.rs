@@ -122,6 +122,7 @@ impl Situation<'_> {
 
     /// Ranks a replica: a complete one is worth more than one that is joining, and then one that is up.
     pub fn value(&self, entry: &DirectoryEntry, member: u64) -> u8 {
-        2 * u8::from(!entry.joining.contains(&member)) + u8::from((self.is_up)(member))
+        let is_up = (self.is_up)(member) && !self.is_lastingly_withdrawn(entry, member);
+        2 * u8::from(!entry.joining.contains(&member)) + u8::from(is_up)
     }
 }
