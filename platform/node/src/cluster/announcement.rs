@@ -107,6 +107,10 @@ async fn record_zone(cluster: &Cluster) -> Result<bool, String> {
         return Ok(true);
     }
     let mut command = Command::Keyspace(DirectoryChange::Zone { member, zone: zone.clone() });
+    // After a snapshot, the state is at the cluster's level before the log has recorded that.
+    if cluster.read_meta(|meta| meta.level) >= Some(command.level()) {
+        cluster.wait_for_level(&command).await;
+    }
     if cluster.node.level.get() < command.level() {
         if cluster.members().learners().any(|id| id == member) {
             return Ok(false);
