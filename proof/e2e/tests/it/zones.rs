@@ -128,12 +128,12 @@ fn the_former_target_of_a_move_relays_requests_to_the_source() {
         }
         cluster.hang(3, false);
         cluster.await_write(&[3]);
-        let get = |at| said(&cluster.run(&[at], &["get", "k", "--keyspace=t", "--command-timeout=20s"]));
+        let get = |at| cluster.run(&[at], &["get", "k", "--keyspace=t", "--command-timeout=20s"]);
         let answers = [3, 2, 1, 3].map(get);
         cluster.hang(4, false);
         answers
     });
-    assert!(answers.iter().all(|answer| answer.contains("k\nv\n")), "{answers:?}");
+    assert!(answers.iter().all(|answer| answer.stdout == b"k\nv\n"), "{answers:?}");
 }
 
 #[test]
@@ -299,7 +299,14 @@ mod long {
         leave_free(&cluster, 3, &disk, 14 << 20);
         wait_until!(has_fault(&cluster, 3, "withdrawn"), TIMEOUT, "m3 does not withdraw");
         std::thread::sleep(Duration::from_secs(300));
-        await_placement(&cluster, |_| true);
+        let has_moved = |status: Value| {
+            let is_replaced =
+                |group: &Value| holders(&status, group).iter().filter(|at| **at != 3).count() == 3;
+            let mut withdrawn =
+                groups(&status).filter(|it| it["kind"] == "shard" || it["kind"] == "cache").peekable();
+            withdrawn.peek().is_some() && withdrawn.all(is_replaced)
+        };
+        wait_until!(has_moved(status(&cluster, 0)), TIMEOUT, "{}", status(&cluster, 0));
         cluster.kill(1);
         (0..12).for_each(|partition| assert_eq!(kafka.values("t", partition), ["v"]));
         redis::retry(&cluster, 0, "SET k v");
