@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use quorate_kv::{Directory, DirectoryChange, GroupKind, Placement};
 use quorate_streams::batch::Header;
 use quorate_streams::settings::Settings;
 use quorate_streams::{Append, Error, NewTopic, PartitionId, Read, Topic};
@@ -248,8 +249,14 @@ fn a_member_that_reaches_no_replica_refuses_an_append_at_once() {
     let mut runner = Runner::new(1, None);
     let cluster = runner.cluster.clone();
     let place = create(&mut runner).unwrap().partition(0).unwrap();
-    let (replicas, _) = runner.run(cluster.member(1).placements()).swap_remove(place.0.into());
-    let outsider = MEMBERS.into_iter().find(|member| !replicas.contains(member)).unwrap();
+    let outsider = 1;
+    let mut directory = Directory::clone(&cluster.world().directory);
+    let name = GroupKind::Shard.name(&place.0.to_string());
+    let moved = Placement { id: directory.get(&name).unwrap().id, replicas: vec![2, 3, 4] };
+    directory.change(&DirectoryChange::Place(vec![moved]), &MEMBERS).unwrap();
+    let settled = DirectoryChange::SettleMoves(vec![directory.get(&name).unwrap().last_move()]);
+    directory.change(&settled, &MEMBERS).unwrap();
+    cluster.world().directory = Arc::new(directory);
     cluster.world().down.insert(outsider);
     let begun_ms = cluster.elapsed_ms();
     let results = runner.run(cluster.member(outsider).append(vec![append(place, Batch::plain(0))]));
