@@ -53,6 +53,7 @@ pub struct Detector {
     lastingly_broken_link: Debounced,
     diverged: BTreeSet<GroupId>,
     is_starting: bool,
+    hears_nobody: bool,
     condition: Condition,
     announced_ms: u64,
     /// The actions that the next tick returns.
@@ -71,6 +72,7 @@ impl Detector {
             lastingly_broken_link: Debounced::default(),
             diverged: BTreeSet::new(),
             is_starting: false,
+            hears_nobody: false,
             condition: Condition::default(),
             announced_ms: 0,
             actions: Vec::new(),
@@ -147,6 +149,7 @@ impl Detector {
         self.now_ms += elapsed_ms.min(self.timing.suspicion_ms.div_ceil(4));
         self.disk.observe(disk, self.now_ms, self.timing);
         self.judge_peers();
+        self.judge_reception();
         let condition = self.assess(replicas);
         // An unchanged condition is repeated, since a congested link may have dropped it.
         if condition != self.condition || self.now_ms >= self.announced_ms + self.timing.recovery_ms() {
@@ -206,6 +209,14 @@ impl Detector {
         );
     }
 
+    fn judge_reception(&mut self) {
+        let hears_nobody = self.peers.values().any(|peer| peer.has_timed_out)
+            && self.peers.values().all(|peer| self.now_ms - peer.heard_ms > self.timing.timeout_ms);
+        if mem::replace(&mut self.hears_nobody, hears_nobody) && !hears_nobody {
+            self.actions.extend(self.peers.keys().map(|id| Action::ResetLink { peer: *id, group: None }));
+        }
+    }
+
     fn assess(&self, replicas: &[LocalReplica]) -> Condition {
         let peers = |is_included: &dyn Fn(&Peer) -> bool| {
             self.peers.iter().filter(|(_, peer)| is_included(peer)).map(|(id, _)| *id).collect()
@@ -213,9 +224,10 @@ impl Detector {
         // A replica without a membership is still joining, so its group does not need it.
         let joined = || replicas.iter().filter(|replica| !replica.membership.is_empty());
         let may_drop_out = |cause: &Dropout| {
-            !self.is_starting
-                && joined().next().is_some()
-                && joined().all(|it| self.is_dispensable(it, *cause == Dropout::DiskFull))
+            let is_dispensable = |replica| self.is_dispensable(replica, *cause == Dropout::DiskFull);
+            // By then, the requests of a group that needs this member have timed out in any case.
+            let is_lasting = self.disk.waited_ms(self.now_ms) >= self.timing.lasting_ms();
+            !self.is_starting && joined().any(is_dispensable) && (is_lasting || joined().all(is_dispensable))
         };
         let must_withdraw = |replica: &&LocalReplica| {
             replica.needs_space && self.disk.lastingly_low.is_set && self.is_dispensable(replica, true)

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | a peer is silent, or does not hear this member | 1 s | it is *suspected*: requests prefer other members |
 //! | the same | 2 T | it is *down*: its connections are closed, as if its process had ended |
+//! | all peers are silent | T | this member's leaders send nothing more |
 //! | other members reach a suspected peer | T more | the link is broken: both ends have a [`Handicap`] |
 //! | a write to the disk does not return | T | the member has a handicap |
 //! | the same | 2 T | the member *drops out*: it counts as dead, but still reports its condition |
@@ -20,7 +21,8 @@
 //!
 //! 1. No safety property depends on a verdict. To consensus, a withdrawn replica is a partitioned one.
 //! 2. A replica is withdrawn only while the healthy members form a quorum of its group. So a fault that all
-//!    members share stops no group, and clients can still delete data when all disks are full.
+//!    members share stops no group, and clients can still delete data when all disks are full. The exception
+//!    is a write that has hung for 8 T: a group that needs the member then no longer keeps it in the others.
 //! 3. Each member announces its own handicap, so all compare the same values. The detector moves a leadership
 //!    only to a member with a lesser handicap, and so never in a circle.
 //! 4. Time that passes while this member is paused is not held against its peers or its disk.

@@ -18,7 +18,7 @@ impl Timing {
         2 * self.timeout_ms
     }
 
-    /// Returns the time after which a link is not just waiting for the next attempt to dial.
+    /// Returns the time after which a link is not just waiting to be dialled, and a disk is not just slow.
     pub(crate) fn lasting_ms(self) -> u64 {
         8 * self.timeout_ms
     }

@@ -26,6 +26,7 @@ struct Cluster {
     /// The directions in which packets vanish.
     cut: BTreeSet<(NodeId, NodeId)>,
     loses_pongs: bool,
+    keyspace_voters: &'static [NodeId],
 }
 
 fn connected(own: NodeId) -> Detector {
@@ -41,7 +42,12 @@ impl Cluster {
     fn new() -> Cluster {
         let member =
             |own| Member { detector: connected(own), disk: DiskSample::default(), actions: Vec::new() };
-        let mut cluster = Cluster { members: ALL.map(member), cut: BTreeSet::new(), loses_pongs: false };
+        let mut cluster = Cluster {
+            members: ALL.map(member),
+            cut: BTreeSet::new(),
+            loses_pongs: false,
+            keyspace_voters: &ALL,
+        };
         cluster.run(1_000);
         cluster
     }
@@ -59,11 +65,14 @@ impl Cluster {
     }
 
     fn run(&mut self, time_ms: u64) {
-        let replica =
-            |group| LocalReplica { group, membership: Membership::new(ALL, []), needs_space: group == SHARD };
+        let replicas =
+            [(KEYSPACE, self.keyspace_voters), (SHARD, &ALL)].map(|(group, voters)| LocalReplica {
+                group,
+                membership: Membership::new(voters.iter().copied(), []),
+                needs_space: group == SHARD,
+            });
         for _ in 0..time_ms / TICK_MS {
             for Member { detector, disk, actions } in &mut self.members {
-                let replicas = [KEYSPACE, SHARD].map(replica);
                 let listed = if detector.needs_replicas() { &replicas[..] } else { &[] };
                 actions.extend(detector.tick(TICK_MS, *disk, listed));
             }
@@ -174,6 +183,44 @@ fn a_member_whose_disk_hangs_hands_over_drops_out_and_catches_up_before_it_leads
     assert!(cluster.of(B).is_up(A) && !cluster.of(B).can_lead(A, SHARD));
     cluster.run(5_200);
     assert!(cluster.of(B).can_lead(A, SHARD));
+}
+
+#[test]
+fn a_group_that_needs_a_member_prevents_its_dropout_only_while_its_disk_works() {
+    let mut cluster = Cluster::new();
+    cluster.keyspace_voters = &[A, B];
+    let full = DiskSample { pending_write: None, space: Space::Full };
+    let dropouts = [(full, 3_000), (STALLED, 7_000), (STALLED, 1_200), (DiskSample::default(), TICK_MS)].map(
+        |(disk, time_ms)| {
+            cluster.at(A).disk = disk;
+            cluster.run(time_ms);
+            cluster.of(B).dropout_of(A)
+        },
+    );
+    assert_eq!(dropouts, [None, None, Some(Dropout::DiskStalled), None]);
+}
+
+#[test]
+fn a_member_whose_peer_port_is_blocked_hears_nobody_and_resets_its_links_afterwards() {
+    let mut cluster = Cluster::new();
+    cluster.cut.extend([(B, A), (C, A)]);
+    cluster.run(1_100);
+    assert_eq!(ALL.map(|id| cluster.of(id).hears_nobody()), [true, false, false]);
+    cluster.cut.remove(&(B, A));
+    cluster.run(2 * TICK_MS);
+    assert!(!cluster.of(A).hears_nobody());
+    assert!(cluster.at(A).actions.contains(&Action::ResetLink { peer: B, group: None }));
+}
+
+#[test]
+fn a_replica_is_cut_off_only_without_both_its_leader_and_a_quorum() {
+    let mut cluster = Cluster::new();
+    cluster.isolate(C);
+    cluster.run(2_200);
+    let five = Membership::new((1..=5).map(NodeId), []);
+    let verdicts = [Some(A), Some(B), Some(C), None].map(|leader| cluster.of(A).is_cut_off(&five, leader));
+    assert_eq!(verdicts, [true, false, true, true]);
+    assert!(!cluster.of(A).is_cut_off(&Membership::new(ALL, []), Some(C)));
 }
 
 #[test]

@@ -11,7 +11,7 @@
 //!
 //! All of them are about peers, and false for this member itself.
 
-use quorate_protocol::{NodeId, Random};
+use quorate_protocol::{Membership, NodeId, Random};
 
 use super::Detector;
 use crate::GroupId;
@@ -47,6 +47,19 @@ impl Detector {
     /// Returns true if a link has been broken for so long that even a costly change of leader is justified.
     pub fn has_lastingly_broken_link(&self) -> bool {
         self.lastingly_broken_link.is_set
+    }
+
+    /// Returns true if nothing has arrived from any peer for an election timeout. This member's leaders must
+    /// then send nothing: their heartbeats may still arrive, and would delay the election of successors until
+    /// CheckQuorum, which takes up to twice as long.
+    pub fn hears_nobody(&self) -> bool {
+        self.hears_nobody
+    }
+
+    /// Returns true if this member is connected neither to a group's leader nor to a quorum of its voters.
+    pub fn is_cut_off(&self, membership: &Membership, leader: Option<NodeId>) -> bool {
+        let holds = |id| id == self.own || self.is_up(id);
+        !leader.is_some_and(|leader| self.is_up(leader)) && !membership.has_write_quorum(holds)
     }
 
     pub fn is_connected(&self, peer: NodeId) -> bool {

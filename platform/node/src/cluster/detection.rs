@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_detector::{Action, Condition, Dropout, Timing};
@@ -48,6 +49,7 @@ impl Cluster {
         let disk = self.node.disk_watch.sample();
         let actions = peers.detector.write().tick(elapsed_ms, disk, &described);
         let after = peers.detector().condition().clone();
+        peers.hears_nobody.store(peers.detector().hears_nobody(), Ordering::Relaxed);
         replicas.iter().for_each(|replica| replica.set_withdrawn(after.has_withdrawn(replica.id)));
         if before.dropout.is_none() && after.dropout.is_some() {
             peers.dropouts.send_replace(());

@@ -115,6 +115,11 @@ impl ClusterView {
         self.known.read().in_force.clone()
     }
 
+    /// Like [`membership`](Self::membership), without a copy.
+    pub(super) fn with_membership<T>(&self, read: impl FnOnce(&Membership) -> T) -> T {
+        read(&self.known.read().in_force)
+    }
+
     /// Returns the voters that could take over from this leader at once. A quiescent group has them, too.
     pub(crate) fn current_followers(&self) -> Vec<NodeId> {
         let known = self.known.read();

@@ -340,7 +340,7 @@ impl<C: Core> Driver<C> {
         let (node, group) = (&self.replica.node, self.replica.id);
         let carries_snapshot = C::carries_snapshot(message).is_some();
         // A staged snapshot is still sent, since the core waits for the outcome of that.
-        if self.replica.is_withdrawn() && !carries_snapshot {
+        if self.replica.is_muted() && !carries_snapshot {
             return;
         }
         match GroupMessage::encode(group, message, carries_snapshot) {

@@ -1,10 +1,15 @@
 //! Whether a replica may take part in its group, lead it, and serve its clients.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use quorate_detector::LocalReplica;
+use quorate_protocol::NodeId;
 
 use super::Replica;
+
+/// The interval at which a waiting request asks whether its replica is cut off.
+const CUT_OFF_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Copies of what the [failure detector](quorate_detector) knows, so that requests need not lock it.
 #[derive(Debug, Default)]
@@ -28,6 +33,31 @@ impl Replica {
 
     pub(crate) fn set_withdrawn(&self, is_withdrawn: bool) {
         self.fitness.is_withdrawn.store(is_withdrawn, Ordering::Relaxed);
+    }
+
+    /// Returns true while the messages that this replica sends must be dropped.
+    pub(super) fn is_muted(&self) -> bool {
+        self.is_withdrawn()
+            || self.node.peers.hears_nobody.load(Ordering::Relaxed) && self.leadership.is_leader()
+    }
+
+    /// See [`Detector::is_cut_off`](quorate_detector::Detector::is_cut_off).
+    pub fn is_cut_off(&self) -> bool {
+        let leader = self.leadership.leader().map(NodeId);
+        self.view.with_membership(|membership| self.node.peers.detector().is_cut_off(membership, leader))
+    }
+
+    /// Waits for a request, or returns `None` once this replica is cut off from its group. That suits clients
+    /// which try another member only after an error.
+    pub async fn unless_cut_off<T>(&self, request: impl Future<Output = T>) -> Option<T> {
+        let mut request = std::pin::pin!(request);
+        loop {
+            match tokio::time::timeout(CUT_OFF_INTERVAL, &mut request).await {
+                Ok(outcome) => return Some(outcome),
+                Err(_) if self.is_cut_off() => return None,
+                Err(_) => {}
+            }
+        }
     }
 
     pub fn is_diverged(&self) -> bool {

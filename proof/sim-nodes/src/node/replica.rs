@@ -215,6 +215,7 @@ impl Replica {
         match message.carries_snapshot() {
             Some(id) => self.images.send(place_of(to), id, frame, cx),
             None if cx.process.is_withdrawn(cx.group) => {}
+            None if self.role == Role::Leader && cx.process.ask(|it| it.hears_nobody()) == Some(true) => {}
             None => cx.env.transmit(cx.process.place, place_of(to), frame, PacketState::Intact),
         }
     }

@@ -104,7 +104,8 @@ impl Cluster {
             let id = host.process.id();
             for (&group, replica) in &host.replicas {
                 let is_dispensable = self.can_do_without(group, place_of(id));
-                if !is_dispensable && host.process.is_withdrawn(group) {
+                let could_serve = episode.sickness != Sickness::StalledDisk;
+                if !is_dispensable && could_serve && host.process.is_withdrawn(group) {
                     return Some(format!("node {id} has withdrawn from group {group}, which needs it"));
                 }
                 if is_dispensable && episode.groups.contains(&group) && replica.role == Role::Leader {

@@ -65,9 +65,14 @@ impl ShardReplica {
 
     pub async fn query(&self, query: &Query, is_linearizable: bool) -> Result<Answer, Error> {
         if is_linearizable || self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
-            self.replica.confirm_read().await.map_err(unavailable)?;
+            self.confirm_read().await?;
         }
         Ok(self.query_local(query))
+    }
+
+    async fn confirm_read(&self) -> Result<(), Error> {
+        let confirmed = self.replica.unless_cut_off(self.replica.confirm_read()).await;
+        Ok(confirmed.ok_or(Error::Unavailable)?.map_err(unavailable)?)
     }
 
     pub fn query_local(&self, query: &Query) -> Answer {
@@ -75,7 +80,7 @@ impl ShardReplica {
     }
 
     pub async fn execute(&self, command: Command, time_ms: u64) -> Result<Outcome, Error> {
-        if self.replica.is_stopping() {
+        if self.replica.is_stopping() || self.replica.is_cut_off() {
             return Err(Error::NotHere);
         }
         self.proposer.check().map_err(unavailable)?;
@@ -87,7 +92,8 @@ impl ShardReplica {
         // The number in it counts against the quota, and is 0 because a shard has no quota.
         let ticket = self.proposer.reserve((bytes > 0).then_some(0), deadline).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);
-        ticket.propose(entry).await.map_err(|error| match error {
+        let proposed = self.replica.unless_cut_off(ticket.propose(entry)).await;
+        proposed.ok_or(Error::OutcomeUnknown)?.map_err(|error| match error {
             ProposalError::Refused(error) => unavailable(error).into(),
             ProposalError::Unknown(_) => Error::OutcomeUnknown,
         })
@@ -100,7 +106,7 @@ impl ShardReplica {
         // A leader that is cut off can commit nothing. Without this check, it would keep answering the
         // heartbeats of consumers.
         if self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
-            self.replica.confirm_read().await.map_err(unavailable)?;
+            self.confirm_read().await?;
         }
         let waiter = self.group_requests.register(0).ok_or(Error::Overloaded)?;
         self.machine.submit(Input::Group { token: waiter.number(), request });

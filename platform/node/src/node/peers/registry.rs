@@ -88,6 +88,8 @@ pub struct Peers {
     pub(super) groups: Arc<Groups>,
     names: MemberNames,
     pub(crate) detector: RwLock<Detector>,
+    /// A copy of [`Detector::hears_nobody`], so that sending a message need not lock the detector.
+    pub(crate) hears_nobody: AtomicBool,
     /// Signals each time that this member drops out.
     pub(crate) dropouts: tokio::sync::watch::Sender<()>,
     /// The groups whose last snapshot was refused because the disk was full.
@@ -136,6 +138,7 @@ impl Peers {
         Peers {
             next_token: AtomicU64::new(local.incarnation << 20),
             detector: RwLock::new(Detector::new(local.node, Timing::new(0))),
+            hears_nobody: AtomicBool::new(false),
             dropouts: tokio::sync::watch::Sender::new(()),
             refused_snapshots: Mutex::default(),
             local,

@@ -4,7 +4,7 @@ use quorate_harness::{TIMEOUT, wait_until};
 use quorate_kafka::Code;
 use quorate_kafka::messages::metadata;
 
-use super::client::{Connection, LATEST, fetching, listing};
+use super::client::{Connection, LATEST, batch, fetching, listing, production};
 use super::{client, start};
 
 #[test]
@@ -30,6 +30,9 @@ fn a_member_that_is_cut_off_sends_its_clients_to_the_others() {
     let mut connection = open();
     let fetched = connection.call(12, &fetching("t", 0, 0)).expect("an answer");
     assert_eq!(fetched.topics[0].partitions[0].error, Code::NOT_LEADER_OR_FOLLOWER);
+    // A timeout would leave the outcome open, and would not make a producer look for another broker.
+    let produced = connection.call(12, &production("t", 0, batch(&["v"], 0, None))).expect("an answer");
+    assert_eq!(produced.topics[0].partitions[0].error, Code::NOT_LEADER_OR_FOLLOWER);
     assert_eq!(connection.call(12, &all_topics).expect("an answer").brokers.len(), 3);
     assert!(connection.call(12, &all_topics).is_err(), "the connection stays open");
 }

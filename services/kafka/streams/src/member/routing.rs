@@ -112,6 +112,13 @@ impl Streams {
         self.is_alive(member) || self.host.was_alive_within(member, BROKER_SESSION_MS)
     }
 
+    /// Returns true if this member reaches no majority of the cluster: it is cut off or removed, or has
+    /// dropped out.
+    fn is_in_minority(&self) -> bool {
+        let members = self.volumes.host().members();
+        members.voters().filter(|member| self.volumes.is_up(*member)).count() <= members.voters().count() / 2
+    }
+
     /// Serves a request with this member's replica.
     ///
     /// # Errors
@@ -234,7 +241,7 @@ impl Shard {
                     result => return result,
                 }
             }
-            // This member has dropped out, or is cut off or removed. The error sends a producer elsewhere.
+            // The error sends the client to another member.
             let is_append =
                 matches!(&request, Request::Execute { command, .. } if command.appended_bytes() > 0);
             if is_append && self.replicas().is_empty() {
@@ -242,6 +249,9 @@ impl Shard {
             }
             // The shard may be new, may have moved to other members, or may be electing a leader.
             self.streams.sleep(RETRY_MS).await;
+            if !self.has_majority() && self.streams.is_in_minority() {
+                break;
+            }
         }
         Err(Error::Unavailable)
     }

@@ -245,7 +245,7 @@ fn a_deletion_whose_answers_are_lost_is_finished_in_the_background() {
 }
 
 #[test]
-fn a_member_that_reaches_no_replica_refuses_an_append_at_once() {
+fn a_member_that_reaches_no_replica_refuses_appends_and_reads_at_once() {
     let mut runner = Runner::new(1, None);
     let cluster = runner.cluster.clone();
     let place = create(&mut runner).unwrap().partition(0).unwrap();
@@ -261,5 +261,6 @@ fn a_member_that_reaches_no_replica_refuses_an_append_at_once() {
     let begun_ms = cluster.elapsed_ms();
     let results = runner.run(cluster.member(outsider).append(vec![append(place, Batch::plain(0))]));
     assert_eq!(results[0].err(), Some(Error::Unavailable));
-    assert!(cluster.elapsed_ms() - begun_ms < 100, "the producer is kept from trying another member");
+    assert_eq!(runner.run(cluster.member(outsider).bounds(vec![place]))[0].err(), Some(Error::Unavailable));
+    assert!(cluster.elapsed_ms() - begun_ms < 100, "the client is kept from trying another member");
 }
