@@ -27,10 +27,11 @@ export function isRefusing({ refusals = [] }) {
  * @param {Member[]} members
  * @param {string[][]} links the broken ones
  */
-export function isPerhapsLost({ state, current, absent }, members, links) {
+export function isPerhapsLost({ kind, state, current, absent }, members, links) {
   const isVoter = (/** @type {string} */ id) => current.includes(id) || absent.includes(id);
   const isImpaired = members.some(({ id, dropout }) => dropout && isVoter(id)) || links.some((ends) => ends.every(isVoter));
-  return (state === "NO_QUORUM" || state === "NO_COPY") && !isImpaired;
+  const lacksRoom = kind === "volume" && current.length > absent.length;
+  return (state === "NO_QUORUM" || state === "NO_COPY") && !isImpaired && !lacksRoom;
 }
 
 /**

@@ -225,7 +225,7 @@ impl Detector {
         let joined = || replicas.iter().filter(|replica| !replica.membership.is_empty());
         let may_drop_out = |cause: &Dropout| {
             let is_dispensable = |replica| self.is_dispensable(replica, *cause == Dropout::DiskFull);
-            // By then, the requests of a group that needs this member have timed out in any case.
+            // By then, the durable writes of a group that needs this member have timed out in any case.
             let is_lasting = self.disk.waited_ms(self.now_ms) >= self.timing.lasting_ms();
             !self.is_starting && joined().any(is_dispensable) && (is_lasting || joined().all(is_dispensable))
         };

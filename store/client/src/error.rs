@@ -118,7 +118,7 @@ const REMEDIES: &[(&str, &str)] = &[
     ("in sync with leader", "wait until it has caught up"),
     ("member not found", "`quorate member list` shows the ids"),
     ("bad leader transferee", "name a voting member that is up; `quorate member list` shows the ids"),
-    ("no connection available", "this member has dropped out: ask another one; `quorate status` says why"),
+    ("no connection available", "this member's disk is full or hangs: name another one with --endpoints"),
     ("etcdserver: no leader", "a majority of the members must run; `quorate status` shows them"),
     (
         "once all members run release",

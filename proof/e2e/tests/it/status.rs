@@ -213,7 +213,7 @@ fn a_member_with_a_full_disk_is_named_and_no_other_may_stop() {
     says(&cluster, &[1], "status", 0, "Too few current replicas: cache jobs.");
 
     leave_free(&cluster, 0, &disk, 3 << 20);
-    let dropout = "m0 has dropped out: its disk is nearly full.";
+    let dropout = "m0 has dropped out: its disk is full.";
     assert_no_loss(&says(&cluster, &[1], "status", 1, dropout));
     says(&cluster, &[0], "node can-stop m1", 1, dropout);
     says(&cluster, &[0], "node can-stop m0", 0, dropout);

@@ -139,7 +139,10 @@ pub(super) async fn can_stop(context: &Context, members: &[MemberArgument]) -> R
     if can_stop {
         return context.output.show(&json, format!("Everything keeps serving without {listed}\n"));
     }
-    let lines = findings.of_groups(&status.blocking);
+    let mut lines = findings.of_groups(&status.blocking);
+    if !status.blocking.iter().all(findings::is_unavailable) {
+        lines.push("Writes can stop where the current replicas do not form a quorum.".into());
+    }
     context.output.show(&json, format!("Without {listed}, this would hold:\n{}\n", lines.join("\n")))?;
     // The command fails in both cases, so that a rolling restart does not go on during an outage.
     Err(ClientError::Input(match request.stopping.iter().all(|id| findings.is_out_of_service(*id)) {

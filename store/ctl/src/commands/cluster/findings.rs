@@ -46,6 +46,11 @@ pub(super) fn is_unavailable(group: &pb::GroupHealth) -> bool {
     matches!(group.state(), State::NoLeader | State::NoQuorum | State::NoCopy)
 }
 
+/// Returns true for a volume that lacks a quorum although most replicas are current: too few have room.
+fn lacks_room(group: &pb::GroupHealth) -> bool {
+    group.kind == "volume" && group.state() == State::NoQuorum && group.current.len() > group.absent.len()
+}
+
 fn is_refusing(group: &pb::GroupHealth) -> bool {
     group.refusals.iter().any(|refusal| refusal.failure)
 }
@@ -175,7 +180,7 @@ impl<'a> Findings<'a> {
     fn is_perhaps_lost(&self, group: &pb::GroupHealth) -> bool {
         let is_gone = |id: &u64| self.member(*id).is_none_or(|member| member.state() == MemberState::Down);
         let lacks_members = group.state() == State::NoQuorum && group.absent.iter().any(is_gone);
-        (lacks_members || group.state() == State::NoCopy) && !self.is_impaired(group)
+        (lacks_members || group.state() == State::NoCopy) && !self.is_impaired(group) && !lacks_room(group)
     }
 
     /// Returns sentences about the members that run but are cut off or have dropped out, and about links.
@@ -203,7 +208,7 @@ impl<'a> Findings<'a> {
             let cause = match member.dropout.as_str() {
                 "" => continue,
                 "disk-stalled" => "its disk hangs",
-                "disk-full" => "its disk is nearly full",
+                "disk-full" => "its disk is full",
                 unknown => unknown,
             };
             let name = self.names.of(member.id);
@@ -238,9 +243,7 @@ impl<'a> Findings<'a> {
             let what = match state {
                 State::NoQuorum if self.status.minority => "Unavailable at this member",
                 State::NoQuorum if self.is_impaired(group) => "Unavailable, too few replicas can take part",
-                State::NoQuorum if group.kind == "volume" && group.absent.is_empty() => {
-                    "Taking no uploads, for lack of disk space"
-                }
+                State::NoQuorum if lacks_room(group) => "Taking no uploads, for lack of disk space",
                 State::NoCopy => "Unavailable, no replica is left",
                 State::NoQuorum => "Unavailable, no majority of the replicas is left",
                 State::NoLeader => "Unavailable, no leader is elected",
@@ -367,6 +370,22 @@ mod tests {
         let status = pb::ClusterStatusResponse { members, groups: vec![shard], ..Default::default() };
         let names = [(1, "a".to_owned()), (2, "b".to_owned())].into_iter().collect();
         Findings { status: &status, names, cut_off: cut_off.into(), listening: &[] }.sentences().join("\n")
+    }
+
+    #[test]
+    fn a_volume_with_one_replica_down_and_one_full_needs_space_instead_of_recovery() {
+        let volume = pb::GroupHealth {
+            kind: "volume".into(),
+            state: State::NoQuorum.into(),
+            current: vec![1, 3],
+            absent: vec![2],
+            ..Default::default()
+        };
+        let status = pb::ClusterStatusResponse { groups: vec![volume], ..Default::default() };
+        let findings =
+            Findings { status: &status, names: Names::default(), cut_off: Vec::new(), listening: &[] };
+        let text = findings.sentences().join("\n");
+        assert!(text.contains("for lack of disk space") && !text.contains("quorate recover"), "{text}");
     }
 
     #[test]
