@@ -220,6 +220,12 @@ test("a keyspace and a user are deleted", async () => {
   assert.deepEqual((await api.change("auth/user/list", {})).users, ["alice", "root"]);
 });
 
+test("the table of members shows their zones", async () => {
+  await go("Cluster");
+  await api.change("node/set", { id: (await node("e")).id, settings: { zone: "west" } });
+  await rowOf("e").getByText("zone west").waitFor();
+});
+
 test("a member is drained and undrained", async () => {
   await go("Cluster");
   await drain("e");

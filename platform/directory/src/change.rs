@@ -108,4 +108,10 @@ pub enum DirectoryChange {
     /// Lets the balancer move these entries again. An entry stays pinned if another move has begun since.
     /// Requires level 7.
     Unpin(Vec<Move>),
+    /// Reports that a group had changed its voters before it learned of a recall, so that these are the
+    /// sources. It is ignored once the move `during` is over. Requires level 7.
+    Sources {
+        during: Move,
+        voters: Vec<u64>,
+    },
 }

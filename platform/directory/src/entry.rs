@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 
 /// The number of replicas of a group, if neither the group's settings nor the cluster's specify a number.
 pub(crate) const DEFAULT_REPLICAS: u32 = 3;
@@ -31,7 +32,7 @@ impl GroupSettings {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct DirectoryEntry {
     /// The id of the group. It is never reused, even after this group is deleted: old leases
     /// and log entries must not reappear in a new group of the same name.
@@ -50,6 +51,24 @@ pub struct DirectoryEntry {
     pub leaving: Vec<u64>,
     /// A counter that is incremented with every move. It stays 0 while the cluster's level is below 5.
     pub generation: u64,
+    /// After a recall: the [sources](Self::sources), and then each distinct placement that was recalled. It
+    /// is empty otherwise, and while the cluster's level is below 7.
+    pub earlier: Vec<Vec<u64>>,
+}
+
+/// Omits the field of level 7 while it is not in use, as [`Directory`](crate::Directory) does.
+impl fmt::Debug for DirectoryEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("DirectoryEntry");
+        out.field("id", &self.id).field("founders", &self.founders).field("write_quorum", &self.write_quorum);
+        out.field("settings", &self.settings).field("replicas", &self.replicas);
+        out.field("joining", &self.joining).field("leaving", &self.leaving);
+        out.field("generation", &self.generation);
+        if !self.earlier.is_empty() {
+            out.field("earlier", &self.earlier);
+        }
+        out.finish()
+    }
 }
 
 impl DirectoryEntry {
@@ -68,17 +87,37 @@ impl DirectoryEntry {
     }
 
     /// Returns the members that should serve clients: those in `replicas` that are not joining or, if all of
-    /// them are joining, the leaving members.
+    /// them are joining, the [sources](Self::sources).
     pub fn serving(&self) -> impl Iterator<Item = u64> {
-        let has_all = self.replicas.iter().any(|member| !self.joining.contains(member));
-        let (all, old) = (self.replicas.iter(), self.leaving.iter());
-        let serving = all.filter(move |member| has_all && !self.joining.contains(member));
-        serving.chain(old.filter(move |_| !has_all)).copied()
+        let has_complete = self.complete().next().is_some();
+        self.complete().chain((!has_complete).then(|| self.sources()).into_iter().flatten())
+    }
+
+    /// Returns the members in `replicas` that are not joining.
+    pub fn complete(&self) -> impl Iterator<Item = u64> {
+        self.replicas.iter().copied().filter(|member| !self.joining.contains(member))
+    }
+
+    pub(crate) fn settle(&mut self) {
+        self.joining.clear();
+        self.leaving.clear();
+        self.earlier.clear();
+    }
+
+    pub(crate) fn remove_member(&mut self, member: u64) {
+        let lists = [&mut self.replicas, &mut self.joining, &mut self.leaving];
+        lists.into_iter().chain(&mut self.earlier).for_each(|list| list.retain(|id| *id != member));
+        if self.is_settled() {
+            self.settle();
+        }
     }
 
     pub(crate) fn place(&mut self, mut replicas: Vec<u64>) {
         replicas.sort_unstable();
         replicas.dedup();
+        if !self.is_settled() && replicas != self.replicas {
+            self.recall();
+        }
         let is_new = |member: &u64| !self.replicas.contains(member) || self.joining.contains(member);
         let joining = replicas.iter().copied().filter(is_new).collect();
         let old = self.replicas.iter().chain(&self.leaving).copied();

@@ -10,7 +10,9 @@ use crate::{
     Placement, Rebuild, Recovery,
 };
 
-layout!(struct DirectoryEntry { id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart });
+layout!(struct DirectoryEntry {
+    id, founders, write_quorum, settings, replicas, joining, leaving, generation in apart, earlier in apart
+});
 layout!(struct GroupSettings { port in wide_port, quota_bytes, replicas, writes_per_second });
 layout!(struct NodeSettings { zone, is_drained });
 layout!(struct Placement { id, replicas });
@@ -41,6 +43,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     19 => Zone { member, zone },
     20 => Pin(placed),
     21 => Unpin(moves),
+    22 => Sources { during, voters },
 });
 layout!(enum GroupKind "group: unknown kind" {
     0 => Keyspace,

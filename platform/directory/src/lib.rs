@@ -29,6 +29,7 @@ mod error;
 mod kind;
 mod layout;
 mod pins;
+mod recalls;
 mod recovery;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -280,16 +281,13 @@ impl Directory {
                 self.keyspaces.remove(name).ok_or(Error::NotFound)?;
             }
             DirectoryChange::Place(placed) => self.place(placed, voters)?,
-            DirectoryChange::Settle(placed) => self.for_each(placed, |keyspace, replicas| {
-                if keyspace.generation == 0 && keyspace.replicas == *replicas {
-                    (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
-                }
-            }),
+            DirectoryChange::Settle(placed) => self.settle(placed),
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
             DirectoryChange::Node { member, settings } => self.set_node(*member, settings, voters)?,
             DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
             DirectoryChange::Unpin(moves) => self.unpin(moves),
+            DirectoryChange::Sources { during, voters } => self.set_sources(*during, voters),
         }
         self.forget_removed_pins();
         Ok(())
@@ -305,11 +303,19 @@ impl Directory {
         Ok(())
     }
 
+    fn settle(&mut self, placed: &[Placement]) {
+        self.for_each(placed, |entry, replicas| {
+            if entry.generation == 0 && entry.replicas == *replicas {
+                entry.settle();
+            }
+        });
+    }
+
     fn settle_moves(&mut self, moves: &[Move]) {
         let moves: BTreeMap<u32, u64> = moves.iter().map(|done| (done.id, done.generation)).collect();
         for keyspace in self.keyspaces.values_mut() {
             if moves.get(&keyspace.id) == Some(&keyspace.generation) {
-                (keyspace.joining, keyspace.leaving) = (Vec::new(), Vec::new());
+                keyspace.settle();
             }
         }
     }
@@ -385,11 +391,12 @@ impl Directory {
     }
 
     /// Returns true if a member may have the only complete replica of an entry that is to have one. After a
-    /// recall, the directory does not know which of the leaving members that is.
+    /// recall that includes the former target, which may have finished without its report having arrived.
     pub fn may_depend_on(&self, member: u64) -> bool {
-        self.keyspaces
-            .values()
-            .any(|entry| entry.replicas.len() <= 1 && entry.serving().any(|id| id == member))
+        self.keyspaces.values().filter(|entry| entry.replicas.len() <= 1).any(|entry| {
+            entry.serving().any(|id| id == member)
+                || (entry.complete().next().is_none() && entry.leaving.contains(&member))
+        })
     }
 
     /// Like [`continue_alone`](Self::continue_alone), but also removes the groups that are left without a
@@ -406,11 +413,7 @@ impl Directory {
     pub fn remove_member(&mut self, member: u64) {
         self.nodes.remove(&member);
         self.caches.memory.remove(&member);
-        for keyspace in self.keyspaces.values_mut() {
-            for list in [&mut keyspace.replicas, &mut keyspace.joining, &mut keyspace.leaving] {
-                list.retain(|id| *id != member);
-            }
-        }
+        self.keyspaces.values_mut().for_each(|entry| entry.remove_member(member));
     }
 
     /// Replaces the id of a member that has lost its data and returns under a new id.
@@ -422,13 +425,12 @@ impl Directory {
             self.nodes.insert(new, settings);
         }
         for keyspace in self.keyspaces.values_mut() {
-            keyspace.leaving.retain(|id| *id != old);
             if keyspace.replicas.contains(&old) {
                 let replicas =
                     keyspace.replicas.iter().map(|id| if *id == old { new } else { *id }).collect();
                 keyspace.place(replicas);
-                keyspace.leaving.retain(|id| *id != old);
             }
+            keyspace.remove_member(old);
         }
     }
 

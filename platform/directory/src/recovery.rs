@@ -97,8 +97,7 @@ impl Directory {
         for (name, entry) in &mut self.keyspaces {
             let is_kept = !crate::GroupKind::of(name).has_consensus() || has(entry.id);
             entry.replicas = is_kept.then_some(member).into_iter().collect();
-            entry.joining.clear();
-            entry.leaving.clear();
+            entry.settle();
         }
     }
 }
@@ -106,6 +105,7 @@ impl Directory {
 impl DirectoryEntry {
     /// Starts a move in which all other replicas get their data from the one on `member`.
     fn continue_from(&mut self, member: u64) {
+        self.earlier.clear();
         self.leaving.retain(|id| *id != member);
         self.replicas.retain(|id| *id != member);
         self.joining = self.replicas.clone();

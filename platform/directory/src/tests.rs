@@ -76,7 +76,7 @@ fn a_replica_leaves_when_the_others_are_complete() {
     let outdated = change(DirectoryChange::Settle(placed(&[2, 3, 4])));
     assert_eq!(outdated, again);
     let back = change(DirectoryChange::Place(placed(&[1, 5])));
-    assert_eq!(back, Ok([vec![1, 5], vec![1, 5], vec![2, 3, 4], vec![2, 3, 4]]));
+    assert_eq!(back, Ok([vec![1, 5], vec![1, 5], vec![2, 3, 4], vec![1, 2, 3]]), "4 may be empty");
     let settled = change(DirectoryChange::Settle(placed(&[1, 5])));
     assert_eq!(settled, Ok([vec![1, 5], vec![], vec![], vec![1, 5]]));
     for nowhere in [&[][..], &[1, 9]] {

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use quorate_group::GroupId;
 use quorate_group::cluster::placement::Fitness;
 use quorate_group::cluster::space::{Room, Space};
-use quorate_group::cluster::{self, Balancer, Moves, Timing, placement};
+use quorate_group::cluster::{self, Balancer, Moves, Replicas, Timing, placement};
 use quorate_kv::{
     Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Member, MemberChange,
     MemoryStorage, NodeSettings, Placement, State,
 };
-use quorate_protocol::NodeId;
+use quorate_protocol::{Index, Membership, NodeId};
 
 /// A cluster as member 1 sees it, which leads the first group and those in `led`.
 struct Cluster {
@@ -156,10 +156,48 @@ fn the_only_complete_replica_keeps_serving_through_a_recall() {
     cluster.measure(&[4]);
     let recall = cluster.balance().change().expect("a recall");
     cluster.change(recall);
-    assert!(cluster.entry(ids[0]).serving().any(|member| member == 2));
+    assert!(cluster.entry(ids[0]).serving().eq([2]));
     let remove = Command::Member(MemberChange::Remove { id: 2, strict: true });
     let applied = cluster.state.apply(cluster.state.meta().applied_index + 1, (1, 1), &remove);
     assert_eq!(applied.outcome.err(), Some(quorate_kv::Error::LastReplica));
+}
+
+#[test]
+fn below_level_7_recalls_are_not_recorded_and_need_a_complete_replica() {
+    for level in [6, 7] {
+        let mut cluster = Cluster::new(4, level);
+        cluster.change(DirectoryChange::DefaultReplicas(1));
+        let ids = cluster.create(GroupKind::Keyspace, 1, &[2]);
+        cluster.place(&ids, &[4]);
+        cluster.kill(4);
+        assert_eq!(cluster.balance().replicas.is_empty(), level == 6);
+        cluster.place(&ids, &[3]);
+        assert_eq!(cluster.entry(ids[0]).earlier.is_empty(), level == 6);
+        let replace = Command::Member(MemberChange::Replace { old: 3, new: 9 });
+        cluster.state.apply(cluster.state.meta().applied_index + 1, (1, 1), &replace).outcome.expect("valid");
+        assert_eq!(cluster.entry(ids[0]).earlier.is_empty(), level == 6);
+    }
+}
+
+#[test]
+fn a_former_target_that_has_become_the_voter_serves_the_clients() {
+    let mut cluster = Cluster::new(4, 7);
+    let id = cluster.create(GroupKind::Keyspace, 1, &[1])[0];
+    [2, 3].into_iter().for_each(|member| cluster.place(&[id], &[member]));
+    let correction = |cluster: &Cluster, voter| {
+        let mut replicas = Replicas::new(NodeId(voter), []);
+        replicas.set_caught_up();
+        replicas.follow(&cluster.directory(), Index(9), false);
+        replicas.corrected_sources(|_| Some(Membership::new([NodeId(voter)], [])))
+    };
+    assert!(cluster.entry(id).serving().eq([1]) && cluster.directory().may_depend_on(2));
+    assert_eq!([correction(&cluster, 1), correction(&cluster, 3)], [None, None]);
+    cluster.change(correction(&cluster, 2).expect("a report"));
+    assert_eq!(correction(&cluster, 2), None);
+    let late = correction(&cluster, 1).expect("a report");
+    cluster.place(&[id], &[4]);
+    cluster.change(late);
+    assert!(cluster.entry(id).serving().eq([2]));
 }
 
 #[test]
@@ -363,7 +401,7 @@ fn a_new_group_takes_full_members_and_then_those_that_are_down_only_if_it_must()
 
 #[test]
 fn a_replica_that_stays_withdrawn_is_replaced_if_another_member_has_room() {
-    for kind in [GroupKind::Shard, GroupKind::Cache] {
+    for kind in [GroupKind::Shard, GroupKind::Cache, GroupKind::Volume] {
         let mut cluster = Cluster::new(4, 7);
         cluster.create(GroupKind::Keyspace, 1, &[1, 2, 3]);
         let id = cluster.create(kind, 1, &[1, 2, 3])[0];
@@ -377,7 +415,7 @@ fn a_replica_that_stays_withdrawn_is_replaced_if_another_member_has_room() {
         assert_eq!(later(&[], &[]), []);
         (0..2).for_each(|_| assert_eq!(later(&[(3, id)], &[]), [], "the time starts again"));
         assert_eq!(later(&[(3, id)], &[4]), []);
-        assert_eq!(later(&[(3, id), (4, id + 1)], &[]), []);
+        assert_eq!(later(&[(3, id), (4, id)], &[]), []);
         assert_eq!(later(&[(3, id)], &[]), [Placement { id, replicas: vec![1, 2, 4] }], "{kind:?}");
 
         cluster.place(&[id], &[1, 2, 4]);

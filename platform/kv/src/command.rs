@@ -273,7 +273,10 @@ impl Command {
                 | DirectoryChange::Recover(_),
             ) => 6,
             Command::Keyspace(
-                DirectoryChange::Zone { .. } | DirectoryChange::Pin(_) | DirectoryChange::Unpin(_),
+                DirectoryChange::Zone { .. }
+                | DirectoryChange::Pin(_)
+                | DirectoryChange::Unpin(_)
+                | DirectoryChange::Sources { .. },
             ) => 7,
             _ => 3,
         }

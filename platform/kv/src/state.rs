@@ -254,6 +254,7 @@ impl<S: Storage> State<S> {
                 _ => {}
             }
         }
+        self.limit_directory_to_level();
         Ok(Outcome::Members(self.meta.members.iter().cloned().collect()))
     }
 
@@ -279,7 +280,15 @@ impl<S: Storage> State<S> {
         }
         self.meta.directory = Some(Arc::new(directory));
         self.begin_generations();
+        self.limit_directory_to_level();
         Ok(Outcome::Keyspace)
+    }
+
+    /// Drops the record of recalls below level 7, where members of earlier releases must have the same state.
+    fn limit_directory_to_level(&mut self) {
+        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level < 7) {
+            Arc::make_mut(directory).earlier_mut().for_each(Vec::clear);
+        }
     }
 
     /// Starts numbering the moves of all directory entries, once the cluster is at level 5 or higher. A

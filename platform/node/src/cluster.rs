@@ -13,6 +13,7 @@ mod recovery;
 mod room;
 mod search;
 mod service;
+mod space;
 mod stopping;
 mod survey;
 

@@ -202,7 +202,7 @@ impl Replica {
 
     /// Returns this replica's part of the member's status report, or `None` until the replica has received
     /// its group's state.
-    pub(crate) fn report(&self) -> Option<ReplicaReport> {
+    pub fn report(&self) -> Option<ReplicaReport> {
         let mut report = self.view.report(self.leadership.is_leader())?;
         report.lagging.extend((self.is_withdrawn() || self.is_diverged()).then_some(NodeId(self.member())));
         // It acknowledges no entries, so it must not count towards a quorum.

@@ -176,6 +176,7 @@ const CLOSED_KEYSPACES: u8 = 9;
 const RECOVERY: u8 = 10;
 const CACHES: u8 = 11;
 const PINS: u8 = 12;
+const RECALLS: u8 = 13;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -244,6 +245,10 @@ fn put_later_parts(out: &mut Writer, directory: &Directory) {
         out.u8(PINS);
         directory.pins().encode(out);
     }
+    if directory.iter().any(|(_, entry)| !entry.earlier.is_empty()) {
+        out.u8(RECALLS);
+        directory.iter().for_each(|(_, entry)| entry.earlier.encode(out));
+    }
 }
 
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
@@ -282,6 +287,11 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             }
             PINS => {
                 Arc::make_mut(meta.directory.get_or_insert_default()).set_pins(Decode::decode(&mut input)?)
+            }
+            RECALLS => {
+                for earlier in Arc::make_mut(meta.directory.get_or_insert_default()).earlier_mut() {
+                    *earlier = Decode::decode(&mut input)?;
+                }
             }
             _ => return Err(Malformed("metadata: unknown part")),
         }

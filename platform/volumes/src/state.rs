@@ -5,8 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::task::Waker;
 
-use quorate_group::cluster::report::WholeVolumes;
-
 use crate::blob::BlobId;
 use crate::clocks::Clocks;
 use crate::host::FreeSpace;
@@ -31,7 +29,6 @@ pub struct MemberState {
     /// (move counter) when that round began. An entry is void once the generation has changed, because the
     /// volume may have moved away and back meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
-    pub(crate) whole: WholeVolumes,
     /// Owners whose blocks were written here since the last round of repair began. The next check for garbage
     /// must include these owners, because the uploads may never be committed.
     pub(crate) written: BTreeSet<u32>,

@@ -250,9 +250,7 @@ impl Assessor<'_> {
         let voters: Vec<u64> = entry.replicas.iter().chain(&entry.leaving).copied().collect();
         let mut holders: Vec<u64> =
             voters.iter().copied().filter(|member| blocks(*member).is_some()).collect();
-        // Blocks written before a move are on a majority of the old replicas, including the leaving ones. New
-        // blocks need a majority of the new replicas.
-        let has_data = |member: &&u64| !entry.joining.contains(member);
+        let has_data = |member: &&u64| entry.is_source(**member);
         let has_copy = holders.iter().any(|member| has_data(&member));
         holders.retain(|member| self.survey.is_active(*member));
         let intact = || {
@@ -261,21 +259,22 @@ impl Assessor<'_> {
                 .filter(has_data)
                 .filter(|member| blocks(**member).is_some_and(|it| it.missing == 0))
         };
-        let is_partial = |id| self.survey.report(id).is_some_and(|it| it.partial_volumes.contains(&entry.id));
         let is_current = |member: &&u64| {
             blocks(**member).is_some_and(|it| it.is_counted)
                 && !self.left_out.contains(member)
                 && !self.is_outdated(**member)
-                && (entry.replicas.contains(member) || !is_partial(**member))
         };
         let current: Vec<u64> = intact().filter(is_current).copied().collect();
-        let earlier = voters.iter().filter(has_data).count();
         let is_writable =
             |member: &&u64| entry.replicas.contains(member) && blocks(**member).is_some_and(|it| !it.is_full);
+        // A block is on a majority of the replicas of its time. New blocks need a majority with room.
+        let placements = entry.placements();
         let tolerance_of = |members: &[u64]| {
-            let with_data = members.iter().filter(has_data).count();
+            let spare = |all: &Vec<u64>| {
+                all.iter().filter(|member| members.contains(member)).count().checked_sub(all.len() / 2 + 1)
+            };
             let writable = members.iter().filter(is_writable).count();
-            with_data.checked_sub(earlier / 2 + 1).min(writable.checked_sub(entry.replicas.len() / 2 + 1))
+            placements.iter().map(spare).min()?.min(writable.checked_sub(entry.replicas.len() / 2 + 1))
         };
         let failure = match tolerance_of(&holders) {
             _ if !has_copy => Some(State::NoCopy),

@@ -161,7 +161,7 @@ impl Balancer {
         self.scheduler.set_space(space, self.timing, now);
     }
 
-    /// Takes all replicas, by member and group, that are now withdrawn for lack of space. One that stays so
+    /// Takes all replicas, by member and id, that are now withdrawn for lack of space. One that stays so
     /// for [`Timing::dead_ticks`] is replaced.
     pub fn set_withdrawn(&mut self, replicas: impl IntoIterator<Item = (u64, GroupId)>, now: u64) {
         self.scheduler.set_withdrawn(replicas.into_iter(), now);
@@ -203,7 +203,7 @@ impl Balancer {
         let moving = cluster.directory.iter().filter(|(_, group)| is_moving(group)).count();
         let mut moves = Moves::default();
         match (cluster.leads)(FIRST_GROUP) {
-            true => moves = self.scheduler.schedule(cluster, self.timing, self.is_measuring, now),
+            true => moves = self.scheduler.schedule(cluster, self.timing, self.level, self.is_measuring, now),
             false => self.scheduler = Scheduler::default(),
         }
         let mut leaderships = Vec::new();

@@ -3,13 +3,16 @@
 //! Each function returns the groups for which the command is unsafe. If there are none, every group that is
 //! serving now keeps its quorum, and the command makes no outage permanent.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use quorate_kv::GroupKind;
+use quorate_kv::{Directory, DirectoryChange, GroupKind};
 
 use super::assessment::{Health, State, Survey};
+use super::placement::{Planner, Situation, Withdrawals};
+use super::space::Space;
 use crate::{FIRST_GROUP, GroupId};
 
 /// The maximum number of groups that are named in the message of a refused command.
@@ -116,6 +119,44 @@ impl Survey {
                 }
         });
         groups
+    }
+
+    /// Returns the groups and volumes whose replicas would stay on a drained member only because the others
+    /// lack disk space. `withdrawn` is as for [`Balancer::set_withdrawn`](super::Balancer::set_withdrawn).
+    pub fn without_room(&self, member: u64, space: &Space, withdrawn: &[(u64, GroupId)]) -> Vec<Health> {
+        let mut directory = Directory::clone(&self.directory);
+        let mut settings = directory.nodes().get(&member).cloned().unwrap_or_default();
+        settings.is_drained = true;
+        // An entry that is moving is drained afterwards. `space` accounts for the room that its move takes.
+        let moves = directory.iter().map(|(_, entry)| entry.last_move()).collect();
+        let changes = [DirectoryChange::SettleMoves(moves), DirectoryChange::Node { member, settings }];
+        let voters = Vec::from_iter(self.members.voters());
+        if changes.iter().any(|change| directory.change(change, &voters).is_err()) {
+            // The directory itself refuses this drain.
+            return Vec::new();
+        }
+        let moved = |space, withdrawals: &Withdrawals| {
+            let is_up = &|id| self.is_active(id);
+            let planner = Planner::new(Situation {
+                members: &self.members,
+                directory: &directory,
+                is_up,
+                is_dead: &|_| false,
+                space,
+                withdrawals,
+            });
+            let moves = GroupKind::ALL.into_iter().flat_map(|kind| planner.plan(kind));
+            BTreeSet::from_iter(moves.filter(|it| !it.replicas.contains(&member)).map(|it| it.id))
+        };
+        let wanted = moved(None, &Withdrawals::default());
+        let possible = moved(Some(space), &Withdrawals::new(&directory, withdrawn.iter().copied()));
+        self.assessed(|kind, name| {
+            self.directory.get(&kind.name(name)).is_some_and(|entry| {
+                // A move to this member can be recalled to its source.
+                let is_complete = entry.complete().any(|id| id == member);
+                is_complete && wanted.contains(&entry.id) && !possible.contains(&entry.id)
+            })
+        })
     }
 
     /// Returns the keyspace's health if it is unsafe to move the keyspace to the members `to`, and nothing

@@ -90,7 +90,7 @@ impl Survey {
                 };
                 let is_idle =
                     |id: &u64| self.report(*id).is_some_and(|it| !it.replicas.contains_key(&entry.id));
-                let mut complete = entry.replicas.iter().copied().filter(|id| !entry.joining.contains(id));
+                let mut complete = entry.complete();
                 if let Some(member) =
                     complete.find(is_idle).filter(|_| fate.is_some() && kind.has_consensus())
                 {
@@ -108,10 +108,10 @@ impl Survey {
     }
 
     /// Returns true if no replica of a group is left: all members that had its data are gone, and every
-    /// member that was joining the group reports that it runs no replica of it.
+    /// member that is or was joining the group reports that it runs no replica of it.
     pub fn has_no_replica(&self, entry: &DirectoryEntry) -> bool {
         let has_nothing = |member: &u64| {
-            entry.joining.contains(member)
+            !entry.is_source(*member)
                 && self.report(*member).is_some_and(|report| !report.replicas.contains_key(&entry.id))
         };
         entry.replicas.iter().chain(&entry.leaving).all(has_nothing)
@@ -148,16 +148,14 @@ impl Survey {
 
     /// Returns the damage to a volume. Returns `None` if a majority of its replicas is left: every
     /// acknowledged block is on a majority, so one of the remaining replicas has it. Without a majority, the
-    /// remaining replicas may all have missed some uploads. During a move both the old and the new replicas
-    /// need a majority: new blocks go to the new ones, and after a recall those that leave may be empty.
+    /// remaining replicas may all have missed some uploads. During a move, each of its placements needs a
+    /// majority.
     fn fate_of_volume(&self, entry: &DirectoryEntry) -> Option<Fate> {
-        let holders = entry.replicas.iter().chain(&entry.leaving).filter(|id| !entry.joining.contains(id));
-        let left: Vec<_> = holders.clone().filter_map(|member| self.report(*member)).collect();
-        let new_left = entry.replicas.iter().filter(|member| self.report(**member).is_some()).count();
-        match left.len() {
-            0 => Some(Fate::Lost),
-            count if 2 * count > holders.count() && 2 * new_left > entry.replicas.len() => None,
-            _ => Some(Fate::Incomplete),
+        let is_left = |member: u64| self.report(member).is_some();
+        let has_majority = |all: &Vec<u64>| 2 * all.iter().filter(|id| is_left(**id)).count() > all.len();
+        match entry.sources().any(is_left) {
+            true => (!entry.placements().iter().all(has_majority)).then_some(Fate::Incomplete),
+            false => Some(Fate::Lost),
         }
     }
 }

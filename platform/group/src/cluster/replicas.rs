@@ -201,6 +201,22 @@ impl Replicas {
         self.suspended.values_mut().filter(|state| **state == from).map(|state| *state = to).count() > 0
     }
 
+    /// Returns a change that corrects the sources of a group whose move was recalled too late to stop it.
+    /// Otherwise its clients would be sent to members that no longer vote. The callback `led` returns the
+    /// membership of a group if this member leads it.
+    pub fn corrected_sources(&self, led: impl Fn(GroupId) -> Option<Membership>) -> Option<DirectoryChange> {
+        self.groups.values().find_map(|replica| match replica {
+            Replica::Running(group, _) if !group.earlier.is_empty() => {
+                let membership = led(group.id).filter(|it| !it.is_joint())?;
+                let held = group.replicas.iter().chain(&group.leaving).copied();
+                let voters = Vec::from_iter(held.filter(|member| membership.is_voter(NodeId(*member))));
+                let is_known = voters == group.replicas || group.sources().eq(voters.iter().copied());
+                (!is_known).then(|| DirectoryChange::Sources { during: group.last_move(), voters })
+            }
+            _ => None,
+        })
+    }
+
     /// Returns the directory change that marks completed moves as settled, or `None` if no move is complete.
     /// It is safe to apply the change late, or more than once. The callback `settled` returns the result of
     /// [`Orderer::settled`](crate::Orderer::settled) for a group.

@@ -7,7 +7,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 pub use quorate_detector::Dropout;
-use quorate_kv::{Directory, GroupKind};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::{Caps, Index, LogId, Membership, NodeId, PeerStatus, Role, Status, layout};
 
@@ -36,31 +35,6 @@ pub struct MemberReport {
     /// True if the member could not inspect its replicas' states in time. `blocks` and `undecided` are then
     /// those of an earlier report, and none of its replicas counts as up to date.
     pub is_outdated: bool,
-    /// The volumes of which this member may have only a part. See [`WholeVolumes`].
-    pub partial_volumes: BTreeSet<GroupId>,
-}
-
-/// The volumes that a member is known to have received in full.
-///
-/// The directory lists both the source of a move and the former target of a recalled one as leaving. Only the
-/// member knows which it is. After a restart it does not, and reports the volume as partial.
-#[derive(Debug, Default)]
-pub struct WholeVolumes(BTreeSet<GroupId>);
-
-impl WholeVolumes {
-    pub fn observe(&mut self, directory: &Directory, own: u64) {
-        let whole = directory.of_kind(GroupKind::Volume).filter(|(_, it)| match it.leaving.contains(&own) {
-            true => self.0.contains(&it.id),
-            false => it.replicas.contains(&own) && !it.joining.contains(&own),
-        });
-        self.0 = whole.map(|(_, volume)| volume.id).collect();
-    }
-
-    /// Returns the member's other volumes.
-    pub fn partial(&self, directory: &Directory, own: u64) -> BTreeSet<GroupId> {
-        let held = directory.of_kind(GroupKind::Volume).filter(|(_, volume)| volume.is_held_by(own));
-        held.map(|(_, volume)| volume.id).filter(|id| !self.0.contains(id)).collect()
-    }
 }
 
 /// A report in the encoding of level 7.
@@ -186,7 +160,6 @@ impl Encode for FullReport {
         self.0.dropout.encode(out);
         self.0.refusals.encode(out);
         out.flags([self.0.is_outdated]);
-        self.0.partial_volumes.encode(out);
     }
 }
 
@@ -197,7 +170,6 @@ impl Decode for FullReport {
         report.dropout = Decode::decode(input)?;
         report.refusals = Decode::decode(input)?;
         [report.is_outdated] = input.flags()?;
-        report.partial_volumes = Decode::decode(input)?;
         Ok(FullReport(report))
     }
 }

@@ -143,6 +143,6 @@ impl Space {
 }
 
 /// Returns the members from which a new replica may get the entry's data.
-pub(super) fn holders(entry: &DirectoryEntry) -> impl Iterator<Item = u64> {
+fn holders(entry: &DirectoryEntry) -> impl Iterator<Item = u64> {
     entry.replicas.iter().chain(&entry.leaving).copied().filter(|member| !entry.joining.contains(member))
 }

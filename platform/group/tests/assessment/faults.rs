@@ -165,7 +165,6 @@ fn the_encodings_are_those_of_level_7() {
             closed_ports: [4].into(),
         },
         is_outdated: true,
-        partial_volumes: [5].into(),
         ..MemberReport::default()
     };
     assert_eq!(Writer::whole(&report), Writer::whole(&MemberReport::default()), "level 6 has none of it");

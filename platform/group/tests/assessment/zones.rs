@@ -1,7 +1,7 @@
 //! Which zones can be lost, and which moves are stalled.
 
 use quorate_group::cluster::placement::Obstacle;
-use quorate_group::cluster::report::WholeVolumes;
+use quorate_group::cluster::space::Space;
 
 use super::*;
 
@@ -49,19 +49,57 @@ fn a_drain_that_waits_for_room_is_reported() {
     assert_eq!(cluster.0.stalled_moves(|_| 10), [(Obstacle::NoRoom, 1)].into());
 }
 
+/// Returns seven members with a volume that has had these placements, of which only the first has settled.
+fn recalled(placements: [&[u64]; 3], stopped: &[u64]) -> (Cluster, u32) {
+    let mut cluster = Cluster::of(7);
+    let id = cluster.create(GroupKind::Volume, "0", placements[0]);
+    for replicas in placements {
+        cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: replicas.into() }]));
+    }
+    stopped.iter().for_each(|member| cluster.stop(*member));
+    (cluster, id)
+}
+
 #[test]
 fn the_source_of_a_recalled_move_counts_as_a_copy_but_its_former_target_does_not() {
-    let mut cluster = Cluster::of(5);
-    let id = cluster.create(GroupKind::Volume, "0", &[1, 2, 3]);
-    let mut members = [3, 4].map(|member| (member, WholeVolumes::default()));
-    for third in 3..=5 {
-        cluster.change(&DirectoryChange::Place(vec![Placement { id, replicas: vec![1, 2, third] }]));
-        for (member, whole) in &mut members {
-            whole.observe(&cluster.0.directory, *member);
-            cluster.report(*member).partial_volumes = whole.partial(&cluster.0.directory, *member);
-        }
+    let state = |stopped| {
+        let (cluster, id) = recalled([&[1, 2, 3], &[1, 2, 4], &[1, 2, 5]], stopped);
+        cluster.health(id).0
+    };
+    assert_eq!([state(&[]), state(&[4])], [State::Healthy; 2]);
+    assert_eq!([state(&[3]), state(&[3, 4])], [State::UnderReplicated; 2]);
+    assert_eq!(state(&[1, 2, 3]), State::NoCopy);
+}
+
+#[test]
+fn blocks_that_were_written_to_former_targets_need_their_majority() {
+    let placements = [&[1, 2, 3][..], &[1, 4, 5], &[1, 6, 7]];
+    assert_eq!(names(recalled(placements, &[4]).0.0.against_stop(&[5])), ["0"]);
+    for (lost, fate) in [(&[4][..], None), (&[4, 5], Some(Fate::Incomplete)), (&[1, 2, 3], Some(Fate::Lost))]
+    {
+        let plan = recalled(placements, lost).0.0.plan_recovery(lost).expect("a plan");
+        assert_eq!(plan.affected.first().map(|it| it.fate), fate, "{lost:?}");
     }
-    assert_eq!(cluster.health(id).0, State::Healthy);
-    cluster.stop(3);
-    assert_eq!(cluster.health(id).0, State::UnderReplicated);
+}
+
+#[test]
+fn a_drain_needs_room_for_all_replicas_together() {
+    let mut cluster = Cluster::of(4);
+    let volumes = ["0", "1"].map(|name| cluster.create(GroupKind::Volume, name, &[1, 2, 3]));
+    cluster.create(GroupKind::Keyspace, "k", &[1, 2, 3]);
+    let shard = cluster.create(GroupKind::Shard, "s", &[1, 2, 3]);
+    let stranded = |cluster: &mut Cluster, [data, files]: [u64; 2], withdrawn: &[(u64, u32)]| {
+        cluster.report(4).data_disk = DiskSpace { used_bytes: 1, free_bytes: data };
+        cluster.report(4).files_disk = DiskSpace { used_bytes: 1, free_bytes: files };
+        let block_bytes = [(1, 200), (2, 200), (3, 200), (4, 0)].into();
+        let space = Space { block_bytes, ..Space::of(&cluster.0, 1..=4, |_| 10) };
+        assert!(cluster.0.without_room(4, &space, withdrawn).is_empty());
+        names(cluster.0.without_room(3, &space, withdrawn)).join(" ")
+    };
+    assert_eq!(stranded(&mut cluster, [11, 211], &[]), "");
+    assert_eq!(stranded(&mut cluster, [11, 210], &[]), "1");
+    assert_eq!(stranded(&mut cluster, [10, 211], &[]), "k s");
+    assert_eq!(stranded(&mut cluster, [11, 211], &[(4, shard + 1)]), "s");
+    cluster.change(&DirectoryChange::Place(vec![Placement { id: volumes[0], replicas: vec![1, 2, 4] }]));
+    assert_eq!(stranded(&mut cluster, [11, 210], &[]), "1", "a move in progress takes room");
 }

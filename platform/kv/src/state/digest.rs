@@ -244,7 +244,7 @@ impl Fnv {
             self.bytes(name.as_bytes());
             self.number(i64::from(keyspace.id));
             let DirectoryEntry { founders, replicas, joining, leaving, .. } = keyspace;
-            for members in [founders, replicas, joining, leaving] {
+            for members in [founders, replicas, joining, leaving].into_iter().chain(&keyspace.earlier) {
                 members.iter().for_each(|member| self.number(*member as i64));
             }
             self.number(i64::from(keyspace.write_quorum));

@@ -11,7 +11,6 @@ use quorate_wire::{PeerRequest, PeerResponse};
 use super::Cluster;
 use crate::node::groups::GroupId;
 use crate::node::rpc::{Answer, CallError, Interface};
-use crate::replica::Replica;
 
 /// How long `relay_commit` waits for a member to reply that it runs no replica of the target group. Only
 /// after such a reply is the next member tried.
@@ -28,18 +27,6 @@ pub fn by_preference(group: &DirectoryEntry, own: u64) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Returns true if a local replica must leave its requests to other leaving members, because it does not
-    /// vote. The directory cannot tell the source of a recalled move from its former target, which may be
-    /// empty and hears from no leader.
-    pub fn is_former_target(&self, replica: &Replica) -> bool {
-        let own = self.member();
-        let is_one_of_several = |entry: &DirectoryEntry| {
-            entry.leaving.len() > 1 && entry.leaving.contains(&own) && entry.serving().any(|id| id == own)
-        };
-        !replica.view.is_voter(NodeId(own))
-            && self.directory().iter().any(|(_, entry)| entry.id == replica.id && is_one_of_several(entry))
-    }
-
     /// Tries the other members that serve `group` in turn, and sends the request to the first that can be
     /// reached. A request that may have arrived is not sent again.
     ///
@@ -72,10 +59,7 @@ impl Cluster {
                 return to > directory.last_id();
             };
             let is_listed = entry.serving().any(|it| it == self.member());
-            let own = self
-                .first
-                .other(to)
-                .filter(|it| is_listed && !it.is_withdrawn() && !self.is_former_target(it));
+            let own = self.first.other(to).filter(|replica| is_listed && !replica.is_withdrawn());
             if own.is_none() {
                 self.relay_commit(to, by_preference(entry, self.member()), message);
                 return true;

@@ -106,7 +106,6 @@ struct States {
     unloaded: Vec<GroupId>,
     undecided: BTreeSet<GroupId>,
     blocks: BlocksReport,
-    partial_volumes: BTreeSet<GroupId>,
 }
 
 impl Cluster {
@@ -216,7 +215,7 @@ impl Cluster {
             states.refresh(STATES_TIMEOUT, self.deferred(Self::inspect_states)),
         );
         let [data_disk, files_disk] = disks.last();
-        let States { unloaded, undecided, blocks, partial_volumes } = states.last();
+        let States { unloaded, undecided, blocks } = states.last();
         let all = self.replicas();
         let mut replicas = BTreeMap::from_iter(all.iter().filter_map(|it| Some((it.id, it.report()?))));
         // Report a replica as lagging if it lacks the data that it needs to serve. The assessment then counts
@@ -235,7 +234,6 @@ impl Cluster {
             dropout,
             refusals: refusals.last(),
             is_outdated: !is_recent,
-            partial_volumes,
         })
     }
 
@@ -263,7 +261,6 @@ impl Cluster {
         let all = self.replicas();
         let machines = all.iter().filter_map(|replica| replica.machine());
         States {
-            partial_volumes: self.volumes().map(|it| it.volumes.partial_volumes()).unwrap_or_default(),
             unloaded: self.services().iter().flat_map(|service| service.unloaded_groups()).collect(),
             undecided: machines.flat_map(|machine| machine.undecided_groups()).collect(),
             blocks: self.blocks_report(),

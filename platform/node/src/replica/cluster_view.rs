@@ -133,11 +133,6 @@ impl ClusterView {
         self.known.read().in_force.contains(node)
     }
 
-    /// Like [`is_configured`](Self::is_configured), but false for a learner.
-    pub(crate) fn is_voter(&self, node: NodeId) -> bool {
-        self.known.read().in_force.is_voter(node)
-    }
-
     /// Returns true if the voters that satisfy the predicate `holds` form an election quorum of the
     /// membership in force.
     pub fn has_election_quorum(&self, holds: impl Fn(NodeId) -> bool) -> bool {

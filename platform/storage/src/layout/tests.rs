@@ -122,6 +122,20 @@ fn pins_are_a_part_of_their_own() {
     assert_eq!(decode_meta(data), Ok(meta(&directory)));
 }
 
+#[test]
+fn recalls_are_a_part_of_their_own() {
+    let meta = |earlier| {
+        let entries = [("a".to_owned(), DirectoryEntry { id: 2, earlier, ..DirectoryEntry::default() })];
+        let directory = Directory::from_parts(2, entries.into(), BTreeMap::new());
+        Meta { directory: directory.map(Arc::new), ..Meta::default() }
+    };
+    let recalled = meta(vec![vec![], vec![7]]);
+    let data = encode_meta(&recalled);
+    let part = [13, 2, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0];
+    assert_eq!(data, [&encode_meta(&meta(vec![]))[..], &part].concat());
+    assert_eq!(decode_meta(data), Ok(recalled));
+}
+
 proptest! {
     #[test]
     fn keys_keep_the_order_of_revisions(a: (i64, i64), b: (i64, i64)) {

@@ -38,7 +38,6 @@ impl Volumes {
             let (has_volumes, own) = (!volumes.is_empty(), self.host.member());
             if has_volumes {
                 self.signal(|state| &mut state.first_volumes);
-                self.state(|state| state.whole.observe(&directory, own));
                 self.log_moves(&volumes, &mut moving);
                 self.hint_after_moves(&volumes, &mut generations);
                 let up: Vec<u64> = self.host.members().voters().filter(|id| self.is_alive(*id)).collect();

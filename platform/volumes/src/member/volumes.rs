@@ -1,6 +1,6 @@
 //! `Volumes`, the handle that is shared by all tasks that work on a member's blocks.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -132,13 +132,6 @@ impl Volumes {
         self.host
             .change_directory(DirectoryChange::CreateGroup { kind, name, settings, write_quorum, replicas })
             .await
-    }
-
-    /// Returns the volumes that this member holds, but is not known to have received in full.
-    pub fn partial_volumes(&self) -> BTreeSet<u32> {
-        let directory = self.host.directory();
-        let own = self.host.member();
-        self.state(|state| state.whole.partial(&directory, own))
     }
 
     /// Notifies the background tasks that the directory has changed.

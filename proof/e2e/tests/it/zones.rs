@@ -137,7 +137,29 @@ fn the_former_target_of_a_move_relays_requests_to_the_source() {
 }
 
 #[test]
-fn new_keyspaces_avoid_a_member_that_is_low_on_space() {
+fn a_move_that_is_recalled_to_its_source_keeps_serving() {
+    let cluster = &start(5);
+    cluster.ok(0, &["keyspace", "create", "t", "--replicas=1"]);
+    cluster.retry(&[0], &["keyspace", "move", "t", "m0"], TIMEOUT);
+    (3..5).for_each(|at| cluster.hang(at, true));
+    cluster.await_write(&[0]);
+    let answers = std::thread::scope(|scope| {
+        for to in [&["m3"][..], &["m4", "m0"]] {
+            json(cluster, &format!("keyspace set t --replicas={}", to.len()));
+            let line = [&["keyspace", "move", "t", "--force", "--command-timeout=60s"], to].concat();
+            scope.spawn(move || cluster.run(&[0], &line));
+            await_finding(cluster, 0, &format!("1 move cannot finish: {} is down.", to[0]));
+        }
+        let put = |at| cluster.run(&[at], &["put", "k", "v", "--keyspace=t", "--command-timeout=20s"]);
+        let answers = [0, 1].map(put);
+        (3..5).for_each(|at| cluster.hang(at, false));
+        answers
+    });
+    assert!(answers.iter().all(|answer| answer.status.success()), "{answers:?}");
+}
+
+#[test]
+fn new_keyspaces_and_drains_avoid_a_member_that_is_low_on_space() {
     let mut cluster = Cluster::prepare(setup(2).with_stable_leader());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(1), DISK_BYTES) else { return };
     cluster.start_all();
@@ -147,6 +169,15 @@ fn new_keyspaces_avoid_a_member_that_is_low_on_space() {
     cluster.await_write(&[1]);
     (0..6).for_each(|at| _ = json(&cluster, &format!("keyspace create k{at} --replicas=1")));
     assert_eq!(node(&cluster, "m0")["replicas"], 6);
+
+    let refusal = said(&cluster.run(&[0], &["node", "drain", "m0", "--command-timeout=10s"]));
+    assert!(refusal.contains("lack the disk space for this member's replicas of keyspace k0"), "{refusal}");
+    assert_eq!(node(&cluster, "m0")["drained"], false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.ok(0, &["node", "drain", "m0", "--force", "--command-timeout=60s"]));
+        wait_until!(node(&cluster, "m0")["drained"] == true, TIMEOUT, "--force does not override the guard");
+        disk.resize(DISK_BYTES);
+    });
     cluster.kill(1);
 }
 
@@ -302,15 +333,34 @@ mod long {
         let has_moved = |status: Value| {
             let is_replaced =
                 |group: &Value| holders(&status, group).iter().filter(|at| **at != 3).count() == 3;
-            let mut withdrawn =
-                groups(&status).filter(|it| it["kind"] == "shard" || it["kind"] == "cache").peekable();
-            withdrawn.peek().is_some() && withdrawn.all(is_replaced)
+            groups(&status).count() > 64 && groups(&status).all(is_replaced)
         };
         wait_until!(has_moved(status(&cluster, 0)), TIMEOUT, "{}", status(&cluster, 0));
         cluster.kill(1);
         (0..12).for_each(|partition| assert_eq!(kafka.values("t", partition), ["v"]));
         redis::retry(&cluster, 0, "SET k v");
         cluster.kill(3);
+    }
+
+    #[test]
+    fn volumes_leave_a_full_disk_for_blocks_after_five_minutes() {
+        let mut cluster = Cluster::prepare(setup(4).with_s3());
+        let folder = cluster.home().join("small");
+        let Some(disk) = Tmpfs::mount(&folder, 256 << 20) else { return };
+        cluster.launch_with(3, &[&format!("--files-dir={}", folder.display())]);
+        cluster.start_all();
+        // With three zones, m3 gets a replica of every volume, so uploads cannot avoid it.
+        (0..2).for_each(|at| _ = json(&cluster, &format!("node zone m{at} a")));
+        let mut store = Store::of(cluster);
+        let objects = ["old", "new"].map(|prefix| small_blobs(prefix, 100));
+        store.fill(BUCKET, &objects[0]);
+        disk.fill();
+        wait_until!(store.report(3)["full"] == true, TIMEOUT, "{}", store.status(0));
+        store.fill(BUCKET, &objects[1]);
+        std::thread::sleep(Duration::from_secs(300));
+        await_placement(&store.cluster, |_| true);
+        store.cluster.kill(3);
+        objects.iter().for_each(|objects| store.verify(0, BUCKET, objects));
     }
 
     #[test]

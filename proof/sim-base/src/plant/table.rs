@@ -300,6 +300,10 @@ bugs! {
         "a member that was leaving removes its replica when the move is recalled";
     LateReportSettlesRecall: "late-report-settles-recall", ANY, "the property CopyKept",
         "the report of a recalled move settles the move that has replaced it";
+    FormerTargetIsSource: "former-target-is-source", ANY, "the property SourcesKnown",
+        "the target of a recalled move counts as a complete replica";
+    FullMemberKeepsVolumes: "full-member-keeps-volumes", ANY, "the property Repaired",
+        "volumes stay on a member that takes no new blocks";
     MoveNeverRecalled: "move-never-recalled", ANY, "the property Repaired", "a stalled move stays for ever";
     ZonesHidden: "zones-hidden", ANY, "the property BestSpread", "the balancer does not see the zones";
     SpaceCountedTwice: "space-counted-twice", ANY, "the property SpaceKept",

@@ -306,7 +306,12 @@ impl Host {
             _ => self.replicas.get(&group)?.orderer.settled(),
         });
         self.report_late(settled.as_ref(), &directory, env);
-        if let Some(change) = settled.or_else(|| moves.change()) {
+        let led = |group| {
+            let status = self.replicas.get(&group)?.status();
+            (status.leader == Some(status.id)).then_some(status.membership)
+        };
+        let report = settled.or_else(|| self.directory.replicas.corrected_sources(led));
+        if let Some(change) = report.or_else(|| moves.change()) {
             self.propose(FIRST_GROUP, &Command::Keyspace(change), env);
         }
         for (group, to) in moves.leaderships {

@@ -7,8 +7,9 @@
 //! | property | |
 //! |---|---|
 //! | CopyKept | no member removes a replica before other members have taken its place |
+//! | SourcesKnown | every member that the directory lists as a source has a complete replica |
 //! | SpaceKept | moves never put more on a disk than it holds |
-//! | Repaired | despite stalled moves, all that can be repaired or drained is, while the faults stay |
+//! | Repaired | despite stalled moves, all that can be repaired, drained or moved off a full disk is, while the faults stay |
 //! | BestSpread | in the end, each entry that is not pinned has the best spread over the zones, and the members of a zone have equally many volumes |
 //! | Liveness | the moves end, and then a new leader plans none |
 
@@ -129,6 +130,7 @@ impl PlacementWorld {
             self.step();
         }
         self.balance();
+        self.check_sources();
         self.deliver_reports();
         self.copy_and_remove();
         if self.steps_left == 0 && self.reports.is_empty() && self.now >= self.changed_at + QUIET_ROUNDS {
@@ -163,6 +165,8 @@ impl PlacementWorld {
     }
 
     fn balance(&mut self) {
+        self.balancer.set_level(self.state.meta().level);
+        self.balancer.set_withdrawn(self.reported_withdrawals(), self.now);
         if let Some(space) = self.measured.take() {
             self.balancer.set_space(space, self.now);
         }

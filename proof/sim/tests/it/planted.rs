@@ -190,6 +190,8 @@ finds! {
     late_report_settles_recall: Raft LateReportSettlesRecall, &["CopyKept"], PLACEMENT;
     space_counted_twice: Raft SpaceCountedTwice, &["SpaceKept"], PLACEMENT;
     zones_hidden: Raft ZonesHidden, &["BestSpread"], PLACEMENT;
+    former_target_is_source: Raft FormerTargetIsSource, &["SourcesKnown"], PLACEMENT;
+    full_member_keeps_volumes: Raft FullMemberKeepsVolumes, &["Repaired"], PLACEMENT;
     move_never_recalled: Raft MoveNeverRecalled, &["Repaired"], PLACEMENT;
 
     paxos_forget_promise_on_restart: Paxos ForgetPromiseOnRestart, LOGS;

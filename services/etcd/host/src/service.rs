@@ -174,9 +174,7 @@ impl Service for EtcdService {
                 keyspace.write_limit.set(entry.settings.writes_per_second);
             }
             if self.is_served_here(entry) {
-                let is_relayed = is_waiting(entry.id)
-                    || keyspaces.get(name).is_some_and(|it| self.cluster.is_former_target(&it.replica));
-                keyspaces.set_remote(name, is_relayed.then(|| self.remote(name, entry)));
+                keyspaces.set_remote(name, is_waiting(entry.id).then(|| self.remote(name, entry)));
             }
             if let Some((ports, frontend)) = self.ports.lock().as_mut() {
                 ports.update(name, entry, &|| frontend.with_router(frontend.router.to(name, entry.id)));

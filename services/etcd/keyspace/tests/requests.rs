@@ -176,6 +176,8 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::Zone { member, zone: name() }),
         strategy!(Placement { id, replicas: members() }).prop_map(DirectoryChange::Pin),
         vec(strategy!(Move { id, generation }), 0..3).prop_map(DirectoryChange::Unpin),
+        (strategy!(Move { id, generation }), vec(any::<u64>(), 0..3))
+            .prop_map(|(during, voters)| DirectoryChange::Sources { during, voters }),
         strategy!(DirectoryChange::Node {
             member,
             settings: strategy!(NodeSettings { zone: name(), is_drained })

@@ -48,8 +48,7 @@ impl MemberHost {
     }
 
     fn shard(&self, id: u32) -> Result<Arc<ShardReplica>, Error> {
-        let cluster = self.cluster.upgrade().ok_or(Error::NotHere)?;
-        let shard = cluster.host::<ShardReplica>(id).filter(|it| !cluster.is_former_target(it.replica()));
+        let shard = self.cluster.upgrade().and_then(|cluster| cluster.host::<ShardReplica>(id));
         shard.filter(|shard| !shard.replica().is_withdrawn()).ok_or(Error::NotHere)
     }
 }

@@ -74,10 +74,8 @@ impl BucketReplica {
         }
     }
 
-    pub fn can_serve(&self, cluster: &Cluster) -> bool {
-        !self.replica.is_diverged()
-            && !self.replica.is_withdrawn()
-            && !cluster.is_former_target(&self.replica)
+    pub fn can_serve(&self) -> bool {
+        !self.replica.is_diverged() && !self.replica.is_withdrawn()
     }
 
     pub async fn query(&self, query: &Query) -> Result<Answer, Error> {

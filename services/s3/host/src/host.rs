@@ -58,7 +58,7 @@ impl MemberHost {
 
     fn bucket(&self, id: u32) -> Result<Arc<BucketReplica>, Error> {
         let bucket = self.cluster.host::<BucketReplica>(id);
-        bucket.filter(|bucket| bucket.can_serve(&self.cluster)).ok_or(Error::NotHere)
+        bucket.filter(|bucket| bucket.can_serve()).ok_or(Error::NotHere)
     }
 }
 

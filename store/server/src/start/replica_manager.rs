@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup};
-use super::measurement::{Measurement, withdrawn_replicas};
+use super::measurement::Measurement;
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
 use crate::caches::memory;
@@ -409,7 +409,7 @@ impl ReplicaManager {
     fn balance(&mut self) -> Duration {
         self.note_led_caches();
         let now = self.cluster.node.now_ms() / TICK.as_millis() as u64;
-        self.balancer.set_withdrawn(withdrawn_replicas(&self.cluster), now);
+        self.balancer.set_withdrawn(self.cluster.withdrawn_replicas(), now);
         if let Some(space) = self.measurement.take() {
             self.balancer.set_space(space, now);
         }
@@ -428,7 +428,8 @@ impl ReplicaManager {
         });
         self.measurement.begin(&self.cluster, &moves.to_measure);
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
-        if let Some(report) = settled {
+        let led = |id| Some(here.first.other(id)?.report().filter(|it| it.is_leader)?.membership);
+        if let Some(report) = settled.or_else(|| self.replicas.corrected_sources(led)) {
             self.propose(report);
         } else if let Some(change) = moves.change() {
             tracing::info!(

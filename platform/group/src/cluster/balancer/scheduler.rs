@@ -58,10 +58,8 @@ impl Scheduler {
     /// it is recorded as overfilled.
     fn observe_withdrawals(&mut self, cluster: &Cluster<'_>, timing: Timing, now: u64) -> Withdrawals {
         let lasting = self.withdrawn.iter().filter(|(_, since)| now - **since >= timing.dead_ticks);
-        let withdrawals = Withdrawals {
-            members: self.withdrawn.keys().map(|(member, _)| *member).collect(),
-            lasting: lasting.map(|(replica, _)| *replica).collect(),
-        };
+        let mut withdrawals = Withdrawals::new(cluster.directory, self.withdrawn.keys().copied());
+        withdrawals.lasting.extend(lasting.map(|(replica, _)| *replica));
         let joining = cluster.directory.iter().flat_map(|(_, it)| it.joining.iter().map(|id| (*id, it.id)));
         let recalled = joining.filter(|replica| self.withdrawn.contains_key(replica));
         self.overfilled.extend(recalled.chain(withdrawals.lasting.iter().copied()).map(|it| (it, now)));
@@ -77,7 +75,14 @@ impl Scheduler {
     }
 
     /// Returns the moves of replicas to begin now. If `is_measuring`, none begins without a recent [`Space`].
-    pub fn schedule(&mut self, cluster: &Cluster<'_>, timing: Timing, is_measuring: bool, now: u64) -> Moves {
+    pub fn schedule(
+        &mut self,
+        cluster: &Cluster<'_>,
+        timing: Timing,
+        level: u32,
+        is_measuring: bool,
+        now: u64,
+    ) -> Moves {
         self.observe(cluster, now);
         let withdrawals = self.observe_withdrawals(cluster, timing, now);
         self.space.take_if(|(_, at)| now > *at + 2 * timing.idle_ticks);
@@ -110,7 +115,7 @@ impl Scheduler {
             }
             for placement in planner.plan(kind) {
                 let needed = Slots::of_plan(situation, entries[&placement.id], &placement);
-                if !slots.has_free(&needed) {
+                if !slots.has_free(&needed) || !can_record(level, entries[&placement.id], &placement) {
                     continue;
                 }
                 slots.take(needed);
@@ -136,6 +141,12 @@ impl Scheduler {
         };
         if !is_current && (!self.begun.is_empty() || has_plan()) { up } else { Vec::new() }
     }
+}
+
+/// Below level 7 the directory takes a former target for a source. Unless a complete replica stays, a recall
+/// would then send clients to a replica that may be empty.
+fn can_record(level: u32, entry: &DirectoryEntry, placement: &Placement) -> bool {
+    level >= 7 || entry.is_settled() || entry.complete().any(|member| placement.replicas.contains(&member))
 }
 
 /// A member's part in one move.

@@ -127,10 +127,9 @@ struct Plan<'a> {
 
 impl Constraints for Plan<'_> {
     fn suitability(&self, group: usize, NodeId(member): NodeId) -> Option<Suitability> {
-        let Item { entry, staying, .. } = &self.items[group];
+        let entry = self.items[group].entry;
         let room = self.room.as_ref().map_or(Some(&Room::UNLIMITED), |room| room.get(&member))?;
-        // After a recall, more members leave than join, and any of them may be empty.
-        let is_source = entry.leaving.contains(&member) && entry.leaving.len() <= entry.joining.len().max(1);
+        let is_source = entry.leaving.contains(&member) && entry.is_source(member);
         // The source of a group still replicates it, so it needs no further room.
         let has_room = room.required_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
         let is_misfit =
@@ -138,12 +137,10 @@ impl Constraints for Plan<'_> {
         if !(self.situation.is_up)(member) || !has_room || is_misfit {
             return None;
         }
-        // A member that is leaving has little to fetch if it returns. But it then counts as joining, and is
-        // sent no clients. So it is preferred only if a complete replica stays to serve them.
-        let has_complete = || staying.iter().any(|node| !entry.joining.contains(&node.0));
+        // A source has little to fetch if it returns. A former target has failed before.
         Some(match entry.leaving.contains(&member) {
             _ if room.optional_bytes <= self.replica_bytes => Suitability::LastResort,
-            true if is_source && has_complete() => Suitability::Preferred,
+            true if is_source => Suitability::Preferred,
             true => Suitability::LastResort,
             false => Suitability::Normal,
         })

@@ -1,11 +1,12 @@
 //! What the planner knows of the members, and what follows from that for a single directory entry.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, Members};
 
 use crate::GroupId;
-use crate::cluster::space::{Space, holders};
+use crate::cluster::space::Space;
 
 /// Why a move cannot finish at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,10 +24,27 @@ pub enum Obstacle {
 /// The replicas that have stopped replicating because their members are low on space.
 #[derive(Debug, Default)]
 pub struct Withdrawals {
-    /// The members that have withdrawn any replica.
-    pub members: BTreeSet<u64>,
+    /// The members that have withdrawn a replica of any group.
+    from_groups: BTreeSet<u64>,
+    /// The members that take no blocks, which may have a disk of their own.
+    from_volumes: BTreeSet<u64>,
     /// The replicas that have been withdrawn for so long that they are replaced.
     pub lasting: BTreeSet<(u64, GroupId)>,
+}
+
+impl Withdrawals {
+    /// Takes the withdrawn replicas by member and id. None of them is lasting yet.
+    pub fn new(directory: &Directory, replicas: impl Iterator<Item = (u64, GroupId)>) -> Self {
+        let volumes = Vec::from_iter(directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume.id));
+        let mut withdrawals = Withdrawals::default();
+        for (member, id) in replicas {
+            match volumes.contains(&id) {
+                true => withdrawals.from_volumes.insert(member),
+                false => withdrawals.from_groups.insert(member),
+            };
+        }
+        withdrawals
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -49,7 +67,11 @@ impl Situation<'_> {
     /// Returns true if a member would withdraw a new replica, too. A measurement need not show that: topics
     /// need more than the reserve, and the log may have a disk of its own.
     pub fn would_withdraw(&self, kind: GroupKind, member: u64) -> bool {
-        matches!(kind, GroupKind::Shard | GroupKind::Cache) && self.withdrawals.members.contains(&member)
+        match kind {
+            GroupKind::Shard | GroupKind::Cache => self.withdrawals.from_groups.contains(&member),
+            GroupKind::Volume => self.withdrawals.from_volumes.contains(&member),
+            GroupKind::Keyspace | GroupKind::Bucket => false,
+        }
     }
 
     /// Returns true if the entry's replica has recently not fit on `member`.
@@ -75,14 +97,18 @@ impl Situation<'_> {
         let is_handed_over =
             !kind.has_consensus() && entry.leaving.iter().any(|member| (self.is_up)(*member));
         let needed = if is_handed_over { &entry.replicas } else { &entry.joining };
-        let voters = holders(entry).count().min(entry.replicas.len());
-        let sources = if kind.has_consensus() { voters / 2 + 1 } else { 1 };
+        let voters = entry.sources().count().min(entry.replicas.len());
+        // The blocks of a full member can still be read.
+        let has_source = match kind.has_consensus() {
+            true => self.live_copies(entry) > voters / 2,
+            false => entry.sources().any(self.is_up),
+        };
         let at_member = needed.iter().find_map(|member| self.obstacle_at(kind, *member));
-        at_member.or((self.live_copies(entry) < sources).then_some(Obstacle::NoSource))
+        at_member.or((!has_source).then_some(Obstacle::NoSource))
     }
 
     pub fn live_copies(&self, entry: &DirectoryEntry) -> usize {
-        holders(entry).filter(|id| (self.is_up)(*id) && !self.is_lastingly_withdrawn(entry, *id)).count()
+        entry.sources().filter(|id| (self.is_up)(*id) && !self.is_lastingly_withdrawn(entry, *id)).count()
     }
 
     /// Returns true if the entry is moving to `member`, and that move should be recalled.

@@ -6,12 +6,21 @@ use quorate_group::cluster::placement;
 use quorate_kv::{Directory, GroupKind};
 
 use super::PlacementWorld;
-use super::replicas::Host;
+use super::replicas::{Host, REPLICA_BYTES};
 
 impl PlacementWorld {
     fn undrained(&self) -> Vec<u64> {
         let directory = self.directory();
         self.hosts.keys().copied().filter(|member| !directory.is_drained(*member)).collect()
+    }
+
+    pub(super) fn check_sources(&mut self) {
+        for (name, entry) in self.directory_for_balancer().iter().filter(|(_, entry)| !entry.is_settled()) {
+            let copies = &self.copies[&entry.id];
+            if entry.sources().any(|member| copies.bytes.get(&member) != Some(&REPLICA_BYTES)) {
+                self.base.env.checks.fail("SourcesKnown", format!("{name} is at {entry:?} with {copies:?}"));
+            }
+        }
     }
 
     pub(super) fn check_repair(&mut self) {
@@ -22,7 +31,8 @@ impl PlacementWorld {
             let wanted = directory.replicas_for(&entry.settings);
             let is_repaired = entry.is_settled()
                 && entry.replicas.len() == wanted
-                && entry.replicas.iter().all(|member| self.is_up(*member) && !directory.is_drained(*member));
+                && entry.replicas.iter().all(|member| self.is_up(*member) && !directory.is_drained(*member))
+                && !entry.replicas.iter().any(|member| self.has_withdrawn(*member, copies.kind));
             // The balancer replaces no member while fewer than three are left.
             if !is_repaired && self.has_source(copies) && sound >= wanted.max(3) {
                 self.base.env.checks.fail("Repaired", format!("{name} stays at {entry:?} with {copies:?}"));

@@ -68,6 +68,25 @@ impl PlacementWorld {
         Space { directory, for_groups: rooms.clone(), for_volumes: rooms, block_bytes, ..Space::default() }
     }
 
+    /// Returns true if a member's replicas of this kind take no new data.
+    pub(super) fn has_withdrawn(&self, member: u64, kind: GroupKind) -> bool {
+        let host = self.hosts[&member];
+        host.is_up && host.is_filled && !matches!(kind, GroupKind::Keyspace | GroupKind::Bucket)
+    }
+
+    pub(super) fn reported_withdrawals(&self) -> Vec<(u64, u32)> {
+        let mut withdrawn = Vec::new();
+        for (name, entry) in self.directory().iter() {
+            let kind = GroupKind::of(name);
+            if kind.has_consensus() || self.base.env.plant != Some(Plant::FullMemberKeepsVolumes) {
+                let members = entry.replicas.iter().chain(&entry.leaving);
+                withdrawn
+                    .extend(members.filter(|id| self.has_withdrawn(**id, kind)).map(|id| (*id, entry.id)));
+            }
+        }
+        withdrawn
+    }
+
     /// Returns the directory as the planted bug shows it to the balancer.
     pub(super) fn directory_for_balancer(&self) -> Arc<Directory> {
         let mut directory = self.directory();
@@ -80,6 +99,9 @@ impl PlacementWorld {
                     let change = DirectoryChange::Zone { member, zone: String::new() };
                     Arc::make_mut(&mut directory).change(&change, &[]).expect("a zone");
                 }
+            }
+            Some(Plant::FormerTargetIsSource) => {
+                Arc::make_mut(&mut directory).earlier_mut().for_each(Vec::clear)
             }
             _ => {}
         }

@@ -116,8 +116,7 @@ impl KeyspaceRouter {
                 request.extensions_mut().insert(port);
                 // A replica that is joining or leaving serves relayed calls, too.
                 let keyspaces = &self.default.shared.keyspaces;
-                let here = keyspaces.get(&name).filter(|it| !it.cluster.is_former_target(&it.replica));
-                let route = here.map(Route::Here).or_else(|| keyspaces.route(&name));
+                let route = keyspaces.get(&name).map(Route::Here).or_else(|| keyspaces.route(&name));
                 return Ok(Some(self.target(route.ok_or(ApiError::KeyspaceUnreachable)?, request)));
             }
             return self.find(&name, request);

@@ -22,6 +22,7 @@ const MAX_FAULTS: usize = 5;
 pub enum Guard {
     Removal,
     Drain,
+    DrainWithoutRoom,
     Move,
     Shrinking,
     Deletion,
@@ -52,10 +53,18 @@ impl Caller<'_> {
             return Ok(());
         }
         let survey = &cluster.survey(Duration::ZERO).await.survey;
-        match &against(survey)[..] {
-            [] => Ok(()),
-            groups => Err(guard.refusal(&guard.reason(survey, groups))),
-        }
+        guard.check(survey, &against(survey))
+    }
+
+    /// Checks that other members can take the replicas of `member`, and have the disk space for them.
+    pub(super) async fn guard_drain(&self, member: u64) -> Result<(), Status> {
+        let cluster = &self.as_node().cluster;
+        let voters = cluster.members().voters().collect();
+        let (space, assessed) = cluster.measure_space(voters).await;
+        let survey = &assessed.survey;
+        Guard::Drain.check(survey, &survey.against_drain(member))?;
+        let stranded = survey.without_room(member, &space, &cluster.withdrawn_replicas());
+        Guard::DrainWithoutRoom.check(survey, &stranded)
     }
 }
 
@@ -79,6 +88,10 @@ fn faults(survey: &Survey, groups: &[Health]) -> Vec<String> {
 }
 
 impl Guard {
+    fn check(self, survey: &Survey, groups: &[Health]) -> Result<(), Status> {
+        if groups.is_empty() { Ok(()) } else { Err(self.refusal(&self.reason(survey, groups))) }
+    }
+
     pub fn refusal(self, reason: &str) -> Status {
         let reason = format!("{reason}; --force overrides this check");
         tracing::warn!("a command is refused: {reason}");
@@ -129,6 +142,10 @@ impl Guard {
             ),
             Guard::Drain => format!(
                 "no other member that runs can take this member's replica of {names}: add or start one first"
+            ),
+            Guard::DrainWithoutRoom => format!(
+                "the other members lack the disk space for this member's replicas of {names}: free some, or \
+                 add a member first"
             ),
             Guard::Move => format!(
                 "the replicas on {absent} are not current, so {names} would have no majority: start these members first"

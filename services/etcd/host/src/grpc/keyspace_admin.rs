@@ -112,8 +112,7 @@ impl Caller<'_> {
     async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
         let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
         let is_here = serving.contains(&NodeId(self.as_node().replica.member()));
-        let local = self.keyspaces().get(name).filter(|it| !it.cluster.is_former_target(&it.replica));
-        match local.filter(|group| is_here && group.replica.id == keyspace.id) {
+        match self.keyspaces().get(name).filter(|group| is_here && group.replica.id == keyspace.id) {
             Some(group) => Some(Condition::of(&group)),
             None => self.ask_remote(keyspace.id, &serving).await,
         }
@@ -341,8 +340,8 @@ impl pb::keyspaces_server::Keyspaces for Service {
         // member.
         let directory = caller.directory();
         let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
-        if is_drained && !directory.is_drained(member) && has_other {
-            caller.guard(Guard::Drain, is_forced, |survey| survey.against_drain(member)).await?;
+        if is_drained && !directory.is_drained(member) && has_other && !is_forced {
+            caller.guard_drain(member).await?;
         }
         let change = DirectoryChange::Node { member, settings: NodeSettings { zone, is_drained } };
         caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;

@@ -1,0 +1,48 @@
+//! The members' disk space, for the balancer and for the guard of drains.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_group::cluster::space::Space;
+use quorate_kv::GroupKind;
+use quorate_protocol::NodeId;
+
+use super::Cluster;
+use super::survey::Assessed;
+use crate::disk_limits::reserve_bytes;
+use crate::node::groups::GroupId;
+
+/// How long a member may take to report the size of its blocks.
+const REPORT_TIMEOUT_MS: u64 = 2_000;
+
+impl Cluster {
+    /// Returns the replicas, by member and id, that take no new data for lack of space.
+    pub fn withdrawn_replicas(&self) -> Vec<(u64, GroupId)> {
+        let directory = self.directory();
+        let mut withdrawn = Vec::new();
+        for member in self.members().voters() {
+            if let Some(condition) = self.node.peers.detector().condition_of(NodeId(member)) {
+                withdrawn.extend(condition.withdrawn.iter().map(|group| (member, *group)));
+            }
+            // The blocks may have a disk of their own, which the detector does not watch.
+            if self.volumes().is_some_and(|access| !access.volumes.free_space_of(member).for_blocks) {
+                let held = directory.of_kind(GroupKind::Volume).filter(|(_, it)| it.is_held_by(member));
+                withdrawn.extend(held.map(|(_, volume)| (member, volume.id)));
+            }
+        }
+        withdrawn
+    }
+
+    /// Measures the disks of these members. Also returns the survey that this takes.
+    pub async fn measure_space(self: &Arc<Self>, members: Vec<u64>) -> (Space, Arc<Assessed>) {
+        let directory = self.directory();
+        let has_volumes = directory.of_kind(GroupKind::Volume).next().is_some();
+        let mut reports = Vec::new();
+        if let Some(access) = self.volumes().filter(|_| has_volumes) {
+            reports = access.volumes.reports_within(REPORT_TIMEOUT_MS).await;
+        }
+        let block_bytes = reports.into_iter().filter_map(|(id, report)| Some((id, report?.bytes))).collect();
+        let assessed = self.survey(Duration::ZERO).await;
+        (Space { directory, block_bytes, ..Space::of(&assessed.survey, members, reserve_bytes) }, assessed)
+    }
+}
