@@ -6,6 +6,7 @@
 
 mod files;
 mod serve;
+mod wasm;
 
 use std::fs;
 use std::path::Path;
@@ -69,8 +70,14 @@ pub fn build() -> Result<(), String> {
     }
     for (package, module) in MODULES {
         let built = format!("target/{TARGET}/web/{}.wasm", package.replace('-', "_"));
-        fs::copy(root().join(&built), root().join(module))
-            .map_err(|error| format!("cannot copy {built} to {module}: {error}"))?;
+        let linked =
+            fs::read(root().join(&built)).map_err(|error| format!("cannot read {built}: {error}"))?;
+        let compacted = wasm::compact(&linked).unwrap_or_else(|| {
+            eprintln!("{module} is not compacted: it uses an unknown feature of WebAssembly");
+            linked
+        });
+        fs::write(root().join(module), compacted)
+            .map_err(|error| format!("cannot write {module}: {error}"))?;
     }
     let page = root().join(OUTPUT);
     if page.exists() {
