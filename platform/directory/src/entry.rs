@@ -93,6 +93,16 @@ impl DirectoryEntry {
         self.complete().chain((!has_complete).then(|| self.sources()).into_iter().flatten())
     }
 
+    /// Returns the members to which requests go: the [serving](Self::serving) ones and, if none is up,
+    /// the other sources. Those may be a quorum until the move ends.
+    pub fn contacts(&self, is_up: impl Fn(u64) -> bool) -> Vec<u64> {
+        let mut members: Vec<u64> = self.serving().collect();
+        if !self.is_settled() && !members.iter().copied().any(is_up) {
+            members.extend(self.sources().filter(|member| self.serving().all(|other| other != *member)));
+        }
+        members
+    }
+
     /// Returns the members in `replicas` that are not joining.
     pub fn complete(&self) -> impl Iterator<Item = u64> {
         self.replicas.iter().copied().filter(|member| !self.joining.contains(member))

@@ -449,3 +449,33 @@ fn a_withdrawn_replica_is_replaced_before_a_drained_one() {
         assert_eq!(cluster.balance().replicas, [Placement { id, replicas: vec![drained, 3, 4] }]);
     }
 }
+
+#[test]
+fn a_volume_leaves_a_disk_that_is_nearly_always_full_but_fills_no_other() {
+    let mut cluster = Cluster::new(4, 7);
+    let id = cluster.create(GroupKind::Volume, 1, &[1, 2, 3])[0];
+    for turn in 0..=10 {
+        cluster.now += Timing::default().dead_ticks / 10;
+        cluster.balancer.set_withdrawn((turn % 2 == 0).then_some((3, id)), cluster.now);
+    }
+    let moves = |cluster: &mut Cluster, free_bytes| {
+        let for_volumes = [(4, Room::new(free_bytes, 10))].into();
+        let space = Space { directory: cluster.directory(), for_volumes, ..Space::default() };
+        cluster.balancer.set_space(space, cluster.now);
+        cluster.balance().replicas.len()
+    };
+    assert_eq!([21, 20].map(|free_bytes| moves(&mut cluster, free_bytes)), [1, 0]);
+    cluster.kill(3);
+    assert_eq!(moves(&mut cluster, 20), 1, "repair may take all room");
+}
+
+#[test]
+fn a_recall_prefers_the_source_to_a_former_target() {
+    for kind in GroupKind::ALL {
+        let mut cluster = Cluster::new(6, 7);
+        let ids = cluster.create(kind, 1, &[1, 2, 5]);
+        [3, 4].into_iter().for_each(|member| cluster.place(&ids, &[1, 2, member]));
+        cluster.kill(4);
+        assert_eq!(cluster.balance().replicas[0].replicas, [1, 2, 5], "{kind:?}");
+    }
+}

@@ -53,8 +53,8 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// How long a member keeps a leadership after it has ceased to be the preferred leader. A minute by
-    /// default.
+    /// How long a member keeps a leadership after it has ceased to be the preferred leader, and the longest
+    /// pause within one withdrawal. A minute by default.
     fn hysteresis_ticks(self) -> u64 {
         self.idle_ticks.saturating_mul(12)
     }
@@ -164,7 +164,7 @@ impl Balancer {
     /// Takes all replicas, by member and id, that are now withdrawn for lack of space. One that stays so
     /// for [`Timing::dead_ticks`] is replaced.
     pub fn set_withdrawn(&mut self, replicas: impl IntoIterator<Item = (u64, GroupId)>, now: u64) {
-        self.scheduler.set_withdrawn(replicas.into_iter(), now);
+        self.scheduler.set_withdrawn(replicas.into_iter(), self.timing, now);
     }
 
     /// Returns the member that should lead each group at the cluster's level.

@@ -35,6 +35,8 @@ pub struct MemberReport {
     /// True if the member could not inspect its replicas' states in time. `blocks` and `undecided` are then
     /// those of an earlier report, and none of its replicas counts as up to date.
     pub is_outdated: bool,
+    /// The bytes of `files_disk` that blocks must leave free for topics, in addition to the reserve.
+    pub withheld_bytes: u64,
 }
 
 /// A report in the encoding of level 7.
@@ -160,6 +162,7 @@ impl Encode for FullReport {
         self.0.dropout.encode(out);
         self.0.refusals.encode(out);
         out.flags([self.0.is_outdated]);
+        out.u64(self.0.withheld_bytes);
     }
 }
 
@@ -170,6 +173,7 @@ impl Decode for FullReport {
         report.dropout = Decode::decode(input)?;
         report.refusals = Decode::decode(input)?;
         [report.is_outdated] = input.flags()?;
+        report.withheld_bytes = input.u64()?;
         Ok(FullReport(report))
     }
 }

@@ -68,7 +68,7 @@ impl Space {
         };
         let mut space = Space { directory: Arc::clone(&survey.directory), ..Space::default() };
         for member in members {
-            let [for_groups, for_volumes] = match survey.answers.get(&member) {
+            let [for_groups, mut for_volumes] = match survey.answers.get(&member) {
                 // The member has not inspected its blocks, so their disk only seems unusable.
                 Some(Some(report)) if report.is_outdated || report.blocks == BlocksReport::default() => {
                     [room(report.data_disk), Room::UNKNOWN]
@@ -81,6 +81,7 @@ impl Space {
                 Some(None) => [Room::UNLIMITED; 2],
                 None => [Room::UNKNOWN; 2],
             };
+            for_volumes.take(survey.report(member).map_or(0, |report| report.withheld_bytes));
             space.for_groups.insert(member, for_groups);
             space.for_volumes.insert(member, for_volumes);
         }

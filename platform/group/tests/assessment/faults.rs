@@ -165,6 +165,7 @@ fn the_encodings_are_those_of_level_7() {
             closed_ports: [4].into(),
         },
         is_outdated: true,
+        withheld_bytes: 5,
         ..MemberReport::default()
     };
     assert_eq!(Writer::whole(&report), Writer::whole(&MemberReport::default()), "level 6 has none of it");

@@ -17,12 +17,14 @@ use crate::node::rpc::{Answer, CallError, Interface};
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the other members that serve a group. The list is rotated by an amount that depends on the ids of
-/// this member and of the group, to spread the load.
+/// this member and of the group, to spread the load. The other sources of a move follow as a last resort.
 pub fn by_preference(group: &DirectoryEntry, own: u64) -> Vec<NodeId> {
     let mut members: Vec<NodeId> = group.serving().filter(|member| *member != own).map(NodeId).collect();
     if let Some(turn) = own.wrapping_add(group.id.into()).checked_rem(members.len() as u64) {
         members.rotate_left(turn as usize);
     }
+    let others = group.contacts(|_| false).into_iter().skip(group.serving().count());
+    members.extend(others.filter(|member| *member != own).map(NodeId));
     members
 }
 

@@ -234,6 +234,7 @@ impl Cluster {
             dropout,
             refusals: refusals.last(),
             is_outdated: !is_recent,
+            withheld_bytes: self.node.disk_limits.withheld_bytes(),
         })
     }
 

@@ -159,6 +159,25 @@ fn a_move_that_is_recalled_to_its_source_keeps_serving() {
 }
 
 #[test]
+fn the_leaving_replicas_serve_if_the_only_one_that_stays_fails() {
+    let cluster = &start(5);
+    cluster.ok(0, &["keyspace", "create", "t"]);
+    cluster.retry(&[0], &["keyspace", "move", "t", "m0", "m1", "m2"], TIMEOUT);
+    cluster.hang(4, true);
+    cluster.await_write(&[0]);
+    std::thread::scope(|scope| {
+        let line = ["keyspace", "move", "t", "m2", "m3", "m4", "--force", "--command-timeout=60s"];
+        scope.spawn(move || cluster.run(&[0], &line));
+        await_finding(cluster, 0, "1 move cannot finish: m4 is down.");
+        cluster.hang(2, true);
+        for at in [0, 1, 3] {
+            cluster.retry(&[at], &["put", "k", "v", "--keyspace=t"], TIMEOUT);
+        }
+        [2, 4].into_iter().for_each(|at| cluster.hang(at, false));
+    });
+}
+
+#[test]
 fn new_keyspaces_and_drains_avoid_a_member_that_is_low_on_space() {
     let mut cluster = Cluster::prepare(setup(2).with_stable_leader());
     let Some(disk) = Tmpfs::mount(&cluster.data_dir(1), DISK_BYTES) else { return };
@@ -344,7 +363,8 @@ mod long {
 
     #[test]
     fn volumes_leave_a_full_disk_for_blocks_after_five_minutes() {
-        let mut cluster = Cluster::prepare(setup(4).with_s3());
+        // A new leader would start the five minutes again.
+        let mut cluster = Cluster::prepare(setup(4).with_s3().with_stable_leader());
         let folder = cluster.home().join("small");
         let Some(disk) = Tmpfs::mount(&folder, 256 << 20) else { return };
         cluster.launch_with(3, &[&format!("--files-dir={}", folder.display())]);
@@ -360,7 +380,7 @@ mod long {
         std::thread::sleep(Duration::from_secs(300));
         await_placement(&store.cluster, |_| true);
         store.cluster.kill(3);
-        objects.iter().for_each(|objects| store.verify(0, BUCKET, objects));
+        store.verify(0, BUCKET, &objects.into_iter().flatten().collect());
     }
 
     #[test]

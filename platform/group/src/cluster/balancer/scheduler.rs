@@ -23,6 +23,8 @@ pub(super) struct Scheduler {
     silent: BTreeMap<u64, u64>,
     /// For each withdrawn replica, by member and id, the tick at which this leader first saw it withdrawn.
     withdrawn: BTreeMap<(u64, GroupId), u64>,
+    /// For each withdrawal that has lately ended, the ticks of its beginning and its end.
+    ended: BTreeMap<(u64, GroupId), (u64, u64)>,
     /// For each move in progress, by id and generation, the tick at which this leader first saw it.
     begun: BTreeMap<(GroupId, u64), u64>,
     /// The last measurement, and the tick of its arrival.
@@ -50,8 +52,18 @@ impl Scheduler {
         self.space = Some((space, now));
     }
 
-    pub fn set_withdrawn(&mut self, replicas: impl Iterator<Item = (u64, GroupId)>, now: u64) {
-        self.withdrawn = replicas.map(|it| (it, *self.withdrawn.get(&it).unwrap_or(&now))).collect();
+    /// A short pause does not restart the time of a withdrawal. Otherwise a disk on which each sweep frees a
+    /// few blocks would keep its replicas for ever.
+    pub fn set_withdrawn(
+        &mut self,
+        replicas: impl Iterator<Item = (u64, GroupId)>,
+        timing: Timing,
+        now: u64,
+    ) {
+        self.ended.retain(|_, (_, end)| now < end.saturating_add(timing.hysteresis_ticks()));
+        self.ended.extend(self.withdrawn.iter().map(|(replica, since)| (*replica, (*since, now))));
+        self.withdrawn =
+            replicas.map(|it| (it, self.ended.remove(&it).map_or(now, |(since, _)| since))).collect();
     }
 
     /// A member may have room again once its withdrawn replicas are gone. So that they do not return at once,

@@ -85,7 +85,9 @@ impl<'a> Planner<'a> {
         kept.retain(|member| !situation.is_failed_target(GroupKind::Cache, cache, *member));
         kept.sort_by_key(|member| Reverse(situation.value(cache, *member)));
         // The memory of a leaving member is still set aside for this cache.
-        kept.extend(cache.leaving.iter().filter(|member| self.free.contains_key(member)));
+        let leaving = cache.leaving.iter().filter(|member| self.free.contains_key(member));
+        kept.extend(leaving.clone().filter(|member| cache.is_source(**member)));
+        kept.extend(leaving.filter(|member| !cache.is_source(**member)));
         kept.truncate(wanted);
         let replicas = self.replace(&cache.settings, &kept, |id| situation.is_lastingly_withdrawn(cache, id));
         (cache.leaving.is_empty() || replicas.len() >= wanted.min(cache.replicas.len())).then_some(replicas)

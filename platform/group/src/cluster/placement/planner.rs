@@ -125,13 +125,27 @@ struct Plan<'a> {
     replica_bytes: u64,
 }
 
+impl Plan<'_> {
+    /// Returns true for a volume that has all its replicas, and must leave no members but full ones.
+    fn is_only_full(&self, group: usize) -> bool {
+        let Item { entry, wanted, staying, .. } = &self.items[group];
+        let may_stay = |member: &u64| {
+            staying.contains(&NodeId(*member))
+                || ((self.situation.is_up)(*member) && !self.situation.directory.is_drained(*member))
+        };
+        !self.kind.has_consensus() && entry.complete().filter(may_stay).count() >= *wanted
+    }
+}
+
 impl Constraints for Plan<'_> {
     fn suitability(&self, group: usize, NodeId(member): NodeId) -> Option<Suitability> {
         let entry = self.items[group].entry;
         let room = self.room.as_ref().map_or(Some(&Room::UNLIMITED), |room| room.get(&member))?;
         let is_source = entry.leaving.contains(&member) && entry.is_source(member);
+        // One full disk must not make a second one.
+        let usable_bytes = if self.is_only_full(group) { room.optional_bytes } else { room.required_bytes };
         // The source of a group still replicates it, so it needs no further room.
-        let has_room = room.required_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
+        let has_room = usable_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
         let is_misfit =
             self.situation.is_misfit(entry, member) || self.situation.would_withdraw(self.kind, member);
         if !(self.situation.is_up)(member) || !has_room || is_misfit {

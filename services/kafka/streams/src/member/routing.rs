@@ -92,7 +92,7 @@ impl Streams {
     pub async fn placements(&self) -> Vec<(Vec<u64>, Option<u64>)> {
         join_all(0..SHARDS, |number| async move {
             let Ok(shard) = self.shard(number) else { return (Vec::new(), None) };
-            let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::serving).collect();
+            let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::sources).collect();
             let up = replicas.iter().copied().find(|member| shard.is_served_by(*member));
             let fallback = up.unwrap_or(self.volumes.host().member());
             let best = if shard.has_majority() { shard.leader().await.or(Some(fallback)) } else { None };
@@ -210,7 +210,7 @@ impl Shard {
     fn replicas(&self) -> Vec<u64> {
         let own = self.streams.volumes.host().member();
         let leader = self.streams.host.leader(self.id).ok().flatten();
-        let mut replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
+        let mut replicas = self.entry().unwrap_or_default().contacts(|it| self.is_served_by(it));
         replicas
             .retain(|it| self.streams.volumes.is_up(*it) && !self.streams.host.has_withdrawn(*it, self.id));
         replicas.sort_by_cached_key(|&member| {

@@ -398,7 +398,7 @@ impl Bucket {
     ) -> Result<Response, Error> {
         let (store, own) = (&self.store, self.store.host().member());
         let entry = self.entry().ok_or(Error::NoSuchBucket)?;
-        let mut replicas: Vec<u64> = entry.serving().collect();
+        let mut replicas = entry.contacts(|member| store.volumes.is_up(member));
         // Try this member first, and members that are suspected to be down last. Each member tries the rest
         // in a different order.
         replicas.sort_by_cached_key(|member| {
