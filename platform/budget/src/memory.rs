@@ -5,12 +5,15 @@
 //! in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and
 //! then in the common queue. So however many strangers there are, an authenticated client waits behind at
 //! most that share's worth of their requests.
+//!
+//! A part of a budget can be [set aside](Budget::set_aside) for one purpose. It has its own queue, so its
+//! requests neither wait for the others nor hold them up.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -42,6 +45,12 @@ impl Memory {
     pub fn new(bytes: usize) -> Memory {
         Memory { bodies: Budget::new("bodies", bytes / 4), blocks: Budget::new("blocks", bytes - bytes / 4) }
     }
+
+    /// Returns the name and the usage of each part that has been [set aside](Budget::set_aside).
+    pub fn parts(&self) -> Vec<(&'static str, Usage)> {
+        let parts = self.bodies.parts().into_iter().chain(self.blocks.parts());
+        parts.map(|part| (part.name(), part.usage())).collect()
+    }
 }
 
 impl Default for Memory {
@@ -59,6 +68,9 @@ struct Shared {
     name: &'static str,
     all: Share,
     strangers: Share,
+    /// The budget of which this one was set aside.
+    parent: Option<Budget>,
+    parts: Mutex<Vec<Weak<Shared>>>,
     /// The client and the bytes of each memory lease, by lease number.
     holders: Mutex<HashMap<u64, (Client, usize)>>,
     next_lease: AtomicU64,
@@ -68,7 +80,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct Share {
-    limit: usize,
+    limit: AtomicUsize,
     free: Arc<Semaphore>,
 }
 
@@ -89,13 +101,24 @@ pub struct Lease {
 impl Share {
     fn new(limit: usize) -> Share {
         let limit = limit.min(Semaphore::MAX_PERMITS);
-        Share { limit, free: Arc::new(Semaphore::new(limit)) }
+        Share { limit: limit.into(), free: Arc::new(Semaphore::new(limit)) }
+    }
+
+    fn limit(&self) -> usize {
+        self.limit.load(Ordering::Relaxed)
+    }
+
+    /// Lowers the limit by at most `bytes` that are free, and returns by how many.
+    fn shrink(&self, bytes: usize) -> usize {
+        let taken = self.free.forget_permits(bytes);
+        self.limit.fetch_sub(taken, Ordering::Relaxed);
+        taken
     }
 
     /// Returns the semaphore permits needed for `bytes`. A request above the limit gets the whole budget, so
     /// that a small budget still serves one request at a time.
     fn permits(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes.min(self.limit)).unwrap_or(u32::MAX)
+        u32::try_from(bytes.min(self.limit())).unwrap_or(u32::MAX)
     }
 
     fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
@@ -107,14 +130,35 @@ impl Share {
     }
 
     fn has_half_free_after(&self, bytes: usize) -> bool {
-        self.free.available_permits().saturating_sub(bytes) >= self.limit / 2
+        self.free.available_permits().saturating_sub(bytes) >= self.limit() / 2
     }
 }
 
 impl Budget {
     pub fn new(name: &'static str, bytes: usize) -> Budget {
+        Budget::with_parent(name, bytes, None)
+    }
+
+    /// Moves `bytes` of this budget into a new one, for good. Call it before requests are served. When the
+    /// new budget is used up, it borrows what this one can [spare](Self::acquire_spare). So the users of this
+    /// one always keep half of the rest.
+    pub fn set_aside(&self, name: &'static str, bytes: usize) -> Budget {
+        let bytes = self.0.all.shrink(bytes);
+        self.0.strangers.shrink(bytes / STRANGERS_DIVISOR);
+        let part = Budget::with_parent(name, bytes, Some(self.clone()));
+        self.0.parts.lock().push(Arc::downgrade(&part.0));
+        part
+    }
+
+    fn parts(&self) -> Vec<Budget> {
+        self.0.parts.lock().iter().filter_map(Weak::upgrade).map(Budget).collect()
+    }
+
+    fn with_parent(name: &'static str, bytes: usize, parent: Option<Budget>) -> Budget {
         Budget(Arc::new(Shared {
             name,
+            parent,
+            parts: Mutex::default(),
             all: Share::new(bytes),
             strangers: Share::new(bytes / STRANGERS_DIVISOR),
             holders: Mutex::default(),
@@ -130,7 +174,7 @@ impl Budget {
     /// # Errors
     /// Fails if the bytes are not granted within [`Timeouts::queue`](crate::Timeouts::queue).
     pub async fn acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
-        if let Some(lease) = self.take_now(client, bytes) {
+        if let Some(lease) = self.acquire_now(client, bytes) {
             return Ok(lease);
         }
         let (share, begun) = (self.share_of(client), Instant::now());
@@ -147,6 +191,9 @@ impl Budget {
             if let Ok(lease) = tokio::time::timeout(EVICTION_INTERVAL, &mut turn).await {
                 return lease.ok_or_else(|| self.refuse());
             }
+            if let Some(lease) = self.borrow(client, bytes) {
+                return Ok(lease);
+            }
         }
         Err(self.refuse())
     }
@@ -157,10 +204,19 @@ impl Budget {
     /// # Errors
     /// Fails if the bytes are not free now.
     pub fn try_acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
-        self.take_now(client, bytes).ok_or_else(|| {
+        self.acquire_now(client, bytes).ok_or_else(|| {
             self.evict(client.standing(), bytes, Instant::now());
             self.refuse()
         })
+    }
+
+    /// Reserves `bytes` if they are free now. A failure is not counted as a refusal, and evicts nobody.
+    pub fn acquire_now(&self, client: &Client, bytes: usize) -> Option<Lease> {
+        self.take_now(client, bytes).or_else(|| self.borrow(client, bytes))
+    }
+
+    fn borrow(&self, client: &Client, bytes: usize) -> Option<Lease> {
+        self.0.parent.as_ref()?.acquire_spare(client, bytes)
     }
 
     /// Reserves memory for optional work, such as reading ahead. The `Lease` is granted only while half of
@@ -177,8 +233,8 @@ impl Budget {
     pub fn usage(&self) -> Usage {
         let Shared { all, refusals, evictions, .. } = &*self.0;
         Usage {
-            used: all.limit - all.free.available_permits(),
-            limit: all.limit,
+            used: all.limit().saturating_sub(all.free.available_permits()),
+            limit: all.limit(),
             refusals: refusals.load(Ordering::Relaxed),
             evictions: evictions.load(Ordering::Relaxed),
         }
@@ -282,6 +338,16 @@ mod tests {
         let (budget, known) = (Budget::new("tests", 80), client(Standing::Known));
         let held: Vec<_> = (0..8).map_while(|_| budget.acquire_spare(&known, 10)).collect();
         assert_eq!(held.len(), 4);
+    }
+
+    #[test]
+    fn a_part_and_the_rest_cannot_use_each_other_up() {
+        let rest = Budget::new("tests", 80);
+        let part = rest.set_aside("part", 20);
+        let known = client(Standing::Known);
+        let fill = |budget: &Budget| Vec::from_iter((0..9).map_while(|_| budget.acquire_now(&known, 10)));
+        assert_eq!([fill(&rest), fill(&part)].map(|held| held.len()), [6, 2]);
+        assert_eq!([fill(&part), fill(&rest)].map(|held| held.len()), [5, 3]);
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         ("replica_descriptors", descriptors.of_groups()),
         ("replica_threads", node.pools.usage()),
     ];
+    budgets.extend(node.memory.parts());
     budgets.extend(descriptors.of_services());
     let family = |kind, name, help, read: fn(&Usage) -> u64| {
         let sample = |(budget, usage): &(&str, Usage)| {
