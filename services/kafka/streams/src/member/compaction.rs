@@ -2,6 +2,7 @@
 //!
 //! A segment is replaced only if its partition still lists it. So a compaction can stop at any point, and a
 //! former leader that continues its compaction does no harm.
+//! If retention or a trim raises the partition's start meanwhile, the compaction continues from there.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -105,7 +106,7 @@ impl Shard {
         };
         let result = self.compact(due, topic).await;
         match result {
-            // Retention or another leader has changed the partition, or the topic has been deleted.
+            // Another leader has changed the partition, or the topic has been deleted.
             Ok(()) | Err(Error::StaleOffload | Error::OffsetOutOfRange | Error::NoSuchTopic) => {}
             Err(error) => {
                 let Topic { name, .. } = &**topic;
@@ -120,15 +121,15 @@ impl Shard {
     async fn compact(&self, due: Due, topic: &Topic) -> Result<(), Error> {
         let mut cleaner = Cleaner::new(due, self.streams.options.compaction_bytes);
         let mut dirty = Segments::new(self, due.partition, due.dirty_offset);
-        while let Some(segment) = dirty.next(cleaner.due.end_offset).await? {
-            cleaner = dirty.pass(cleaner, &segment, true).await?.cleaner;
+        while let Some((_, data)) = dirty.next(cleaner.due.end_offset).await? {
+            cleaner = dirty.pass(cleaner, data, true).await?.cleaner;
         }
         let part_ms = topic.settings.retention_ms().map_or(u64::MAX, |ms| (ms / PARTS_OF_RETENTION).max(1));
         let max_bytes = self.streams.options.segment_bytes as usize;
         let mut all = Segments::new(self, due.partition, due.start_offset);
         let mut joined = Joined::default();
-        while let Some(segment) = all.next(cleaner.due.end_offset).await? {
-            let job = all.pass(cleaner, &segment, false).await?;
+        while let Some((segment, data)) = all.next(cleaner.due.end_offset).await? {
+            let job = all.pass(cleaner, data, false).await?;
             let fits = joined.old.len() < MAX_REPLACED
                 && joined.bytes + size_of_all(&job.batches) <= max_bytes
                 && joined
@@ -146,11 +147,27 @@ impl Shard {
         self.execute(Command::Compacted { done, has_tombstones }).await.map(drop)
     }
 
+    async fn start_offset(&self, partition: PartitionId) -> Result<i64, Error> {
+        let bounds = ask!(self, Query::Bounds([partition].into()), Answer::Bounds(mut all) => all.pop())?;
+        Ok(bounds.ok_or(Error::Internal)??.start_offset)
+    }
+
+    /// Replaces those segments in `joined` that have not been trimmed. They must not be skipped, because a
+    /// later tombstone may be removed next.
+    async fn replace(&self, mut joined: Joined, due: &Due) -> Result<(), Error> {
+        loop {
+            let result = self.try_replace(&joined, due).await;
+            if result != Err(Error::StaleOffload) || !joined.trim(self.start_offset(due.partition).await?) {
+                return result;
+            }
+        }
+    }
+
     /// Merges the segments in `joined` into one segment with their surviving batches. Does nothing if there
     /// is only one segment and no record was dropped from it.
-    async fn replace(&self, joined: Joined, due: &Due) -> Result<(), Error> {
+    async fn try_replace(&self, joined: &Joined, due: &Due) -> Result<(), Error> {
         let Joined { old, batches, has_dropped, .. } = joined;
-        let Some(&Segment { end_offset, .. }) = old.last().filter(|_| has_dropped || old.len() > 1) else {
+        let Some(&Segment { end_offset, .. }) = old.last().filter(|_| *has_dropped || old.len() > 1) else {
             return Ok(());
         };
         // The last batch must end where the segment ends, or consumers never advance to the next segment. Add
@@ -189,6 +206,14 @@ struct Joined {
 }
 
 impl Joined {
+    /// Removes the segments that end at or before `offset`. Returns true if there were any.
+    fn trim(&mut self, offset: i64) -> bool {
+        let count = self.old.partition_point(|segment| segment.end_offset <= offset);
+        let Some(last) = self.old.drain(..count).next_back() else { return false };
+        self.batches.retain(|(header, _)| header.end_offset() > last.end_offset);
+        true
+    }
+
     fn push(&mut self, segment: Segment, Job { batches, has_dropped, .. }: &Job) {
         self.old.push(segment);
         self.bytes += size_of_all(batches);
@@ -214,11 +239,24 @@ impl<'a> Segments<'a> {
         Segments { shard, partition, offset, listed: VecDeque::new(), aborted: Vec::new() }
     }
 
-    /// Returns the next segment, unless it begins at or after `end_offset`.
-    async fn next(&mut self, end_offset: i64) -> Result<Option<Segment>, Error> {
-        if self.offset >= end_offset {
-            return Ok(None);
+    /// Returns the next segment that has not been trimmed, unless it begins at or after `end_offset`.
+    async fn next(&mut self, end_offset: i64) -> Result<Option<(Segment, Bytes)>, Error> {
+        while self.offset < end_offset {
+            let error = match self.read().await {
+                Ok(next) => return Ok(Some(next)),
+                Err(error) => error,
+            };
+            let start_offset = self.shard.start_offset(self.partition).await?;
+            if start_offset <= self.offset {
+                return Err(error);
+            }
+            self.offset = start_offset;
+            self.listed.clear();
         }
+        Ok(None)
+    }
+
+    async fn read(&mut self) -> Result<(Segment, Bytes), Error> {
         if self.listed.is_empty() {
             let Segments { partition, offset, .. } = *self;
             let read = Read { partition, offset, max_bytes: LISTING_BYTES, is_committed: true };
@@ -229,15 +267,18 @@ impl<'a> Segments<'a> {
             self.aborted = aborted;
         }
         let segment = self.listed.pop_front().ok_or(Error::Internal)?;
+        let data = self.shard.streams.download_segment(self.shard.id, segment.blob).await?;
+        if data.len() as u64 != segment.blob.size {
+            return Err(Error::MalformedBatch);
+        }
         self.offset = segment.end_offset;
-        Ok(Some(segment))
+        Ok((segment, data))
     }
 
-    async fn pass(&self, cleaner: Cleaner, segment: &Segment, is_first_pass: bool) -> Result<Job, Error> {
+    async fn pass(&self, cleaner: Cleaner, data: Bytes, is_first_pass: bool) -> Result<Job, Error> {
         let streams = &self.shard.streams;
-        let data = streams.download_segment(self.shard.id, segment.blob).await?;
-        let batches = Vec::from_iter(batch::split(data));
-        if size_of_all(&batches) as u64 != segment.blob.size {
+        let batches = Vec::from_iter(batch::split(data.clone()));
+        if size_of_all(&batches) != data.len() {
             return Err(Error::MalformedBatch);
         }
         let aborted = self.aborted.clone();

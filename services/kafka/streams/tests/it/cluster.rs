@@ -45,6 +45,9 @@ pub struct Log {
 pub struct World {
     pub random: Random,
     pub plant: Option<Plant>,
+    pub level: u32,
+    /// How long compaction takes for each segment.
+    pub clean_ms: u64,
     /// The share of the commands and calls whose answer is lost.
     pub loss_percent: u64,
     /// How far each member's clock is ahead.
@@ -162,6 +165,8 @@ impl Runner {
         let world = World {
             random: Random::new(seed),
             plant,
+            level: 6,
+            clean_ms: 0,
             loss_percent: 0,
             ahead_ms: MEMBERS.map(|id| (id, 0)).into(),
             down: BTreeSet::new(),

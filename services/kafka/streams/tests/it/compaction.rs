@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use quorate_streams::Append;
 use quorate_streams::batch::{HEADER_BYTES, Header, assemble};
 use quorate_streams::record::build;
+use quorate_streams::{Append, Read};
 
 use crate::cluster::{Cluster, MEMBERS, Plant, Runner, SWEEP_MS};
 use crate::common::DAY_MS;
@@ -193,4 +193,26 @@ fn a_batch_that_would_grow_is_rewritten_only_for_a_tombstone() {
         let keys = read(&mut runner, place).seen.into_iter().map(|it| it.key);
         assert_eq!(Vec::from_iter(keys.filter(|key| *key != FILLER)), expected);
     }
+}
+
+#[test]
+fn a_compaction_continues_while_the_start_of_its_partition_rises() {
+    let mut runner = Runner::new(0, None);
+    let cluster = runner.cluster.clone();
+    cluster.world().clean_ms = 200;
+    let place = runner.create("t", 1, &[("cleanup.policy", "compact,delete")]).partition(0).unwrap();
+    for value in 0..60 {
+        let mut entries = [(FILLER, Some(0)); 60];
+        entries[0] = (1, Some(value));
+        runner.run(append(&cluster, place, &entries, None));
+    }
+    // Each second removes a segment, and each pass takes about ten seconds.
+    for segments in 1..45 {
+        runner.pass(1_000);
+        runner.run(cluster.member(1).trim(vec![(place.0, (place.1, 60 * segments))])).remove(0).unwrap();
+    }
+    let read = Read { partition: place.1, offset: 60 * 44, max_bytes: 1 << 20, is_committed: false };
+    let fetched = runner.run(cluster.member(1).fetch(vec![(place.0, read)], 1 << 20)).remove(0).unwrap();
+    let left = fetched.batches.iter().map(|batch| Header::parse(batch).unwrap()).filter(|it| it.records > 0);
+    assert_eq!(Vec::from_iter(left.map(|it| (it.base_offset, it.records))), [(60 * 59, 2)]);
 }

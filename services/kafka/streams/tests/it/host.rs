@@ -177,7 +177,11 @@ impl ShardHost for Process {
         self.send(member, async move { streams.serve(request).await })
     }
     fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
-        at_once(job.run(&Padding).map_err(|_| Error::MalformedBatch))
+        let pause = self.cluster.sleep(self.cluster.world().clean_ms);
+        Box::pin(async {
+            pause.await;
+            job.run(&Padding).map_err(|_| Error::MalformedBatch)
+        })
     }
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
         change(&mut self.cache.lock().unwrap());
@@ -203,7 +207,7 @@ impl Host for Process {
         at_once(Ok(()))
     }
     fn level(&self) -> u32 {
-        6
+        self.cluster.world().level
     }
     fn write_quorum(&self) -> u32 {
         0
