@@ -18,11 +18,14 @@ use crate::command::{Append, Appended, Command, Outcome};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
 use crate::query::{Answer, Bounds, Data, Found, Query, Read, Seek};
-use crate::topic::PartitionId;
+use crate::topic::{PartitionId, SHARDS};
 use crate::transaction::Aborted;
 
 /// The interval at which a waiting fetch polls a shard that has no replica on this member.
 const POLL_MS: u64 = 50;
+
+/// After this many rounds of one fetch, the least number of partitions in a round doubles each time.
+const EXACT_ROUNDS: u32 = 16;
 
 /// Consecutive whole batches of a partition. The first may begin before the offset that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,14 +124,76 @@ impl Streams {
     /// Reads at most `max_bytes` of batches, but at least one batch if there is any. The read may be stale,
     /// and miss the newest batches. But [`Error::OffsetOutOfRange`] is confirmed by a linearizable read,
     /// because a false error would make a consumer skip records.
+    ///
+    /// The limit is spent in the order of `reads`, which clients rotate for fairness (KIP-74). A query for
+    /// each partition would be slow. So this first finds the partitions that have records, and then reads
+    /// them in rounds, each with as many as are expected to fit. If very many rounds are needed, the later
+    /// ones go by shard.
     pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
-        let mut all = unanswered(reads.len());
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
-        // Read the shards one after the other, because they share the size limit.
+        let mut failures = [None; SHARDS as usize];
+        if reads.len() == 1 {
+            return self.fetch_round(reads, &mut limit, &mut failures).await;
+        }
+        let probe = |shard: Shard, reads| async move { shard.find_all(reads, &Limit::default()).await };
+        let mut all = Vec::new();
+        let mut pending = Vec::new();
+        for (at, found) in self.on_shards(reads.clone(), probe).await.into_iter().enumerate() {
+            let bytes = found.as_ref().ok().and_then(|found| self.expected_bytes(&reads[at].1, found));
+            pending.extend(bytes.map(|bytes| (at, bytes)));
+            all.push(found.map(|it| Fetched { bounds: it.bounds, batches: Vec::new(), aborted: Vec::new() }));
+        }
+        let mut pending = &pending[..];
+        let mut rounds: u32 = 0;
+        let mut trusts_estimates = true;
+        while !pending.is_empty() && (limit.has_minimum || limit.bytes > 0) {
+            let mut sum = 0;
+            let fitting = pending.iter().take_while(|&&(at, bytes)| {
+                sum += if trusts_estimates { bytes } else { bytes.max(reads[at].1.max_bytes.into()) };
+                sum <= limit.bytes as u64
+            });
+            let count = fitting.count().max(1 << rounds.saturating_sub(EXACT_ROUNDS)).min(pending.len());
+            let positions = Vec::from_iter(pending[..count].iter().map(|(at, _)| *at));
+            let round = positions.iter().map(|at| reads[*at]).collect();
+            let before = limit;
+            let results = self.fetch_round(round, &mut limit, &mut failures).await;
+            // If a partition has been overtaken, an estimate was too low. Repeat the round without them.
+            let served = results.iter().flatten().map(|it| !it.batches.is_empty());
+            if !served.rev().is_sorted() && core::mem::take(&mut trusts_estimates) {
+                limit = before;
+                continue;
+            }
+            scatter(&positions, Ok(results), &mut all);
+            pending = &pending[count..];
+            rounds += 1;
+        }
+        all
+    }
+
+    /// Estimates generously what a read takes of a fetch's limit. Returns `None` if it has no records.
+    fn expected_bytes(&self, read: &Read, Found { bounds, data, .. }: &Found) -> Option<u64> {
+        let records = bounds.readable_offset(read.is_committed) - read.offset;
+        let record_bytes = bounds.bytes.div_ceil(bounds.end_offset.abs_diff(bounds.start_offset).max(1));
+        (records > 0).then(|| match data {
+            Data::Segments(_) => self.options.segment_bytes.max(read.max_bytes.into()),
+            Data::Batches(_) => record_bytes.saturating_mul(2 * records as u64).min(read.max_bytes.into()),
+        })
+    }
+
+    /// Reads the shards one after the other, because they share the limit. A shard that fails is noted in
+    /// `failures`, so that later rounds do not wait for it again.
+    async fn fetch_round(
+        &self,
+        reads: Vec<(u8, Read)>,
+        limit: &mut Limit,
+        failures: &mut [Option<Error>],
+    ) -> Vec<Result<Fetched, Error>> {
+        let mut all = unanswered(reads.len());
         for (number, (positions, reads)) in divide(reads) {
-            // Fail at once for a shard without a majority: waiting for it would hold up the remaining shards.
-            let shard = self.shard(number).ok().filter(Shard::has_majority).ok_or(Error::Unavailable);
-            let results = async { shard?.fetch(reads, &mut limit).await }.await;
+            let Some(failure) = failures.get_mut(usize::from(number)) else { continue };
+            let results =
+                async { failure.map_or_else(|| self.shard(number), Err)?.fetch(reads, limit).await }.await;
+            *failure = results.as_ref().err().copied();
             scatter(&positions, results, &mut all);
         }
         all
@@ -193,16 +258,21 @@ impl Shard {
         Ok(results)
     }
 
+    /// Serves reads that may be stale, without loading their segments.
+    async fn find_all(&self, reads: Vec<Read>, limit: &Limit) -> Result<Vec<Result<Found, Error>>, Error> {
+        // Fail at once without a majority: waiting for this shard would hold up the others.
+        if !self.has_majority() {
+            return Err(Error::Unavailable);
+        }
+        let query = Query::Read { reads, max_bytes: limit.bytes as u32, has_minimum: limit.has_minimum };
+        match self.query(query.clone(), false).await? {
+            Answer::Data(found) if !found.contains(&Err(Error::OffsetOutOfRange)) => Ok(found),
+            _ => ask!(self, query, Answer::Data(found) => found),
+        }
+    }
+
     async fn fetch(&self, reads: Vec<Read>, limit: &mut Limit) -> Result<Vec<Result<Fetched, Error>>, Error> {
-        let query = Query::Read {
-            reads: reads.clone(),
-            max_bytes: limit.bytes as u32,
-            has_minimum: limit.has_minimum,
-        };
-        let found = match self.query(query.clone(), false).await? {
-            Answer::Data(found) if !found.contains(&Err(Error::OffsetOutOfRange)) => found,
-            _ => ask!(self, query, Answer::Data(found) => found)?,
-        };
+        let found = self.find_all(reads.clone(), limit).await?;
         let loaded_bytes: usize = found.iter().flatten().map(|found| found.data.bytes()).sum();
         let left = limit.bytes.saturating_sub(loaded_bytes);
         let load = |(read, found): (Read, Result<Found, Error>)| async move {
@@ -215,8 +285,12 @@ impl Shard {
         for (result, read) in results.iter_mut().zip(&reads) {
             result.iter_mut().for_each(|fetched| limit.truncate(fetched, read.max_bytes as usize));
         }
-        // The batches keep their whole segments in memory, so the segments' full sizes count against the
-        // limit for the next shard.
+        // A batch keeps its whole segment in memory until the consumer has read it, so copy small parts.
+        if results.iter().flatten().map(Fetched::bytes).sum::<usize>() < loaded_bytes / 4 * 3 {
+            let batches = results.iter_mut().flatten().flat_map(|fetched| &mut fetched.batches);
+            batches.for_each(|batch| *batch = Bytes::copy_from_slice(batch));
+        }
+        // The segments' full sizes count, so that the limit also bounds what is read from the disks.
         limit.bytes = limit.bytes.min(left);
         Ok(results)
     }
@@ -252,6 +326,7 @@ impl Shard {
 }
 
 /// How many more bytes of batches a fetch may return.
+#[derive(Clone, Copy, Default)]
 struct Limit {
     bytes: usize,
     /// True until the first batch is taken. That batch is returned even if it exceeds the size limits.
