@@ -12,8 +12,8 @@ pub use quorate_streams::record::{Record, Sequence, build, build_gap, build_tran
 use quorate_streams::settings::Settings;
 
 use crate::code::{Code, Refusal};
-use crate::compression::decompress;
 pub use crate::compression::{Codecs, MAX_OPENED_BYTES};
+use crate::compression::{TOO_LARGE, decompress, decompress_portable};
 
 /// Calls `visit` for each record of a batch. This decompresses the batch, which can take long.
 ///
@@ -35,8 +35,27 @@ pub fn is_compressed(batch: &[u8]) -> bool {
 /// # Errors
 /// Returns the code with which Kafka refuses such a batch.
 pub fn admit(batch: Bytes, settings: &Settings, now_ms: i64) -> Result<Bytes, Refusal> {
+    admit_within(batch, settings, now_ms, MAX_OPENED_BYTES)?.ok_or_else(too_large)
+}
+
+pub(crate) fn too_large() -> Refusal {
+    Refusal::new(Code::INVALID_RECORD, TOO_LARGE.to_string())
+}
+
+/// Like [`admit`], but returns `None` if the records exceed `max_bytes` after decompression.
+pub(crate) fn admit_within(
+    batch: Bytes,
+    settings: &Settings,
+    now_ms: i64,
+    max_bytes: usize,
+) -> Result<Option<Bytes>, Refusal> {
     let header = check_header(&batch, settings)?;
-    let (earliest, latest) = check_records(&batch, &header, settings)?;
+    let (earliest, latest) =
+        match decompress_portable(header.attributes & CODEC, &batch[HEADER_BYTES..], max_bytes) {
+            Ok(opened) => check_records(&opened, &header, settings)?,
+            Err(TOO_LARGE) => return Ok(None),
+            Err(malformed) => return invalid(&malformed.to_string()),
+        };
     let (attributes, max_timestamp) = match settings.has_append_time() {
         true => (header.attributes | APPEND_TIME, now_ms),
         false => (header.attributes, latest),
@@ -52,9 +71,9 @@ pub fn admit(batch: Bytes, settings: &Settings, now_ms: i64) -> Result<Bytes, Re
         return Err(Refusal::new(Code::INVALID_TIMESTAMP, message));
     }
     if (attributes, max_timestamp) == (header.attributes, header.max_timestamp) {
-        return Ok(batch);
+        return Ok(Some(batch));
     }
-    Ok(batch::assemble(&Header { attributes, max_timestamp, ..header }, &batch[HEADER_BYTES..]))
+    Ok(Some(batch::assemble(&Header { attributes, max_timestamp, ..header }, &batch[HEADER_BYTES..])))
 }
 
 fn invalid<T>(message: &str) -> Result<T, Refusal> {
@@ -92,12 +111,12 @@ fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
 }
 
 /// Checks the records of a batch. Returns their least and their greatest timestamp.
-fn check_records(batch: &[u8], header: &Header, settings: &Settings) -> Result<(i64, i64), Refusal> {
+fn check_records(opened: &[u8], header: &Header, settings: &Settings) -> Result<(i64, i64), Refusal> {
     let mut times: Option<(i64, i64)> = None;
     let mut next_offset = header.base_offset;
     let mut is_consecutive = true;
     let mut has_keys = true;
-    let read = for_each(batch, |record| {
+    let read = record::for_each_portable(header, opened, |record, _| {
         if record.timestamp != NO_TIMESTAMP {
             let (earliest, latest) = times.unwrap_or((record.timestamp, record.timestamp));
             times = Some((earliest.min(record.timestamp), latest.max(record.timestamp)));

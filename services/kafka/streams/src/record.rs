@@ -61,13 +61,34 @@ pub fn put_varint(mut value: u64, out: &mut BytesMut) {
 /// Fails if a record is malformed, or if their number is not that in the header.
 pub fn for_each<'a>(
     header: &Header,
+    opened: &'a [u8],
+    visit: impl FnMut(Record<'a>, &'a [u8]),
+) -> Result<(), Malformed> {
+    visit_all::<false>(header, opened, visit)
+}
+
+/// Like [`for_each`], for a batch that is not stored yet.
+///
+/// # Errors
+/// Also fails for a length below -1, which stops librdkafka, and for a 32-bit number in more than five bytes,
+/// which stops Java's consumer.
+pub fn for_each_portable<'a>(
+    header: &Header,
+    opened: &'a [u8],
+    visit: impl FnMut(Record<'a>, &'a [u8]),
+) -> Result<(), Malformed> {
+    visit_all::<true>(header, opened, visit)
+}
+
+fn visit_all<'a, const IS_STRICT: bool>(
+    header: &Header,
     mut opened: &'a [u8],
     mut visit: impl FnMut(Record<'a>, &'a [u8]),
 ) -> Result<(), Malformed> {
     for _ in 0..header.records {
         let before = opened;
-        let record = take_bytes(&mut opened).flatten().ok_or(BAD_RECORD)?;
-        visit(parse(record, header).ok_or(BAD_RECORD)?, &before[..before.len() - opened.len()]);
+        let record = take_bytes::<IS_STRICT>(&mut opened).flatten().ok_or(BAD_RECORD)?;
+        visit(parse::<IS_STRICT>(record, header).ok_or(BAD_RECORD)?, &before[..before.len() - opened.len()]);
     }
     if opened.is_empty() { Ok(()) } else { Err(Malformed("batch: bytes after the last record")) }
 }
@@ -76,28 +97,34 @@ fn take_signed(input: &mut &[u8]) -> Option<i64> {
     take_varint(input).map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
+/// Takes a length, a count or an offset delta.
+fn take_int<const IS_STRICT: bool>(input: &mut &[u8]) -> Option<i64> {
+    let before = input.len();
+    take_signed(input).filter(|value| !IS_STRICT || *value >= -1 && before - input.len() <= 5)
+}
+
 /// Takes a length-prefixed byte string from the front of `input`. Returns `Some(None)` for null (a negative
 /// length), and `None` if `input` is malformed.
-fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    match usize::try_from(take_signed(input)?) {
+fn take_bytes<'a, const IS_STRICT: bool>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    match usize::try_from(take_int::<IS_STRICT>(input)?) {
         Ok(length) => input.split_off(..length).map(Some),
         Err(_) => Some(None),
     }
 }
 
-fn parse<'a>(mut input: &'a [u8], header: &Header) -> Option<Record<'a>> {
+fn parse<'a, const IS_STRICT: bool>(mut input: &'a [u8], header: &Header) -> Option<Record<'a>> {
     let input = &mut input;
     let _attributes = input.split_off_first()?;
     let own_timestamp = header.first_timestamp.wrapping_add(take_signed(input)?);
     let mut record = Record {
         timestamp: if header.attributes & APPEND_TIME != 0 { header.max_timestamp } else { own_timestamp },
-        offset: header.base_offset.wrapping_add(take_signed(input)?),
-        key: take_bytes(input)?,
-        value: take_bytes(input)?,
+        offset: header.base_offset.wrapping_add(take_int::<IS_STRICT>(input)?),
+        key: take_bytes::<IS_STRICT>(input)?,
+        value: take_bytes::<IS_STRICT>(input)?,
         headers: Vec::new(),
     };
-    for position in 0..usize::try_from(take_signed(input)?).ok()? {
-        let header = (take_bytes(input)??, take_bytes(input)?);
+    for position in 0..usize::try_from(take_int::<IS_STRICT>(input)?).ok()? {
+        let header = (take_bytes::<IS_STRICT>(input)??, take_bytes::<IS_STRICT>(input)?);
         record.headers.extend((position < MAX_HEADERS).then_some(header));
     }
     input.is_empty().then_some(record)

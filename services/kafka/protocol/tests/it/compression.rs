@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use bytes::{Bytes, BytesMut};
+use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
 use quorate_kafka::Code;
 use quorate_kafka::records::{self, MAX_OPENED_BYTES};
 use quorate_protocol::Random;
@@ -38,7 +39,7 @@ fn xerial(blocks: &[Vec<u8>]) -> Vec<u8> {
 }
 
 fn lz4(data: &[u8]) -> Vec<u8> {
-    let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
+    let mut encoder = FrameEncoder::new(Vec::new());
     encoder.write_all(data).unwrap();
     encoder.finish().unwrap()
 }
@@ -56,6 +57,11 @@ fn zstd_zeros(window_log: u8, bytes: usize) -> Vec<u8> {
     frame
 }
 
+/// Returns a Zstandard frame with this header, and one uncompressed block.
+fn zstd_raw(header: &[u8], data: &[u8]) -> Vec<u8> {
+    [&[0x28, 0xb5, 0x2f, 0xfd], header, &(data.len() << 3 | 1).to_le_bytes()[..3], data].concat()
+}
+
 /// Returns the sample batch with this data in place of its records.
 fn compressed(codec: u8, data: &[u8]) -> Bytes {
     let mut batch = BytesMut::from(&batch()[..HEADER_BYTES]);
@@ -70,12 +76,14 @@ fn forms() -> Vec<(u8, Vec<u8>)> {
     let (first, second) = data.split_at(100);
     vec![
         (GZIP, gzip(&data)),
-        (GZIP, [gzip(first), gzip(second)].concat()),
         (SNAPPY, snappy(&data)),
         (SNAPPY, xerial(&[snappy(first), snappy(second)])),
         (LZ4, lz4(&data)),
         (ZSTD, zstd(&data)),
         (ZSTD, [zstd(first), zstd(second)].concat()),
+        // The windows of the levels 21 and 22.
+        (ZSTD, zstd_raw(&[0, 16 << 3], &data)),
+        (ZSTD, zstd_raw(&[0, 17 << 3], &data)),
     ]
 }
 
@@ -93,6 +101,59 @@ fn each_codec_gives_the_records_back() {
         assert_eq!(expected.next(), None);
         assert_eq!(records::admit(batch.clone(), &compacted, NOW_MS), Ok(batch));
         assert!(failure(codec, &data[..data.len() / 2]).contains("decompressed"), "codec {codec}");
+    }
+}
+
+#[test]
+fn what_a_consumer_cannot_read_is_refused_but_stays_readable_if_it_is_stored() {
+    let data = batch().slice(HEADER_BYTES..);
+    let (first, second) = data.split_at(100);
+    let linked = FrameInfo::new().block_mode(BlockMode::Linked);
+    let mut linked = FrameEncoder::with_frame_info(linked, Vec::new());
+    linked.write_all(&data).unwrap();
+    let block = lz4_flex::block::compress(&data);
+    let legacy = [&[2, 0x21, 0x4c, 0x18], &(block.len() as u32).to_le_bytes(), &block[..]].concat();
+    let mut version_0 = xerial(&[snappy(&data)]);
+    version_0[11] = 0;
+    // Replaces the first record's length, attributes, timestamp, offset and length of the key.
+    let empty = records::build(&vec![records::Record::default(); samples().len()], None);
+    let beginning_with = |fields: &[u8]| gzip(&[fields, &empty[HEADER_BYTES + 5..]].concat());
+    let cases = [
+        ("a key of length -2", GZIP, beginning_with(&[12, 0, 0, 0, 3])),
+        ("a length in six bytes", GZIP, beginning_with(&[140, 128, 128, 128, 128, 0, 0, 0, 0, 1])),
+        ("two members", GZIP, [gzip(first), gzip(second)].concat()),
+        ("trailing bytes", SNAPPY, [xerial(&[snappy(&data)]), vec![0]].concat()),
+        ("an empty block", SNAPPY, xerial(&[snappy(&data), snappy(&[])])),
+        ("version 0", SNAPPY, version_0),
+        ("linked blocks", LZ4, linked.finish().unwrap()),
+        ("the legacy format", LZ4, legacy),
+        ("trailing bytes", LZ4, [lz4(&data), vec![0]].concat()),
+        ("a wrong checksum", ZSTD, [zstd_raw(&[4, 0x50], &data), vec![0; 4]].concat()),
+        ("a wrong size", ZSTD, zstd_raw(&[0x80, 0x50, 0, 0, 1, 0], &data)),
+        ("the reserved bit", ZSTD, zstd_raw(&[8, 0x50], &data)),
+    ];
+    for (what, codec, data) in cases {
+        let batch = compressed(codec, &data);
+        assert_eq!(records::for_each(&batch, |_| {}), Ok(()), "codec {codec} with {what}");
+        let code = records::admit(batch, &settings(&[]), NOW_MS).err().map(|refusal| refusal.code);
+        assert_eq!(code, Some(Code::INVALID_RECORD), "codec {codec} with {what}");
+    }
+}
+
+#[test]
+fn blocks_that_begin_or_end_wrongly_are_refused() {
+    // Three zeros, as a match at distance 1 with nothing before it.
+    let sound = gzip(&[0; 3]);
+    let early = [&sound[..10], &[3, 2, 0], &sound[sound.len() - 8..]].concat();
+    // A literal, a match, and only one more literal.
+    let late =
+        [&b"\x04\x22\x4d\x18\x60\x40\x82"[..], &[6, 0, 0, 0, 0x10, 0, 1, 0, 0x10, 0], &[0; 4]].concat();
+    // A Huffman stream with only the first of its literal's two bits.
+    let short = vec![0x28, 0xb5, 0x2f, 0xfd, 0, 0, 7 << 3 | 5, 0, 0, 0x12, 0xc0, 0, 129, 0x11, 0b10, 0];
+    for (codec, data) in [(GZIP, early), (LZ4, late), (ZSTD, short)] {
+        assert_eq!(failure(codec, &data), "record", "codec {codec}");
+        let refusal = records::admit(compressed(codec, &data), &settings(&[]), NOW_MS).unwrap_err();
+        assert!(refusal.message.contains("cannot be decompressed"), "codec {codec}: {refusal:?}");
     }
 }
 
@@ -115,6 +176,7 @@ fn small_inputs_that_claim_or_expand_to_huge_sizes_are_refused() {
         (SNAPPY, xerial(&vec![snappy(&zeros[..MIB]); count])),
         (LZ4, lz4(&zeros)),
         (ZSTD, zstd_zeros(17, 1 << 30)),
+        (ZSTD, zstd_zeros(27, 1 << 30)),
         (ZSTD, zstd_zeros(17, MIB).repeat(count)),
     ];
     for (codec, data) in huge {
@@ -123,15 +185,18 @@ fn small_inputs_that_claim_or_expand_to_huge_sizes_are_refused() {
     // Data of exactly the maximum size is decompressed. It is refused only because zeros are not valid
     // records.
     assert_eq!(failure(ZSTD, &zstd_zeros(17, MAX_OPENED_BYTES)), "record");
-    assert!(failure(ZSTD, &zstd_zeros(26, MIB)).contains("cannot be decompressed"));
+    assert!(failure(ZSTD, &zstd_zeros(28, MIB)).contains("cannot be decompressed"));
 }
 
 #[test]
 fn damaged_compressed_data_causes_no_panic() {
     let random = &mut Random::new(1);
     for (codec, data) in forms() {
-        let read =
-            |_: &u32| records::for_each(&compressed(codec, &mutated(&data, 0, random)), |_| {}).is_err();
+        let read = |_: &u32| {
+            let batch = compressed(codec, &mutated(&data, 0, random));
+            _ = records::admit(batch.clone(), &settings(&[]), NOW_MS);
+            records::for_each(&batch, |_| {}).is_err()
+        };
         assert!((0..1_000).filter(read).count() > 300, "codec {codec}");
     }
 }
