@@ -7,6 +7,7 @@ mod backups;
 mod busy_backups;
 mod commands;
 mod durability;
+mod limits;
 mod members;
 mod operation;
 mod oracle;

@@ -7,7 +7,7 @@ use quorate_kafka::CallCounts;
 use quorate_kv::GroupKind;
 use quorate_node::Cluster;
 use quorate_node::metrics::family::{Family, Value, one};
-use quorate_streams::{Answer, Query, Streams};
+use quorate_streams::{Answer, CATALOG, Query, Streams};
 
 use crate::shard::ShardReplica;
 use crate::usage::{TopicUsage, Usage};
@@ -55,6 +55,21 @@ pub fn families(cluster: &Cluster, kafka: &quorate_kafka::Service, streams: &Str
             streams.waiting_appends() as i64,
         ),
     ]
+}
+
+pub fn of_limits(cluster: &Cluster) -> [Family; 2] {
+    let family = |name, help| Family { name, help, kind: Gauge, samples: Vec::new() };
+    let mut used = family("quorate_streams_limit_used", "What is taken of a limit of a shard");
+    let mut limits = family("quorate_streams_limit", "The value of a limit of a shard");
+    for (shard, entry) in cluster.directory().of_kind(GroupKind::Shard) {
+        let Some(replica) = cluster.host::<ShardReplica>(entry.id) else { continue };
+        for (name, taken, limit) in replica.limits(shard == CATALOG) {
+            let labels = vec![("shard", shard.into()), ("limit", name.into())];
+            used.samples.push((labels.clone(), Value::Number(taken as i64)));
+            limits.samples.push((labels, Value::Number(limit as i64)));
+        }
+    }
+    [used, limits]
 }
 
 pub fn of_usage(usage: &Usage) -> [Family; 3] {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_budget::Budget;
 use quorate_commit::InDoubt;
 use quorate_config::{Config, Url};
 use quorate_kv::{Directory, GroupKind};
@@ -16,6 +17,7 @@ use quorate_node::replica::replay::{Replay, ReplayResult};
 use quorate_node::workers::{Worker, record_failure};
 use quorate_node::{Cluster, Service};
 use quorate_storage::{StorageError, Store};
+use quorate_streams::limits::is_nearly_reached;
 use quorate_streams::{Address, CATALOG, Error, Options, ShardKind, Streams};
 use quorate_volumes::Owner;
 use tokio::sync::watch;
@@ -87,6 +89,11 @@ pub struct KafkaService {
 }
 
 impl KafkaService {
+    /// Returns the budget for the decompression of stored batches.
+    pub fn decompression_budget(&self) -> &Budget {
+        self.kafka.decompression_budget()
+    }
+
     /// Returns the transactions with keys that this member's replicas have prepared and not yet resolved.
     pub fn in_doubt(&self) -> Vec<(GroupId, InDoubt)> {
         let mut all = Vec::new();
@@ -188,12 +195,18 @@ impl Service for KafkaService {
             if name != CATALOG && leads(shard.id) && is_full() {
                 refusals.groups.insert((shard.id, Cause::DiskFull));
             }
+            let led = self.cluster.host::<ShardReplica>(shard.id).filter(|_| leads(shard.id));
+            let mut limits = led.into_iter().flat_map(|replica| replica.limits(name == CATALOG));
+            if limits.any(|(_, used, limit)| is_nearly_reached(used, limit)) {
+                refusals.groups.insert((shard.id, Cause::AtLimit));
+            }
         }
     }
 
     fn metrics(&self) -> Vec<Family> {
         let mut families = metrics::families(&self.cluster, &self.kafka, &self.streams);
         families.extend(metrics::of_usage(&self.usage.lock()));
+        families.extend(metrics::of_limits(&self.cluster));
         families
     }
 

@@ -21,6 +21,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_storage::Store;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
+use quorate_streams::limits::{Limit, MAX_PARTITIONS};
 use quorate_streams::{
     Answer, Command, Error, Input, Outcome, Output, PartitionId, Proposal, Query, ShardKind, ShardSite,
 };
@@ -134,6 +135,17 @@ impl ShardReplica {
     pub fn in_doubt(&self) -> Vec<InDoubt> {
         let state = self.state.read();
         self.machine.lock().kind.in_doubt(&state)
+    }
+
+    /// Returns the name of each limit of the shard or of the catalog, how much of it is used, and its value.
+    pub fn limits(&self, is_catalog: bool) -> Vec<(&'static str, u64, u64)> {
+        let state = self.state.read();
+        if is_catalog && let Answer::Catalog(catalog) = state.query(&Query::Catalog) {
+            let used = catalog.topics().map(|topic| u64::from(topic.partitions)).sum();
+            return vec![("partitions", used, MAX_PARTITIONS.into())];
+        }
+        let machine = self.machine.lock();
+        Limit::ALL.map(|it| (it.name(), machine.kind.used(&state, it), state.limit(it))).into()
     }
 
     fn send_txn(&self, to: GroupId, message: &TxnMessage) {

@@ -93,6 +93,7 @@ impl Code {
             }
             Error::TooManyPartitions
             | Error::TooManyGroups
+            | Error::TooManyProducers
             | Error::TooManyTransactions
             | Error::NoRoomForShards => Code::POLICY_VIOLATION,
             Error::PartitionsCannotShrink => Code::INVALID_PARTITIONS,

@@ -15,10 +15,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_budget::{Busy, Client, Direction, Lease, Pace, Standing};
+use quorate_streams::PartitionId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::sync::{mpsc, watch};
 
+use crate::budgets::{SMALL_REQUEST_BYTES, SMALL_RESPONSE_BYTES};
 use crate::calls::{self, Reply, Sasl};
+use crate::messages::{Request as _, fetch};
 use crate::rights::{Login, Rights};
 use crate::service::Service;
 
@@ -56,6 +59,8 @@ pub(crate) struct Connection<'a> {
     pub peer: Peer,
     pub login: Mutex<Option<Login>>,
     pub sasl: Mutex<Sasl>,
+    /// The first partition whose records did not fit into the last response to a fetch.
+    pub unserved: Mutex<Option<PartitionId>>,
     /// The size of the requests that have been read but not answered.
     queued_bytes: watch::Sender<usize>,
     /// True once the client has closed the connection.
@@ -65,7 +70,7 @@ pub(crate) struct Connection<'a> {
 /// A request that has been read from the socket. It counts against the member's budgets until it is dropped.
 struct Received {
     data: Bytes,
-    _lease: Lease,
+    _lease: Option<Lease>,
     _busy: Busy,
 }
 
@@ -86,6 +91,7 @@ impl Service {
             peer,
             login: login.into(),
             sasl: Mutex::default(),
+            unserved: Mutex::default(),
             queued_bytes: watch::Sender::new(0),
             is_closed: watch::Sender::new(false),
         };
@@ -140,15 +146,34 @@ impl Connection<'_> {
             let length = self.check_length(length)?;
             let has_room = |queued: &usize| *queued == 0 || queued + length <= MAX_QUEUED_BYTES;
             _ = self.queued_bytes.subscribe().wait_for(has_room).await;
-            let lease = self.service.memory.bodies.acquire(client, length).await.map_err(io::Error::other)?;
+            let key = &mut [0; 2][..length.min(2)];
+            read_exact(&mut input, key, &mut pace).await?;
+            let lease = self.reserve(key, length).await?;
             let mut data = vec![0; length];
-            read_exact(&mut input, &mut data, &mut pace).await?;
+            data[..key.len()].copy_from_slice(key);
+            read_exact(&mut input, &mut data[key.len()..], &mut pace).await?;
             self.service.received_bytes.fetch_add(length as u64, Ordering::Relaxed);
             self.queued_bytes.send_modify(|queued| *queued += length);
             if queue.send(Received { data: data.into(), _lease: lease, _busy: busy }).await.is_err() {
                 return Ok(());
             }
         }
+    }
+
+    /// Reserves the memory for a request of the call with this key. Reading ahead takes only spare memory.
+    async fn reserve(&self, key: &[u8], length: usize) -> io::Result<Option<Lease>> {
+        let budget = match key == fetch::Request::API.key.to_be_bytes() {
+            true => &self.service.budgets.fetch_requests,
+            false => &self.service.budgets.requests,
+        };
+        if let Some(lease) = budget.acquire_spare(&self.peer.client, length) {
+            return Ok(Some(lease));
+        }
+        _ = self.queued_bytes.subscribe().wait_for(|queued| *queued == 0).await;
+        if length <= SMALL_REQUEST_BYTES {
+            return Ok(None);
+        }
+        budget.acquire(&self.peer.client, length).await.map(Some).map_err(io::Error::other)
     }
 
     fn check_length(&self, length: [u8; 4]) -> io::Result<usize> {
@@ -187,9 +212,9 @@ impl Connection<'_> {
                 let bytes: usize = requests.iter().map(|request| request.data.len()).sum();
                 let _busy = self.peer.client.begin_request();
                 drop(requests);
-                self.queued_bytes.send_modify(|queued| *queued -= bytes);
                 let is_last = reply.is_last;
                 self.write(&mut output, reply).await?;
+                self.queued_bytes.send_modify(|queued| *queued -= bytes);
                 if is_last {
                     return Ok(());
                 }
@@ -202,10 +227,10 @@ impl Connection<'_> {
         let bytes: usize = reply.pieces.iter().map(Bytes::len).sum();
         // A large response counts against the memory budget until the client has read it.
         let _lease = match reply.lease {
-            None if bytes > MAX_STRANGER_BYTES => Some(
+            None if bytes > SMALL_RESPONSE_BYTES => Some(
                 self.service
-                    .memory
-                    .bodies
+                    .budgets
+                    .responses
                     .acquire(&self.peer.client, bytes)
                     .await
                     .map_err(io::Error::other)?,

@@ -5,6 +5,7 @@
 //! | [`wire`], [`messages`] | encode and decode messages |
 //! | [`records`] | checks, opens and builds record batches |
 //! | `connection` | reads requests and writes responses, in order and within the member's budgets |
+//! | `budgets` | divides the memory for requests by purpose |
 //! | `calls` | serves each call |
 //! | `rights` | checks callers against the users of the cluster |
 //! | `brokers` | tells clients where to connect |
@@ -13,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod brokers;
+mod budgets;
 mod calls;
 mod code;
 mod compression;

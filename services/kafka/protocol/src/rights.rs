@@ -95,6 +95,10 @@ impl Rights {
         self.auth.as_ref().is_some_and(|auth| auth.access(&self.principal).is_ok())
     }
 
+    pub fn is_root(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.check_root(&self.principal).is_ok())
+    }
+
     pub fn has(&self, right: Right, name: &str) -> bool {
         self.auth.as_ref().is_some_and(|auth| right.is_granted(auth, &self.principal, name))
     }

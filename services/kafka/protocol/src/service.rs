@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use base64::Engine;
-use quorate_budget::Memory;
+use quorate_budget::{Budget, Memory};
 use quorate_streams::{Address, Streams};
 
+use crate::budgets::Budgets;
 use crate::messages::{APIS, Api};
 use crate::rights::Users;
 
@@ -31,7 +32,7 @@ pub struct Service {
     pub(crate) streams: Streams,
     pub(crate) users: Arc<dyn Users>,
     pub(crate) options: Options,
-    pub(crate) memory: Memory,
+    pub(crate) budgets: Budgets,
     /// The counts of each call, in the order of [`APIS`].
     counts: Vec<CallCounts>,
     pub received_bytes: AtomicU64,
@@ -47,14 +48,19 @@ impl Service {
         Service {
             streams,
             users,
+            budgets: Budgets::new(&memory, !options.addresses.is_empty()),
             options,
-            memory,
             counts: APIS.iter().map(|_| CallCounts::default()).collect(),
             received_bytes: 0.into(),
             sent_bytes: 0.into(),
             has_warned_of_loopback: false.into(),
             has_warned_of_shards: false.into(),
         }
+    }
+
+    /// Returns the budget for the decompression of stored batches.
+    pub fn decompression_budget(&self) -> &Budget {
+        &self.budgets.bulk
     }
 
     /// Returns the name and the counts of each call.

@@ -12,6 +12,7 @@ use crate::catalog::CatalogChange;
 use crate::compaction::{Due, Replacement};
 use crate::error::Error;
 use crate::group::{GroupRecord, Offset};
+use crate::limits::Limit;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Marker, Step, Ticket, Transaction};
 
@@ -124,6 +125,9 @@ pub enum Command {
     Replace(Replacement),
     /// Records that a compaction is done, and whether it left tombstones for a later compaction to remove.
     Compacted { done: Due, has_tombstones: bool },
+    /// Changes these limits. The first such command, even an empty one, also switches the shard to the rules
+    /// of [`LIMITS_LEVEL`](crate::limits::LIMITS_LEVEL), which the cluster must have reached.
+    SetLimits(Vec<(Limit, u64)>),
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
@@ -219,6 +223,7 @@ layout!(enum Command "shard: unknown command" {
     16 => Mark(marker),
     17 => Replace(replacement),
     18 => Compacted { done, has_tombstones },
+    19 => SetLimits(values),
 });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,

@@ -22,7 +22,7 @@ use quorate_protocol::codec::Writer;
 use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Identity, Listed};
-use crate::limits::{MAX_GROUP_BYTES, MAX_GROUPS, MAX_MEMBERSHIP_BYTES, MAX_OFFSETS};
+use crate::limits::{Limit, MAX_GROUP_BYTES, usable_bytes};
 use crate::shard::{Output, ShardState};
 use crate::topic::PartitionId;
 use membership::{Answers, Group};
@@ -74,6 +74,11 @@ impl Coordinator {
         !self.groups.is_empty() || !self.in_flight.is_empty()
     }
 
+    pub fn bytes(&self) -> usize {
+        // A coordinator without consumer groups gets no ticks, so `bytes` may still include removed groups.
+        if self.groups.is_empty() { 0 } else { self.bytes }
+    }
+
     /// Fails all requests that wait, because this replica no longer leads.
     pub fn resign(self, context: &mut Context<Output>) {
         let mut answers = Answers::new();
@@ -90,7 +95,7 @@ impl Coordinator {
         &mut self,
         state: &ShardState<S>,
         token: u64,
-        GroupRequest { group: name, call }: GroupRequest,
+        GroupRequest { group: name, mut call }: GroupRequest,
         context: &mut Context<Output>,
     ) {
         if matches!(call, GroupCall::List) {
@@ -100,11 +105,15 @@ impl Coordinator {
         let mut answers = Answers::new();
         let stored = || state.group(&name).map(|record| Group::new(record, now_ms));
         let found = self.groups.remove(&name).or_else(stored);
-        let may_create = state.group_count().max(self.groups.len() as u64) < MAX_GROUPS;
-        let result = self.admit(found.as_ref(), may_create, &call).and(check_offsets(state, &name, &call));
+        let result =
+            self.admit(state, found.as_ref(), &call).and_then(|()| fit_offsets(state, &name, &mut call));
         let mut group = found.unwrap_or_default();
         let bytes_before = matches!(call, GroupCall::Join(_) | GroupCall::Sync(_)).then(|| group.bytes());
-        match result.and_then(|()| serve(&name, &mut group, token, call, now_ms, &mut answers)) {
+        let served = result.and_then(|partial| {
+            let served = serve(&name, &mut group, token, call, now_ms, &mut answers)?;
+            Ok(served.map(|(command, answer)| (command, partial.unwrap_or(answer))))
+        });
+        match served {
             Ok(None) => {}
             Ok(Some((command, answer))) => self.propose(command, InFlight::Request(token, answer), context),
             Err(error) => answers.push((token, Err(error))),
@@ -115,7 +124,12 @@ impl Coordinator {
     }
 
     /// Checks that a call's consumer group exists or may be created, and that the call exceeds no limit.
-    fn admit(&self, group: Option<&Group>, may_create: bool, call: &GroupCall) -> Result<(), Error> {
+    fn admit<S: Storage>(
+        &self,
+        state: &ShardState<S>,
+        group: Option<&Group>,
+        call: &GroupCall,
+    ) -> Result<(), Error> {
         let (missing, more_bytes) = match call {
             GroupCall::Join(join) if join.member.identity.id.is_empty() => (None, join.member.bytes()),
             GroupCall::Join(join) => {
@@ -136,15 +150,15 @@ impl Coordinator {
             _ => (Some(Error::NoSuchGroup), 0),
         };
         if group.is_none() {
+            let may_create = state.group_count().max(self.groups.len() as u64) < state.limit(Limit::Groups);
             missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
         }
-        // A coordinator without consumer groups gets no ticks, so `bytes` may still include removed groups.
-        let all_bytes = if self.groups.is_empty() { 0 } else { self.bytes };
-        if more_bytes > 0
-            && (group.map_or(0, Group::bytes) + more_bytes > MAX_GROUP_BYTES
-                || all_bytes + more_bytes > MAX_MEMBERSHIP_BYTES)
-        {
-            return Err(Error::GroupTooLarge);
+        if more_bytes > 0 {
+            let held = group.map_or(0, Group::bytes) + more_bytes;
+            let room = usable_bytes(state.limit(Limit::MembershipBytes), held as u64);
+            if held > MAX_GROUP_BYTES || (self.bytes() + more_bytes) as u64 > room {
+                return Err(Error::GroupTooLarge);
+            }
         }
         let is_heartbeat = matches!(call, GroupCall::Heartbeat { .. });
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
@@ -230,19 +244,29 @@ impl Coordinator {
     }
 }
 
-/// Once the shard holds `MAX_OFFSETS`, refuses commits that add offsets. Existing offsets can still change.
-fn check_offsets<S: Storage>(state: &ShardState<S>, group: &str, call: &GroupCall) -> Result<(), Error> {
+/// Removes the offsets of a commit that the shard has no room for, and then returns the answer that says so.
+/// A transaction's offsets are refused together.
+fn fit_offsets<S: Storage>(
+    state: &ShardState<S>,
+    group: &str,
+    call: &mut GroupCall,
+) -> Result<Option<GroupAnswer>, Error> {
     match call {
-        GroupCall::Commit { offsets, .. } | GroupCall::CommitInTransaction { offsets, .. }
-            if state.offset_count() >= MAX_OFFSETS =>
-        {
-            offsets
-                .iter()
-                .all(|(id, _)| state.has_offset(group, *id))
-                .then_some(())
-                .ok_or(Error::TooManyGroups)
+        GroupCall::Commit { offsets, .. } if !state.has_room_for_offsets(group, offsets) => {
+            let refusal =
+                |offset: &_| (state.offset_growth(group, offset) > 0).then_some(Error::TooManyGroups);
+            let errors = offsets.iter().map(refusal).collect();
+            offsets.retain(|offset| refusal(offset).is_none());
+            // A member of release 0.4 would take a partial answer for a success.
+            if offsets.is_empty() || !state.has_limits() {
+                return Err(Error::TooManyGroups);
+            }
+            Ok(Some(GroupAnswer::Each(errors)))
         }
-        _ => Ok(()),
+        GroupCall::CommitInTransaction { offsets, .. } if !state.has_room_for_offsets(group, offsets) => {
+            Err(Error::TooManyGroups)
+        }
+        _ => Ok(None),
     }
 }
 

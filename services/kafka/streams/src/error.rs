@@ -69,6 +69,8 @@ pub enum Error {
     NoRoomForShards,
     /// An answer is of the wrong variant for its request, or a stored value cannot be decoded.
     Internal,
+    /// The shard has no room to remember another producer of this topic.
+    TooManyProducers,
 }
 
 impl From<quorate_volumes::Error> for Error {
@@ -87,6 +89,20 @@ impl From<quorate_volumes::Error> for Error {
         }
     }
 }
+
+const TOO_MANY_TRANSACTIONS: &str = "\
+    there are too many transactional ids: reuse them, or raise shard.max.transactional.ids";
+const TOO_MANY_PENDING_OFFSETS: &str = "\
+    the offsets in this transaction exceed 2 MiB, or those in all open ones exceed \
+    shard.max.pending.offset.bytes";
+const GROUP_TOO_LARGE: &str = "\
+    the consumer group has too many members, or their subscriptions are too large for a group \
+    or for shard.max.membership.bytes";
+const TOO_MANY_GROUPS: &str = "\
+    there are too many consumer groups or offsets: delete some groups, or raise \
+    shard.max.groups or shard.max.offset.bytes";
+const TOO_MANY_PRODUCERS: &str = "\
+    the topic has too many idempotent producers: reuse them, or raise shard.max.producers";
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,20 +131,15 @@ impl fmt::Display for Error {
             }
             Error::NotInTransaction => "the producer has no ongoing transaction that includes this request",
             Error::TransactionIsEnding => "the producer's previous transaction is still ending: try again",
-            Error::TooManyTransactions => {
-                "there are too many transactional ids: producers should reuse theirs"
-            }
-            Error::TooManyPendingOffsets => {
-                "the offsets in this transaction, or in all open ones, are too large"
-            }
+            Error::TooManyTransactions => TOO_MANY_TRANSACTIONS,
+            Error::TooManyPendingOffsets => TOO_MANY_PENDING_OFFSETS,
             Error::NoProducerId => "the transactional id needs a new producer id",
             Error::NoSuchGroup => "the consumer group does not exist",
             Error::GroupNotEmpty => "the consumer group has members: stop them first",
             Error::GroupSubscribed => "a member of the consumer group subscribes to the topic",
-            Error::GroupTooLarge => {
-                "the consumer group has too many members, or their subscriptions are too large"
-            }
-            Error::TooManyGroups => "there are too many consumer groups or offsets: delete some groups",
+            Error::GroupTooLarge => GROUP_TOO_LARGE,
+            Error::TooManyGroups => TOO_MANY_GROUPS,
+            Error::TooManyProducers => TOO_MANY_PRODUCERS,
             Error::UnknownMember => "the consumer group has no such member",
             Error::IllegalGeneration => "the consumer group has another generation",
             Error::RebalanceInProgress => "the consumer group is rebalancing",
@@ -190,4 +201,5 @@ layout!(enum Error "error: unknown kind" {
     36 => TooManyTransactions,
     37 => TooManyPendingOffsets,
     38 => NoProducerId,
+    39 => TooManyProducers,
 });

@@ -1,5 +1,9 @@
 //! The limits of topics and consumer groups. `docs/kafka/reference.md` lists them for users.
 
+use alloc::vec::Vec;
+
+use quorate_protocol::layout;
+
 /// The maximum number of partitions of all topics together.
 pub const MAX_PARTITIONS: u32 = 20_000;
 
@@ -9,20 +13,22 @@ pub const MAX_BATCH_BYTES: usize = 8 << 20;
 /// The maximum size of the batches in one command, unless it has a single batch.
 pub const MAX_APPEND_BYTES: usize = 1 << 20;
 
-/// The maximum number of idempotent producers that a partition remembers. The least recent is forgotten.
+/// Below [`LIMITS_LEVEL`], the maximum number of idempotent producers that a partition remembers.
 pub const MAX_PRODUCERS: usize = 1_000;
 
 /// How long a partition remembers a producer that no longer writes to it.
 pub const PRODUCER_EXPIRY_MS: u64 = DAY_MS;
 
+/// The minimum time for which a partition remembers a producer, however short of room its shard is.
+pub const EARLY_PRODUCER_EXPIRY_MS: u64 = DAY_MS / 24;
+
 /// How long the offsets of a consumer group are kept after its last member has left.
 pub const OFFSET_EXPIRY_MS: u64 = 7 * DAY_MS;
 
-/// The maximum number of consumer groups in one shard.
+/// The default of [`Limit::Groups`].
 pub const MAX_GROUPS: u64 = 10_000;
 
-/// The maximum number of committed offsets in one shard. Once it is reached, only existing offsets can
-/// change.
+#[deprecated(note = "offsets are limited by their size: see `Limit::OffsetBytes`")]
 pub const MAX_OFFSETS: u64 = 200_000;
 
 /// The maximum number of members of one consumer group.
@@ -31,7 +37,7 @@ pub const MAX_MEMBERS: usize = 2_000;
 /// The maximum size of the ids, subscriptions and assignments of all members of one consumer group.
 pub const MAX_GROUP_BYTES: usize = 8 << 20;
 
-/// Like `MAX_GROUP_BYTES`, for all consumer groups of a shard together.
+/// The default of [`Limit::MembershipBytes`].
 pub const MAX_MEMBERSHIP_BYTES: usize = 64 << 20;
 
 /// The maximum length of the name of a consumer group.
@@ -43,7 +49,7 @@ pub const MAX_OFFSET_METADATA_BYTES: usize = 4_096;
 /// The range of session timeouts that a consumer may ask for. These are Kafka's defaults.
 pub const SESSION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 6_000..=1_800_000;
 
-/// The maximum number of transactional ids in one shard.
+/// The default of [`Limit::TransactionalIds`].
 pub const MAX_TRANSACTIONAL_IDS: u64 = 20_000;
 
 /// The maximum length of a transactional id.
@@ -53,7 +59,7 @@ pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
 /// The minimum time for which an unused transactional id is kept once a shard holds more than three quarters
-/// of `MAX_TRANSACTIONAL_IDS`.
+/// of [`Limit::TransactionalIds`].
 pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
 
 /// The range of timeouts that a transaction may have. The maximum is Kafka's default.
@@ -62,7 +68,97 @@ pub const TRANSACTION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 1..=900_000;
 /// The maximum size of the offsets that one transaction commits in one shard.
 pub const MAX_PENDING_OFFSET_BYTES: usize = 2 << 20;
 
-/// Like `MAX_PENDING_OFFSET_BYTES`, for all open transactions of a shard together.
+/// The default of [`Limit::PendingOffsetBytes`].
 pub const MAX_ALL_PENDING_OFFSET_BYTES: usize = 16 << 20;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The level from which shards store their [`Limits`], and never forget a producer to make room for another.
+pub const LIMITS_LEVEL: u32 = 7;
+
+/// A limit on what all clients of one shard hold together. An operator can change it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// An idempotent producer counts once for each partition that remembers it.
+    Producers,
+    Groups,
+    OffsetBytes,
+    /// The ids, subscriptions and assignments of the members of consumer groups.
+    MembershipBytes,
+    TransactionalIds,
+    /// The offsets in open transactions.
+    PendingOffsetBytes,
+}
+
+impl Limit {
+    pub const ALL: [Limit; 6] = [
+        Limit::Producers,
+        Limit::Groups,
+        Limit::OffsetBytes,
+        Limit::MembershipBytes,
+        Limit::TransactionalIds,
+        Limit::PendingOffsetBytes,
+    ];
+
+    /// Returns the name of the broker setting.
+    pub fn name(self) -> &'static str {
+        match self {
+            Limit::Producers => "shard.max.producers",
+            Limit::Groups => "shard.max.groups",
+            Limit::OffsetBytes => "shard.max.offset.bytes",
+            Limit::MembershipBytes => "shard.max.membership.bytes",
+            Limit::TransactionalIds => "shard.max.transactional.ids",
+            Limit::PendingOffsetBytes => "shard.max.pending.offset.bytes",
+        }
+    }
+
+    /// Replicas apply commands by these values, so changing one needs a new level.
+    pub fn default_value(self) -> u64 {
+        match self {
+            Limit::Producers => 250_000,
+            Limit::Groups => MAX_GROUPS,
+            Limit::OffsetBytes => 64 << 20,
+            Limit::MembershipBytes => MAX_MEMBERSHIP_BYTES as u64,
+            Limit::TransactionalIds => MAX_TRANSACTIONAL_IDS,
+            Limit::PendingOffsetBytes => MAX_ALL_PENDING_OFFSET_BYTES as u64,
+        }
+    }
+}
+
+/// The limits that differ from their defaults, in the order of [`Limit::ALL`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    changed: Vec<(Limit, u64)>,
+}
+
+impl Limits {
+    pub fn get(&self, limit: Limit) -> u64 {
+        self.changed.iter().find(|(it, _)| *it == limit).map_or(limit.default_value(), |(_, value)| *value)
+    }
+
+    pub(crate) fn set(&mut self, limit: Limit, value: u64) {
+        let all = Limit::ALL.map(|it| (it, if it == limit { value } else { self.get(it) }));
+        self.changed = all.into_iter().filter(|(it, value)| *value != it.default_value()).collect();
+    }
+}
+
+/// Returns true if so much of a limit is used that the status warns.
+pub fn is_nearly_reached(used: u64, limit: u64) -> bool {
+    used >= limit - limit / 4
+}
+
+/// Returns how far a group or transaction that holds `held` bytes may fill a limit that it shares with
+/// others. The last eighth is kept for those that hold at most 1/256 of the limit.
+pub(crate) fn usable_bytes(limit: u64, held: u64) -> u64 {
+    if held <= limit / 256 { limit } else { limit - limit / 8 }
+}
+
+layout!(struct Limits { changed });
+layout!(enum Limit "shard: unknown limit" {
+    1 => Producers,
+    2 => Groups,
+    3 => OffsetBytes,
+    4 => MembershipBytes,
+    5 => TransactionalIds,
+    6 => PendingOffsetBytes,
+});

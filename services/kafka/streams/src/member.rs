@@ -6,6 +6,7 @@
 //! | `routing` | creates the shards, and sends requests to their replicas |
 //! | `topics` | reads and changes the catalog |
 //! | `admission` | makes appends wait until all replicas have room |
+//! | `limits` | reads and changes the limits of shards |
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
@@ -36,6 +37,7 @@ mod cache;
 mod compaction;
 mod derivation;
 mod groups;
+mod limits;
 mod losses;
 mod offload;
 mod owner;

@@ -13,6 +13,7 @@ use crate::command::GroupOffset;
 use crate::compaction::{Due, Rule};
 use crate::error::Error;
 use crate::group::GroupOffsets;
+use crate::limits::Limits;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Aborted, ActiveProducer, Enlistment, Ticket, Transaction};
 
@@ -107,6 +108,8 @@ pub enum Query {
     OpenTransactions,
     Producers(PartitionId),
     DueCompactions(Vec<Rule>),
+    /// Asks for the limits, which are `None` before the first [`SetLimits`](crate::Command::SetLimits).
+    Limits,
 }
 
 /// The offsets and the size of a partition.
@@ -192,6 +195,7 @@ pub enum Answer {
     Tickets(Vec<Ticket>),
     Producers(Result<Vec<ActiveProducer>, Error>),
     DueCompactions(Vec<Due>),
+    Limits(Option<Limits>),
 }
 
 layout!(struct Read { partition, offset, max_bytes, is_committed });
@@ -221,6 +225,7 @@ layout!(enum Query "shard: unknown query" {
     16 => OpenTransactions,
     17 => Producers(partition),
     18 => DueCompactions(rules),
+    19 => Limits,
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -239,4 +244,5 @@ layout!(enum Answer "shard: unknown answer" {
     14 => Tickets(tickets),
     15 => Producers(producers),
     16 => DueCompactions(all),
+    17 => Limits(limits),
 });

@@ -9,6 +9,7 @@ mod compaction;
 mod groups;
 mod import;
 mod keys;
+mod limits;
 mod participant;
 mod partition;
 mod producers;
@@ -34,6 +35,7 @@ use crate::command::{Command, Outcome, Proposal};
 use crate::coordinator::Coordinator;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRequest};
+use crate::limits::{LIMITS_LEVEL, Limit};
 use crate::outbox::Part;
 use crate::topic::PartitionId;
 pub use site::ShardSite;
@@ -88,6 +90,18 @@ impl<S: Storage> ShardKind<S> {
         ShardKind { coordinator: None, transactions: Transactions::new(config), storage: PhantomData }
     }
 
+    /// Returns how much of a limit is used. Only the leader counts the members of consumer groups.
+    pub fn used(&self, state: &ShardState<S>, limit: Limit) -> u64 {
+        match limit {
+            Limit::Producers => state.producer_count,
+            Limit::Groups => state.group_count(),
+            Limit::OffsetBytes => state.offset_bytes,
+            Limit::MembershipBytes => self.coordinator.as_ref().map_or(0, Coordinator::bytes) as u64,
+            Limit::TransactionalIds => state.count(keys::TRANSACTION),
+            Limit::PendingOffsetBytes => state.open.values().map(|open| open.bytes).sum(),
+        }
+    }
+
     /// Returns the transactions with keys that the shard has prepared, and whose decision it does not know.
     pub fn in_doubt(&self, state: &ShardSite<S>) -> Vec<InDoubt> {
         self.transactions.commits.driver().in_doubt(&state.site).collect()
@@ -100,9 +114,14 @@ impl<S: Storage> Kind for ShardKind<S> {
     type Input = Input;
     type Output = Output;
 
-    fn decode(entry: Bytes, _: u32) -> Result<Entry, Malformed> {
+    fn decode(entry: Bytes, max_level: u32) -> Result<Entry, Malformed> {
         let Some(record) = decode_record(&entry).transpose()? else {
-            return Reader::whole(entry).map(Entry::Proposal);
+            return match Reader::whole(entry)? {
+                Proposal { command: Command::SetLimits(_), .. } if max_level < LIMITS_LEVEL => {
+                    Err(Malformed("shard: unknown command"))
+                }
+                proposal => Ok(Entry::Proposal(proposal)),
+            };
         };
         if let Record::Prepare { work, .. } | Record::Local { work, .. } = &record {
             Reader::whole::<Part>(work.payload.clone())?;

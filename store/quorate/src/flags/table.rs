@@ -200,7 +200,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "request-memory-bytes",
         Number,
         "1073741824",
-        "memory for the bodies and blocks of all S3 requests",
+        "memory for the bodies and blocks of all requests of S3 and Kafka",
     ),
     honoured("files-dir", Text, "", "directory for the blocks of objects [default: files in --data-dir]"),
     honoured("listen-peer-urls", Urls, "http://localhost:2380", "where peers are served"),

@@ -1,6 +1,8 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`. Topics have settings that can be changed.
-//! Brokers report only the few settings that tools ask for.
+//! Brokers report the few settings that tools ask for, and the limits of shards. Those are changed like
+//! Kafka's cluster-wide defaults, at the broker with the empty name.
 
+use quorate_streams::limits::{Limit, Limits};
 use quorate_streams::settings::{self, Edit, Settings, Values};
 use quorate_streams::{CatalogChange, check_topic_name};
 
@@ -16,12 +18,23 @@ use crate::rights::Right;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Kafka's codes for the source of a setting's value: set for this topic, or the default.
+/// Kafka's codes for the source of a setting's value: set for this topic or for all brokers, or the default.
 const SET_FOR_TOPIC: i8 = 1;
+const SET_FOR_BROKERS: i8 = 3;
 const DEFAULT: i8 = 5;
 
 /// The memory that the description of one topic takes until it is encoded.
 const DESCRIPTION_BYTES: usize = 8 << 10;
+
+const UNCHANGEABLE: &str =
+    "only the settings of topics, and shard.max.* as a default of all brokers, can be changed";
+
+/// The type and the name of a resource.
+type Resource<'a> = (i8, &'a str);
+
+type Edits = Result<Vec<(String, Edit)>, Refusal>;
+
+const ALL_BROKERS: Resource<'static> = (BROKER, "");
 
 pub(super) fn source_of(settings: &Settings, name: &str) -> i8 {
     if settings.is_set(name) { SET_FOR_TOPIC } else { DEFAULT }
@@ -48,13 +61,21 @@ impl Call<'_> {
         request: describe_configs::Request,
     ) -> describe_configs::Response {
         let known = self.recent_topics().await;
+        let limits =
+            match self.rights.is_known() && request.resources.iter().any(|it| it.resource_type == BROKER) {
+                true => self.service.streams.limits().await,
+                false => Ok(Limits::default()),
+            };
         let bytes = request.resources.len() * DESCRIPTION_BYTES;
-        let lease = self.service.memory.blocks.acquire(&self.peer.client, bytes).await;
+        let lease = self.service.budgets.bulk.acquire(&self.peer.client, bytes).await;
         let results = request.resources.iter().map(|asked| {
             let mut configs = match (&lease, asked.resource_type) {
                 (Err(exhausted), _) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, exhausted.to_string())),
                 (_, TOPIC) => topic_configs(&known, &asked.resource_name, request.include_synonyms),
-                (_, BROKER) if self.rights.is_known() => self.broker_configs(&known, &asked.resource_name),
+                (_, BROKER) if self.rights.is_known() => match &limits {
+                    Ok(limits) => self.broker_configs(&known, &asked.resource_name, limits),
+                    Err(error) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, error.to_string())),
+                },
                 (_, BROKER) => Err(Code::CLUSTER_AUTHORIZATION_FAILED.into()),
                 _ => Err(invalid_request("only topics and brokers have settings")),
             };
@@ -74,8 +95,13 @@ impl Call<'_> {
         describe_configs::Response { results: results.collect(), throttle_ms: 0 }
     }
 
-    /// Returns a broker's settings. An empty `name` asks for the cluster-wide overrides, and gets none.
-    fn broker_configs(&self, known: &Topics<'_>, name: &str) -> Result<Vec<ResponseConfig>, Refusal> {
+    /// Returns a broker's settings. An empty `name` asks for the cluster-wide overrides.
+    fn broker_configs(
+        &self,
+        known: &Topics<'_>,
+        name: &str,
+        limits: &Limits,
+    ) -> Result<Vec<ResponseConfig>, Refusal> {
         // Brokers are numbered from 1 without gaps, so the highest id equals their count. The id 0 is valid
         // too: a member uses it until the catalog has given it a number.
         if !name.is_empty() && !name.parse().is_ok_and(|id: usize| id <= known.catalog.brokers.len()) {
@@ -102,19 +128,68 @@ impl Call<'_> {
             config_type: type_of(values),
             ..ResponseConfig::default()
         };
-        Ok(all.into_iter().filter(|_| !name.is_empty()).map(config).collect())
+        let of_limit = |limit: Limit| ResponseConfig {
+            read_only: false,
+            config_source: if limits.get(limit) == limit.default_value() { DEFAULT } else { SET_FOR_BROKERS },
+            ..config((limit.name(), &limits.get(limit).to_string(), Values::Long(1)))
+        };
+        let all = all.into_iter().map(config).chain(Limit::ALL.map(of_limit));
+        Ok(all.filter(|it| !name.is_empty() || it.config_source != DEFAULT).collect())
+    }
+
+    /// Applies the edits of each resource, unless `is_dry`. If `is_replacing`, all other settings are reset.
+    async fn alter(
+        &self,
+        asked: Vec<(Resource<'_>, Edits)>,
+        is_replacing: bool,
+        is_dry: bool,
+    ) -> Vec<Result<(), Refusal>> {
+        let known = self.recent_topics().await;
+        let changes = asked.iter().map(|(it, edits)| configure(&known, *it, edits.clone(), is_replacing));
+        let mut results = self.change_catalog(changes.collect(), is_dry).await;
+        for (result, (resource, edits)) in results.iter_mut().zip(asked) {
+            if resource == ALL_BROKERS {
+                *result = self.alter_limits(edits, is_replacing, is_dry).await;
+            }
+        }
+        results
+    }
+
+    async fn alter_limits(&self, edits: Edits, is_replacing: bool, is_dry: bool) -> Result<(), Refusal> {
+        if !self.rights.is_root() {
+            return Err(Code::CLUSTER_AUTHORIZATION_FAILED.into());
+        }
+        let reset = Limit::ALL.into_iter().filter(|_| is_replacing);
+        let mut values = Vec::from_iter(reset.map(|limit| (limit, limit.default_value())));
+        for (name, edit) in edits? {
+            let limit = Limit::ALL.into_iter().find(|limit| limit.name() == name);
+            let limit = limit.ok_or_else(|| invalid_request(UNCHANGEABLE))?;
+            let value = match edit {
+                Edit::Reset => Some(limit.default_value()),
+                Edit::Set(text) => text.trim().parse().ok().filter(|it| (1..=i64::MAX as u64).contains(it)),
+                Edit::Append(_) | Edit::Subtract(_) => None,
+            };
+            let invalid = || Refusal::new(Code::INVALID_CONFIG, format!("{name} must be a positive number"));
+            values.push((limit, value.ok_or_else(invalid)?));
+        }
+        let streams = &self.service.streams;
+        if !streams.can_set_limits() {
+            return Err(invalid_request(
+                "changing a limit needs release 0.5 on all members: see `quorate upgrade`",
+            ));
+        }
+        if is_dry { Ok(()) } else { Ok(streams.set_limits(values).await?) }
     }
 
     pub(super) async fn alter_configs(&self, request: alter_configs::Request) -> alter_configs::Response {
         use alter_configs::{RequestConfig, RequestResource, Response, ResponseResult};
-        let known = self.recent_topics().await;
         let changes = request.resources.iter().map(|asked| {
             let edit =
                 |config: &RequestConfig| Ok((config.name.clone(), edit_of(0, config.value.as_deref())?));
             let edits = asked.configs.iter().map(edit).collect();
-            configure(&known, (asked.resource_type, &asked.resource_name), edits, true)
+            ((asked.resource_type, &*asked.resource_name), edits)
         });
-        let results = self.change_catalog(changes.collect(), request.validate_only).await;
+        let results = self.alter(changes.collect(), true, request.validate_only).await;
         let answer = |(RequestResource { resource_type, resource_name, .. }, result)| {
             let (error, message) = report(result);
             ResponseResult { error, message, resource_type, resource_name }
@@ -127,15 +202,14 @@ impl Call<'_> {
         request: incremental_alter_configs::Request,
     ) -> incremental_alter_configs::Response {
         use incremental_alter_configs::{RequestConfig, RequestResource, Response, ResponseResult};
-        let known = self.recent_topics().await;
         let changes = request.resources.iter().map(|asked| {
             let edit = |it: &RequestConfig| {
                 Ok((it.name.clone(), edit_of(it.config_operation, it.value.as_deref())?))
             };
             let edits = asked.configs.iter().map(edit).collect();
-            configure(&known, (asked.resource_type, &asked.resource_name), edits, false)
+            ((asked.resource_type, &*asked.resource_name), edits)
         });
-        let results = self.change_catalog(changes.collect(), request.validate_only).await;
+        let results = self.alter(changes.collect(), false, request.validate_only).await;
         let answer = |(RequestResource { resource_type, resource_name, .. }, result)| {
             let (error, message) = report(result);
             ResponseResult { error, message, resource_type, resource_name }
@@ -179,12 +253,12 @@ fn edit_of(operation: i8, value: Option<&str>) -> Result<Edit, Refusal> {
 /// change that applies them.
 fn configure(
     known: &Topics<'_>,
-    (resource_type, name): (i8, &str),
-    edits: Result<Vec<(String, Edit)>, Refusal>,
+    (resource_type, name): Resource<'_>,
+    edits: Edits,
     is_replacing: bool,
 ) -> Result<CatalogChange, Refusal> {
     if resource_type != TOPIC {
-        return Err(invalid_request("only the settings of topics can be changed: members have flags"));
+        return Err(invalid_request(UNCHANGEABLE));
     }
     let topic = known.topic(Key::Name(name), Right::Manage)?.id;
     let mut edits = edits?;

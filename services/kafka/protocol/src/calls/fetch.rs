@@ -1,5 +1,6 @@
 //! `Fetch`. Fetch sessions are not supported. A client that asks for a session gets none, and then lists all
-//! its partitions in every request.
+//! its partitions in every request. Such a client may count on the session to rotate its partitions, so its
+//! next fetch begins with the first partition that the last one had no room for.
 
 use std::io;
 use std::time::Duration;
@@ -7,11 +8,12 @@ use std::time::Duration;
 use quorate_budget::Lease;
 use quorate_streams::batch::Header;
 use quorate_streams::limits::MAX_BATCH_BYTES;
-use quorate_streams::{Fetched, Read};
+use quorate_streams::{Fetched, PartitionId, Read};
 use tokio::time::Instant;
 
 use super::lookup::{Key, code_of, map_errors, on_accepted};
 use super::{Call, Reply, decode};
+use crate::budgets::SMALL_RESPONSE_BYTES;
 use crate::code::Code;
 use crate::messages::fetch::{
     Request, RequestPartition, Response, ResponseAbortedTransaction, ResponsePartition, ResponseTopic,
@@ -19,8 +21,11 @@ use crate::messages::fetch::{
 use crate::rights::Right;
 use crate::wire::{Reader, Records};
 
-/// The maximum size of the batches in one response, unless it has a single batch.
-const MAX_BYTES: u32 = 8 << 20;
+/// The most that a topic (without its name), a partition or an aborted transaction adds to a response.
+const ITEM_BYTES: usize = 48;
+
+/// The size of a segment, unless it has a single larger batch.
+const SEGMENT_BYTES: usize = 1 << 20;
 
 /// The longest that a fetch waits for records, whatever it asks for.
 const MAX_WAIT: Duration = Duration::from_secs(30);
@@ -38,7 +43,11 @@ pub(super) const READ_COMMITTED: i8 = 1;
 struct Attempt {
     reads: Vec<Result<(u8, Read), Code>>,
     results: Vec<Result<Fetched, Code>>,
-    lease: Option<Lease>,
+    /// The position in `reads` at which reading began.
+    first: usize,
+    /// The limit on the size of the batches.
+    max_bytes: usize,
+    _lease: Option<Lease>,
 }
 
 impl Call<'_> {
@@ -52,11 +61,10 @@ impl Call<'_> {
         let deadline =
             Instant::now() + MAX_WAIT.min(Duration::from_millis(request.max_wait_ms.max(0) as u64));
         loop {
-            let attempt = self.read(&request).await;
+            let attempt = self.read(&request, request.max_bytes.max(0) as usize).await;
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() || attempt.is_enough(&request) {
-                let response = respond(&request, attempt.results);
-                return Ok(Reply { lease: attempt.lease, ..self.reply::<Request>(&response) });
+                return Ok(self.deliver(&request, attempt).await);
             }
             let pause = if attempt.bytes() > 0 { GATHER_PAUSE.min(left) } else { Duration::ZERO };
             let ends = attempt.reads.iter().flatten().zip(attempt.results.iter().flatten());
@@ -79,41 +87,108 @@ impl Call<'_> {
         }
     }
 
-    async fn read(&self, request: &Request) -> Attempt {
+    /// Encodes the response once there is memory to hold it until the client has read it. The records are
+    /// dropped during a wait, and read again, so that smaller fetches can pass.
+    async fn deliver(&self, request: &Request, mut attempt: Attempt) -> Reply {
+        let budgets = &self.service.budgets;
+        let client = &self.peer.client;
+        // A lease that was waited for, with the size that was asked for.
+        let mut granted: Option<(Lease, usize)> = None;
+        let lease = loop {
+            let bytes = attempt.response_bytes(request);
+            let max_bytes = attempt.bytes().min(attempt.max_bytes);
+            if bytes <= SMALL_RESPONSE_BYTES {
+                break None;
+            }
+            if let Some((mut lease, _)) = granted.take().filter(|(_, asked)| bytes <= *asked) {
+                lease.shrink_to(bytes);
+                break Some(lease);
+            }
+            // Other responses may have filled the budget during the read.
+            let allowed = budgets.fetch_bytes();
+            if max_bytes <= allowed
+                && let Some(lease) = budgets.fetch_responses.acquire_now(client, bytes)
+            {
+                break Some(lease);
+            }
+            let count = attempt.results.len();
+            drop(attempt);
+            if max_bytes <= allowed {
+                match self.connection.while_open(budgets.fetch_responses.acquire(client, bytes)).await {
+                    Some(Ok(lease)) => granted = Some((lease, bytes)),
+                    Some(Err(_)) => {
+                        let refusals = vec![Err(Code::KAFKA_STORAGE_ERROR); count];
+                        return self.reply::<Request>(&respond(request, refusals));
+                    }
+                    None => return Reply::last(),
+                }
+            }
+            attempt = self.read(request, max_bytes.min(allowed)).await;
+        };
+        *self.connection.unserved.lock() = attempt.first_unserved();
+        Reply { lease, ..self.reply::<Request>(&respond(request, attempt.results)) }
+    }
+
+    async fn read(&self, request: &Request, max_bytes: usize) -> Attempt {
         let topics =
             || request.topics.iter().map(|topic| (Key::of(&topic.name, topic.topic_id), &topic.partitions));
         let named = topics().flat_map(|(key, partitions)| partitions.iter().map(move |it| (key, it.index)));
         let known = self.topics_with(named.collect()).await;
         let is_committed = request.isolation_level == READ_COMMITTED;
         let mut reads = Vec::new();
+        let mut segment_bytes = SEGMENT_BYTES;
         for (key, partitions) in topics() {
             let topic = known.topic(key, Right::Consume);
+            segment_bytes = segment_bytes.max(topic.map_or(0, |it| it.settings.max_batch_bytes()));
             reads.extend(partitions.iter().map(|asked| {
                 let (shard, partition) = known.partition(topic, asked.index)?;
                 let max_bytes = asked.partition_max_bytes.max(0) as u32;
                 Ok((shard, Read { partition, offset: asked.fetch_offset, max_bytes, is_committed }))
             }));
         }
-        let max_bytes = MAX_BYTES.min(request.max_bytes.max(0) as u32);
-        let mut lease = None;
-        let taken = &mut lease;
+        let budgets = &self.service.budgets;
+        let asked = reads.iter().flatten().map(|(_, read)| segment_bytes.max(read.max_bytes as usize));
+        let max_bytes = max_bytes.min(budgets.fetch_bytes());
+        // The last segment that is read may exceed the limit.
+        let needed = asked.sum::<usize>().min(max_bytes + segment_bytes).min(MAX_BATCH_BYTES);
+        let lease = budgets.reads.acquire(&self.peer.client, needed).await.ok();
+        let has_memory = lease.is_some();
+        let max_bytes = max_bytes.min(budgets.fetch_bytes());
         let read = move |reads: Vec<(u8, Read)>| async move {
-            let budget = &self.service.memory.blocks;
-            *taken = budget.acquire(&self.peer.client, MAX_BATCH_BYTES).await.ok();
-            match taken {
-                Some(_) => map_errors(self.service.streams.fetch(reads, max_bytes).await, Code::of_read),
-                None => reads.into_iter().map(|_| Err(Code::KAFKA_STORAGE_ERROR)).collect(),
+            match has_memory {
+                true => map_errors(self.service.streams.fetch(reads, max_bytes as u32).await, Code::of_read),
+                false => reads.into_iter().map(|_| Err(Code::KAFKA_STORAGE_ERROR)).collect(),
             }
         };
-        let results = on_accepted(reads.clone(), read).await;
-        let mut attempt = Attempt { reads, results, lease };
-        let bytes = attempt.bytes();
-        attempt.lease.iter_mut().for_each(|lease| lease.shrink_to(bytes));
-        attempt
+        let unserved = self.connection.unserved.lock().filter(|_| request.session_epoch == 0);
+        let first = reads
+            .iter()
+            .position(|it| it.is_ok_and(|(_, read)| Some(read.partition) == unserved))
+            .unwrap_or(0);
+        let mut results = on_accepted([&reads[first..], &reads[..first]].concat(), read).await;
+        results.rotate_right(first);
+        Attempt { reads, results, first, max_bytes, _lease: lease }
     }
 }
 
 impl Attempt {
+    /// Returns an upper bound on the size of the response.
+    fn response_bytes(&self, request: &Request) -> usize {
+        let aborted: usize = self.results.iter().flatten().map(|fetched| fetched.aborted.len()).sum();
+        let names: usize = request.topics.iter().map(|topic| topic.name.len()).sum();
+        self.bytes() + names + ITEM_BYTES * (1 + request.topics.len() + self.results.len() + aborted)
+    }
+
+    /// Returns the first partition that has records, but got none because others came before it.
+    fn first_unserved(&self) -> Option<PartitionId> {
+        let order = (self.first..self.reads.len()).chain(0..self.first);
+        let all = order.filter_map(|at| Some((self.reads[at].ok()?.1, self.results[at].as_ref().ok()?)));
+        let (read, _) = all.skip_while(|(_, it)| it.batches.is_empty()).find(|(read, it)| {
+            it.batches.is_empty() && read.offset < it.bounds.readable_offset(read.is_committed)
+        })?;
+        Some(read.partition)
+    }
+
     fn bytes(&self) -> usize {
         self.results.iter().flatten().map(Fetched::bytes).sum()
     }
@@ -126,6 +201,7 @@ impl Attempt {
             last.is_some_and(|last| last.end_offset() < fetched.bounds.readable_offset(is_committed))
         };
         self.results.is_empty()
+            || self.first_unserved().is_some()
             || self.bytes() >= request.min_bytes.max(0) as usize
             || self.results.iter().any(|result| result.as_ref().map_or(true, is_cut_short))
     }

@@ -68,7 +68,12 @@ impl Call<'_> {
             }
             let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
             let call = GroupCall::Commit { identity, generation: request.generation, offsets };
-            vec![self.coordinate(&request.group, call).await.map(drop); count]
+            match self.coordinate(&request.group, call).await {
+                Ok(GroupAnswer::Each(errors)) => {
+                    errors.into_iter().map(|error| error.map(Code::of_group).map_or(Ok(()), Err)).collect()
+                }
+                result => vec![result.map(drop); count],
+            }
         };
         let mut results = on_accepted(offsets, commit).await.into_iter();
         let topics = request.topics.iter().map(|topic| {

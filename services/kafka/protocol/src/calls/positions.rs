@@ -111,7 +111,7 @@ impl Call<'_> {
                 return Ok(NOT_FOUND);
             };
             let search = move || first_match(&fetched.batches, fetched.bounds.start_offset, seek.timestamp);
-            match self.decompressing(search).await? {
+            match self.decompressing(&self.service.budgets.bulk, records::MAX_OPENED_BYTES, search).await? {
                 Some(position) => return Ok(position),
                 // Any match in these batches is before the start offset, so continue after them.
                 None => seek.offset = last.end_offset(),

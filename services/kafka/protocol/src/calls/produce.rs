@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_budget::Budget;
 use quorate_streams::batch::Header;
 use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
@@ -21,6 +22,9 @@ const ABORTABLE_VERSION: i16 = 11;
 
 /// From this version of `Produce` on, writing to a partition implicitly adds it to the transaction (KIP-890).
 const ENLISTING_VERSION: i16 = 12;
+
+/// Few batches grow by more than this factor when they are decompressed.
+const USUAL_RATIO: usize = 16;
 
 /// Returns the producer of a transactional batch.
 fn writer_of(append: &Append) -> Option<Producer> {
@@ -118,13 +122,30 @@ impl Call<'_> {
         let now_ms = now_ms?;
         let batch: Bytes = requested.records.0.first().cloned().unwrap_or_default();
         let batch = match records::is_compressed(&batch) {
-            true => {
-                let topic = Arc::clone(topic);
-                self.decompressing(move || records::admit(batch, &topic.settings, now_ms)).await??
-            }
+            true => self.admit_compressed(batch, topic, now_ms).await?,
             false => records::admit(batch, &topic.settings, now_ms)?,
         };
         Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None }))
+    }
+
+    /// Checks a compressed batch. It gets the memory for the largest records only if it turns out to need it.
+    async fn admit_compressed(
+        &self,
+        batch: Bytes,
+        topic: &Arc<Topic>,
+        now_ms: i64,
+    ) -> Result<Bytes, Refusal> {
+        let budgets = &self.service.budgets;
+        let usual_bytes = (USUAL_RATIO * batch.len()).clamp(1 << 20, MAX_OPENED_BYTES / 8);
+        for (budget, max_bytes) in [(&budgets.validation, usual_bytes), (&budgets.bulk, MAX_OPENED_BYTES)] {
+            let batch = batch.clone();
+            let topic = Arc::clone(topic);
+            let admit = move || records::admit_within(batch, &topic.settings, now_ms, max_bytes);
+            if let Some(admitted) = self.decompressing(budget, max_bytes, admit).await?? {
+                return Ok(admitted);
+            }
+        }
+        Err(records::too_large())
     }
 
     /// Gets the coordinator's permission (the ticket) for the transactional batches of a request and attaches
@@ -173,13 +194,15 @@ impl Call<'_> {
         })
     }
 
-    /// Runs `work` on a blocking thread, with memory from the member's budget. `work` may decompress only one
-    /// batch at a time.
+    /// Runs `work` on a blocking thread, with memory from `budget`. `work` may decompress only one batch at a
+    /// time, into at most `max_bytes`.
     pub(super) async fn decompressing<T: Send + 'static>(
         &self,
+        budget: &Budget,
+        max_bytes: usize,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let lease = self.service.memory.blocks.acquire(&self.peer.client, 2 * MAX_OPENED_BYTES).await;
+        let lease = budget.acquire(&self.peer.client, 2 * max_bytes).await;
         let lease = lease.map_err(|_| Error::Overloaded)?;
         let work = tokio::task::spawn_blocking(move || (work(), lease));
         work.await.map(|(result, _)| result).map_err(|_| Error::Unavailable)

@@ -78,6 +78,7 @@ impl Streams {
         let directory = self.volumes.host().directory();
         let found = directory.of_kind(GroupKind::Shard).find(|(_, entry)| entry.id == id);
         let number = found.and_then(|(name, _)| name.parse().ok()).ok_or(Error::NotHere)?;
+        self.upgrade(id).await?;
         self.wait_for_room(number, bytes, || ready(self.host.query_local(id, &Query::Summary))).await
     }
 

@@ -69,6 +69,7 @@ impl Shard {
         if !expired.is_empty() {
             self.execute(Command::Trim(expired)).await?;
         }
+        self.copy_limits().await?;
         self.execute(Command::Sweep { now_ms }).await?;
         // Ignore the error: if the shard that coordinates a transaction does not answer, that shard's own
         // sweep reports it.

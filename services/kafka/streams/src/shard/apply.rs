@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_kv::Storage;
 
 use super::keys;
-use super::partition::{Partition, TailBatch};
+use super::partition::TailBatch;
 use super::state::{ShardState, TIME_BYTES};
 use super::writes::Writes;
 use crate::batch::{self, Header};
@@ -57,11 +57,8 @@ impl<S: Storage> ShardState<S> {
             }
             Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
             Command::SetOffsets { group, offsets } => {
-                self.release_offsets(
-                    &group,
-                    Some(&Vec::from_iter(offsets.iter().map(|(id, _)| *id))),
-                    writes,
-                );
+                let partitions = Vec::from_iter(offsets.iter().map(|(id, _)| *id));
+                self.release_offsets(&group, Some(&partitions), writes);
                 self.set_offsets(&group, offsets, writes);
             }
             Command::DeleteGroup(name) => {
@@ -82,6 +79,7 @@ impl<S: Storage> ShardState<S> {
             Command::Compacted { done, has_tombstones } => {
                 self.finish_compaction(&done, has_tombstones, time_ms, writes);
             }
+            Command::SetLimits(values) => self.set_limits(&values, writes),
         }
         if self.counters != counters {
             writes.put([keys::COUNTERS], &self.counters);
@@ -111,6 +109,7 @@ impl<S: Storage> ShardState<S> {
             None if ticket.is_none() && head.open.contains_key(&header.producer) => {
                 return Err(Error::NotInTransaction);
             }
+            None if !self.can_remember(*id, header.producer) => return Err(Error::TooManyProducers),
             None => self.store_batch(*id, batch, time_ms, writes),
         };
         Ok(Appended { base_offset, start_offset })
@@ -125,7 +124,7 @@ impl<S: Storage> ShardState<S> {
         writes: &mut Writes,
     ) -> i64 {
         self.skip_lost_offsets(id, time_ms, writes);
-        let base_offset = self.partitions.entry(id).or_default().head.end_offset;
+        let base_offset = self.partition_mut(id).head.end_offset;
         let mut value = BytesMut::with_capacity(TIME_BYTES + batch.len());
         value.extend_from_slice(&time_ms.to_le_bytes());
         batch::place(batch, base_offset, &mut value);
@@ -140,7 +139,12 @@ impl<S: Storage> ShardState<S> {
 
     fn store_value(&mut self, id: PartitionId, value: Bytes, time_ms: u64, writes: &mut Writes) {
         let header = Header::parse(&value[TIME_BYTES..]).expect("the batch is well-formed");
-        self.tail_weight += self.partitions.entry(id).or_default().push_batch(&header, time_ms);
+        let partition = self.partition_mut(id);
+        let producers_before = partition.head.producers.count();
+        let weight = partition.push_batch(&header, time_ms);
+        let producers = partition.head.producers.count();
+        self.producer_count = self.producer_count + producers - producers_before;
+        self.tail_weight += weight;
         writes.put_bytes(keys::batch(id, header.base_offset), value);
     }
 
@@ -160,11 +164,11 @@ impl<S: Storage> ShardState<S> {
             appended_ms: batches.map(|batch| batch.appended_ms).max().unwrap_or(0),
         };
         self.remove_batches(id, end_offset, writes);
-        let partition = self.partitions.entry(id).or_default();
+        let partition = self.partition_mut(id);
         let page = partition.next_page();
         partition.push_segment(page, segment);
         partition.write_pages(id, [page], writes);
-        writes.put(keys::head(id), &partition.head);
+        partition.head.save(id, writes);
         self.blobs.insert(blob.id, blob.block_count());
         self.counters.changes += 1;
         Ok(())
@@ -180,16 +184,16 @@ impl<S: Storage> ShardState<S> {
             return Ok(bounds.start_offset);
         }
         self.remove_records(id, offset, writes);
-        let head = &mut self.partitions.entry(id).or_default().head;
+        let head = &mut self.partition_mut(id).head;
         head.start_offset = offset;
-        writes.put(keys::head(id), head);
+        head.save(id, writes);
         Ok(offset)
     }
 
     /// Removes the batches that end at or before `offset` from a tail. The caller must then write the
     /// partition's `Head`.
     fn remove_batches(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
-        let removed = self.partitions.entry(id).or_default().pop_batches(offset);
+        let removed = self.partition_mut(id).pop_batches(offset);
         self.tail_weight -= removed.iter().map(TailBatch::weight).sum::<u64>();
         removed.iter().for_each(|batch| writes.remove(keys::batch(id, batch.base_offset)));
     }
@@ -199,7 +203,7 @@ impl<S: Storage> ShardState<S> {
     fn remove_records(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
         self.remove_batches(id, offset, writes);
         self.remove_aborted(id, offset, writes);
-        let partition = self.partitions.entry(id).or_default();
+        let partition = self.partition_mut(id);
         let (pages, removed) = partition.pop_segments(offset);
         partition.write_pages(id, pages, writes);
         removed.iter().for_each(|segment| _ = self.blobs.remove(&segment.blob.id));
@@ -208,11 +212,7 @@ impl<S: Storage> ShardState<S> {
 
     fn sweep(&mut self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
         self.counters.epoch = self.counters.epoch.saturating_add(1);
-        for (id, Partition { head, .. }) in &mut self.partitions {
-            if head.producers.expire(now_ms) {
-                writes.put(keys::head(*id), head);
-            }
-        }
+        self.expire_producers(now_ms, writes);
         self.expire_groups(now_ms, time_ms, writes);
         self.expire_transactions(now_ms, writes);
         self.expire_ended(now_ms, writes);
@@ -236,7 +236,10 @@ impl<S: Storage> ShardState<S> {
             self.close_ids(first.min(topic).0, topic.0);
             for id in self.partitions.range(topic.all_partitions()).map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.remove_records(id, i64::MAX, writes);
-                self.partitions.remove(&id);
+                let mut producers = self.partitions.remove(&id).unwrap_or_default().head.producers;
+                self.producer_count -= producers.count();
+                producers.expire(&|_, _| true);
+                producers.save(id, writes);
                 writes.remove(keys::head(id));
             }
         }

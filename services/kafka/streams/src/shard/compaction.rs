@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use quorate_kv::Storage;
 
-use super::keys;
 use super::partition::Partition;
 use super::state::ShardState;
 use super::writes::Writes;
@@ -86,6 +85,6 @@ impl<S: Storage> ShardState<S> {
         let waiting = head.tombstones.filter(|it| it.end_offset > done.tombstones_offset);
         let newer = has_tombstones.then_some(Tombstones { end_offset: done.end_offset, since_ms: time_ms });
         head.tombstones = waiting.or(newer);
-        writes.put(keys::head(done.partition), head);
+        head.save(done.partition, writes);
     }
 }

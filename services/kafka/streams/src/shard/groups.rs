@@ -36,14 +36,6 @@ impl<S: Storage> ShardState<S> {
         self.count(keys::GROUP)
     }
 
-    pub(crate) fn offset_count(&self) -> u64 {
-        self.count(keys::OFFSET)
-    }
-
-    pub(crate) fn has_offset(&self, group: &str, id: PartitionId) -> bool {
-        self.value(&keys::offset(group, id)).is_some()
-    }
-
     pub(super) fn count(&self, prefix: u8) -> u64 {
         let [key, end] = [prefix, prefix + 1].map(|byte| Vec::from([byte]).into());
         self.store.count(&KeyRange { key, end })

@@ -65,14 +65,15 @@ impl<S: Storage> ShardState<S> {
         }
         if is_start {
             self.trim(id, reached, writes)?;
-            self.partitions.entry(id).or_default().head.start_offset = first_offset;
+            self.partition_mut(id).head.start_offset = first_offset;
         }
         // Advance the end offset first, so that `push_batch` does not record the batches' producers.
-        let head = &mut self.partitions.entry(id).or_default().head;
+        let rebuilds = self.counters.rebuilds;
+        let head = &mut self.partition_mut(id).head;
         head.end_offset = end_offset;
         // The topic is hidden during its restore and no consumer has read it, so no offsets need to be
         // skipped after a recovery.
-        head.rebuilds = self.counters.rebuilds;
+        head.rebuilds = rebuilds;
         for (header, batch) in batches {
             if let Some(first_offset) = self.first_offset_of(id, header.producer)
                 && is_abort_marker(&header, &batch)
@@ -81,10 +82,10 @@ impl<S: Storage> ShardState<S> {
                     Aborted { producer: header.producer, first_offset, marker_offset: header.base_offset };
                 self.store_aborted(id, aborted, writes);
             }
-            self.partitions.entry(id).or_default().head.track_transaction(&header, true);
+            self.partition_mut(id).head.track_transaction(&header, true);
             self.store_placed(id, &batch, time_ms, writes);
         }
-        writes.put(keys::head(id), &self.partitions.entry(id).or_default().head);
+        self.partition_mut(id).head.save(id, writes);
         Ok(())
     }
 

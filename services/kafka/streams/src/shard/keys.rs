@@ -5,7 +5,9 @@
 //! |---|---|---|
 //! | `s` | | the shard's counters |
 //! | `x` | | the ranges of the ids of closed topics |
+//! | `l` | | the limits, from level 7 on |
 //! | `p` | partition | its offsets, producers and open transactions, as of the last offload, trim or expiry |
+//! | `q` | partition, producer id | a producer, as of the same moment. Once `l` exists, `p` has none |
 //! | `i` | partition, page number | up to 64 segments |
 //! | `r` | partition, base offset | the time of the append, and a batch of the tail |
 //! | `a` | partition, offset of the marker | an aborted transaction |
@@ -26,6 +28,8 @@ use crate::topic::{PartitionId, TopicId};
 pub const COUNTERS: u8 = b's';
 pub const CLOSED: u8 = b'x';
 pub const HEAD: u8 = b'p';
+pub const LIMITS: u8 = b'l';
+pub const PRODUCER: u8 = b'q';
 pub const PAGE: u8 = b'i';
 pub const BATCH: u8 = b'r';
 pub const ABORTED: u8 = b'a';
@@ -46,6 +50,10 @@ fn with_partition(prefix: &[u8], id: PartitionId, suffix: &[u8]) -> Vec<u8> {
 
 pub fn head(id: PartitionId) -> Vec<u8> {
     with_partition(&[HEAD], id, &[])
+}
+
+pub fn producer(id: PartitionId, producer: i64) -> Vec<u8> {
+    with_partition(&[PRODUCER], id, &producer.to_be_bytes())
 }
 
 pub fn page(id: PartitionId, number: u64) -> Vec<u8> {

@@ -14,7 +14,7 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::error::Error;
 use crate::group::Offset;
-use crate::limits::{MAX_ALL_PENDING_OFFSET_BYTES, MAX_PENDING_OFFSET_BYTES};
+use crate::limits::{Limit, MAX_PENDING_OFFSET_BYTES, usable_bytes};
 use crate::record::build_marker;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Aborted, Marker, Producer, Ticket};
@@ -34,7 +34,7 @@ pub(super) struct Open {
     /// The offsets that take effect with the commit, by consumer group and partition.
     offsets: BTreeMap<(String, PartitionId), Offset>,
     /// The size of `offsets`.
-    bytes: u64,
+    pub bytes: u64,
 }
 
 impl Open {
@@ -102,7 +102,9 @@ impl<S: Storage> ShardState<S> {
         open.measure();
         let others = self.open.iter().filter(|(producer, _)| **producer != ticket.producer.id);
         let all_bytes = open.bytes + others.map(|(_, other)| other.bytes).sum::<u64>();
-        if open.bytes > MAX_PENDING_OFFSET_BYTES as u64 || all_bytes > MAX_ALL_PENDING_OFFSET_BYTES as u64 {
+        let limit = self.limit(Limit::PendingOffsetBytes);
+        let room = if self.has_limits() { usable_bytes(limit, open.bytes) } else { limit };
+        if open.bytes > MAX_PENDING_OFFSET_BYTES as u64 || all_bytes > room {
             return Err(Error::TooManyPendingOffsets);
         }
         writes.put(keys::numbered(keys::OPEN, ticket.producer.id as u64), &open);
@@ -205,12 +207,12 @@ impl<S: Storage> ShardState<S> {
 
     pub(super) fn store_aborted(&mut self, id: PartitionId, aborted: Aborted, writes: &mut Writes) {
         writes.put(keys::aborted(id, aborted.marker_offset), &aborted);
-        self.partitions.entry(id).or_default().aborted.push(aborted);
+        self.partition_mut(id).aborted.push(aborted);
     }
 
     /// Forgets the aborted transactions whose markers are before `offset`.
     pub(super) fn remove_aborted(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) {
-        let removed = self.partitions.entry(id).or_default().aborted.pop_before(offset);
+        let removed = self.partition_mut(id).aborted.pop_before(offset);
         removed.iter().for_each(|aborted| writes.remove(keys::aborted(id, aborted.marker_offset)));
     }
 

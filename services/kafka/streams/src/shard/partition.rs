@@ -50,6 +50,11 @@ pub struct Unmarked {
 }
 
 impl Head {
+    pub(super) fn save(&mut self, id: PartitionId, writes: &mut Writes) {
+        self.producers.save(id, writes);
+        writes.put(keys::head(id), self);
+    }
+
     /// Updates `open` for an appended batch: a transactional batch opens its producer's transaction, and a
     /// marker ends it. The batch's base offset must already be assigned.
     pub fn track_transaction(&mut self, batch: &Header, is_imported: bool) {

@@ -1,13 +1,21 @@
 //! The idempotent producers of one partition: which batch each of them must send next (KIP-98).
+//!
+//! From [`LIMITS_LEVEL`](crate::limits::LIMITS_LEVEL) on, each producer has a key of its own, and is
+//! forgotten only by age. Before, all are stored in the partition's head, and a new one displaces the least
+//! recent.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
+use super::keys;
+use super::writes::Writes;
 use crate::batch::Header;
 use crate::error::Error;
-use crate::limits::{MAX_PRODUCERS, PRODUCER_EXPIRY_MS};
+use crate::limits::MAX_PRODUCERS;
+use crate::topic::PartitionId;
 use crate::transaction::{self, ActiveProducer};
 
 /// The number of a producer's latest batches that are recognized as duplicates. Clients keep at most this
@@ -19,10 +27,12 @@ pub struct Producers {
     known: BTreeMap<i64, Producer>,
     /// Greater than the id of every producer that has been forgotten.
     first_unforgotten: i64,
+    /// The producers whose own keys are out of date; `None` while producers are stored in the head.
+    unsaved: Option<BTreeSet<i64>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Producer {
+pub struct Producer {
     epoch: i16,
     appended_ms: u64,
     /// The latest batches, oldest first.
@@ -38,7 +48,37 @@ struct Remembered {
 
 impl Producers {
     pub const fn new() -> Self {
-        Producers { known: BTreeMap::new(), first_unforgotten: 0 }
+        Producers { known: BTreeMap::new(), first_unforgotten: 0, unsaved: None }
+    }
+
+    pub fn count(&self) -> u64 {
+        self.known.len() as u64
+    }
+
+    pub fn has(&self, producer: i64) -> bool {
+        self.known.contains_key(&producer)
+    }
+
+    /// Switches to a key for each producer, unless that has been done.
+    pub fn use_own_keys(&mut self) {
+        if self.unsaved.is_none() {
+            self.unsaved.insert(BTreeSet::new()).extend(self.known.keys());
+        }
+    }
+
+    /// Adds a producer that was read from its own key.
+    pub fn load(&mut self, id: i64, producer: Producer) {
+        self.known.insert(id, producer);
+    }
+
+    /// Writes the keys of the producers that have changed.
+    pub(super) fn save(&mut self, partition: PartitionId, writes: &mut Writes) {
+        for id in self.unsaved.as_mut().map(core::mem::take).unwrap_or_default() {
+            match self.known.get(&id) {
+                Some(producer) => writes.put(keys::producer(partition, id), producer),
+                None => writes.remove(keys::producer(partition, id)),
+            }
+        }
     }
 
     /// Checks whether a batch may be appended. Returns its earlier base offset if it is a duplicate.
@@ -75,10 +115,12 @@ impl Producers {
         if batch.producer < 0 || batch.is_control() {
             return;
         }
-        if self.known.len() >= MAX_PRODUCERS && !self.known.contains_key(&batch.producer) {
+        if let Some(unsaved) = &mut self.unsaved {
+            unsaved.insert(batch.producer);
+        } else if self.known.len() >= MAX_PRODUCERS && !self.has(batch.producer) {
             let last_offset = |producer: &Producer| producer.batches.last().map(|last| last.base_offset);
             let oldest = self.known.values().map(last_offset).min();
-            self.forget(|producer| Some(last_offset(producer)) == oldest);
+            self.forget(|_, producer| Some(last_offset(producer)) == oldest);
         }
         let producer = self.known.entry(batch.producer).or_default();
         if producer.epoch != batch.producer_epoch {
@@ -89,6 +131,7 @@ impl Producers {
         }
         producer.epoch = batch.producer_epoch;
         producer.appended_ms = time_ms;
+        producer.batches.reserve_exact(1);
         producer.batches.push(Remembered {
             first_sequence: batch.first_sequence,
             last_sequence: batch.last_sequence(),
@@ -106,18 +149,42 @@ impl Producers {
         })
     }
 
-    /// Forgets the producers that have been idle for too long. Returns true if there were any.
-    pub fn expire(&mut self, now_ms: u64) -> bool {
-        self.forget(|producer| now_ms.saturating_sub(producer.appended_ms) > PRODUCER_EXPIRY_MS)
+    /// Forgets the producers that `is_expired` selects by their id and the time of their last batch. Returns
+    /// true if there were any.
+    pub fn expire(&mut self, is_expired: &dyn Fn(i64, u64) -> bool) -> bool {
+        self.forget(|id, producer| is_expired(id, producer.appended_ms))
     }
 
-    fn forget(&mut self, is_old: impl Fn(&Producer) -> bool) -> bool {
-        let greatest = self.known.extract_if(.., |_, producer| is_old(producer)).map(|(id, _)| id).max();
-        self.first_unforgotten = self.first_unforgotten.max(greatest.map_or(0, |id| id.saturating_add(1)));
-        greatest.is_some()
+    fn forget(&mut self, is_old: impl Fn(i64, &Producer) -> bool) -> bool {
+        let count = self.known.len();
+        for (id, _) in self.known.extract_if(.., |id, producer| is_old(*id, producer)) {
+            self.first_unforgotten = self.first_unforgotten.max(id.saturating_add(1));
+            if let Some(unsaved) = &mut self.unsaved {
+                unsaved.insert(id);
+            }
+        }
+        self.known.len() < count
     }
 }
 
-layout!(struct Producers { known, first_unforgotten });
+impl Encode for Producers {
+    fn encode(&self, out: &mut Writer) {
+        let none = BTreeMap::new();
+        let in_head = if self.unsaved.is_some() { &none } else { &self.known };
+        in_head.encode(out);
+        self.first_unforgotten.encode(out);
+    }
+}
+
+impl Decode for Producers {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(Producers {
+            known: Decode::decode(input)?,
+            first_unforgotten: Decode::decode(input)?,
+            unsaved: None,
+        })
+    }
+}
+
 layout!(struct Producer { epoch, appended_ms, batches });
 layout!(struct Remembered { first_sequence, last_sequence, base_offset });

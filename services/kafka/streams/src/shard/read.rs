@@ -62,6 +62,7 @@ impl<S: Storage> ShardState<S> {
             }
             Query::Producers(id) => Answer::Producers(self.producers(*id)),
             Query::DueCompactions(rules) => Answer::DueCompactions(self.due_compactions(rules)),
+            Query::Limits => Answer::Limits(self.limits.clone()),
         }
     }
 

@@ -10,7 +10,6 @@
 use quorate_group::Replicated;
 use quorate_kv::{Rebuild, Storage};
 
-use super::keys;
 use super::state::ShardState;
 use super::writes::Writes;
 use crate::catalog::allocate_id;
@@ -66,9 +65,9 @@ impl<S: Storage> ShardState<S> {
             return;
         }
         let next_offset = self.next_offset_after(id, rebuilds);
-        let head = &mut self.partitions.entry(id).or_default().head;
+        let head = &mut self.partition_mut(id).head;
         head.rebuilds = rebuilds;
-        writes.put(keys::head(id), head);
+        head.save(id, writes);
         if let Some(gap) = build_gap(head.end_offset..next_offset) {
             self.store_placed(id, &gap, time_ms, writes);
         }

@@ -19,12 +19,13 @@ use quorate_volumes::BlobId;
 use super::groups::StoredGroup;
 use super::keys;
 use super::participant::{Ended, Open};
-use super::partition::Partition;
+use super::partition::{Head, Partition};
 use super::transactions::Stored;
 use super::writes::Writes;
 use crate::batch::Header;
 use crate::catalog::Catalog;
 use crate::group::Offset;
+use crate::limits::Limits;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::Transaction;
@@ -38,6 +39,14 @@ const COMPACTION_BYTES: usize = 16 << 10;
 
 /// The size of the append time, which is stored in front of each batch.
 pub(super) const TIME_BYTES: usize = 8;
+
+/// What a committed offset takes in the store besides its key and its value.
+pub(super) const OFFSET_OVERHEAD_BYTES: usize = 64;
+
+/// Returns what a stored offset counts towards its shard's limit.
+pub(super) fn offset_weight(key: &[u8], value: &[u8]) -> u64 {
+    (OFFSET_OVERHEAD_BYTES + key.len() + value.len()) as u64
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
@@ -71,6 +80,12 @@ pub struct ShardState<S> {
     pub(super) active: BTreeMap<String, Transaction>,
     /// The transactions that are open in this shard, by producer id.
     pub(super) open: BTreeMap<i64, Open>,
+    /// `None` while the shard follows the rules of level 6.
+    pub(super) limits: Option<Limits>,
+    /// The sum of the producers that each partition remembers.
+    pub(super) producer_count: u64,
+    /// The sum of the [weights](offset_weight) of all committed offsets.
+    pub(super) offset_bytes: u64,
 }
 
 impl<S: Storage> ShardState<S> {
@@ -93,6 +108,15 @@ impl<S: Storage> ShardState<S> {
         found
     }
 
+    /// Returns a partition, and creates it if it has never been written to.
+    pub(super) fn partition_mut(&mut self, id: PartitionId) -> &mut Partition {
+        let partition = self.partitions.entry(id).or_default();
+        if self.limits.is_some() {
+            partition.head.producers.use_own_keys();
+        }
+        partition
+    }
+
     pub(super) fn is_closed(&self, topic: TopicId) -> bool {
         self.closed.range(..=topic.0).next_back().is_some_and(|(_, last)| topic.0 <= *last)
     }
@@ -100,6 +124,10 @@ impl<S: Storage> ShardState<S> {
     /// Applies the writes to the store as one revision. If `frees_batches`, the store is compacted at once:
     /// batches that are compacted before the next checkpoint never reach the state's file.
     pub(super) fn commit(&mut self, index: u64, writes: Writes, frees_batches: bool) {
+        for (key, new) in writes.0.iter().filter(|(key, _)| key[0] == keys::OFFSET) {
+            let weight = |value: &Option<Bytes>| value.as_ref().map_or(0, |it| offset_weight(key, it));
+            self.offset_bytes = self.offset_bytes + weight(new) - weight(&self.value(key));
+        }
         let write = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
             Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
             None => Op::DeleteRange(DeleteRange { range: KeyRange::single(key), prev_kv: false }),
@@ -123,23 +151,32 @@ impl<S: Storage> ShardState<S> {
         match key[0] {
             keys::COUNTERS => self.counters = Reader::whole(value)?,
             keys::CLOSED => self.closed = Reader::whole(value)?,
-            keys::HEAD => self.partitions.entry(partition()?).or_default().head = Reader::whole(value)?,
+            keys::LIMITS => self.limits = Some(Reader::whole(value)?),
+            keys::HEAD => {
+                let mut head: Head = Reader::whole(value)?;
+                if self.limits.is_some() {
+                    head.producers.use_own_keys();
+                }
+                self.partition_mut(partition()?).head = head;
+            }
+            keys::PRODUCER => {
+                let producer = keys::number_in(key).ok_or(KEY)? as i64;
+                self.partition_mut(partition()?).head.producers.load(producer, Reader::whole(value)?);
+            }
             keys::PAGE => {
                 let page = keys::number_in(key).ok_or(KEY)?;
                 for segment in Reader::whole::<Vec<Segment>>(value)? {
                     self.blobs.insert(segment.blob.id, segment.blob.block_count());
-                    self.partitions.entry(partition()?).or_default().push_segment(page, segment);
+                    self.partition_mut(partition()?).push_segment(page, segment);
                 }
             }
             keys::BATCH => {
                 let (time, batch) = value.split_first_chunk::<TIME_BYTES>().ok_or(KEY)?;
                 let header = Header::parse(batch).ok_or(Malformed("shard: batch"))?;
-                let partition = self.partitions.entry(partition()?).or_default();
+                let partition = self.partition_mut(partition()?);
                 self.tail_weight += partition.push_batch(&header, u64::from_le_bytes(*time));
             }
-            keys::ABORTED => {
-                self.partitions.entry(partition()?).or_default().aborted.push(Reader::whole(value)?)
-            }
+            keys::ABORTED => self.partition_mut(partition()?).aborted.push(Reader::whole(value)?),
             keys::TRANSACTION => {
                 self.track_transaction(keys::name_in(key), &Reader::whole::<Stored>(value)?.0)
             }
@@ -149,7 +186,10 @@ impl<S: Storage> ShardState<S> {
             }
             keys::ENDED => _ = Reader::whole::<Ended>(value)?,
             keys::GROUP => drop(Reader::whole::<StoredGroup>(value)?),
-            keys::OFFSET => drop(Reader::whole::<Offset>(value)?),
+            keys::OFFSET => {
+                self.offset_bytes += offset_weight(key, &value);
+                Reader::whole::<Offset>(value)?;
+            }
             keys::CATALOG_COUNTERS => Arc::make_mut(&mut self.catalog).counters = Reader::whole(value)?,
             keys::TOPIC => Arc::make_mut(&mut self.catalog).insert(Reader::whole(value)?),
             keys::BROKER => {
@@ -166,7 +206,7 @@ impl<S: Storage> Replicated for ShardState<S> {
     type Storage = S;
 
     /// Rebuilds the in-memory state from `store`. Keys are loaded in ascending order, so a partition's `Head`
-    /// is loaded before the batches of its tail.
+    /// is loaded after the limits, and before its producers and then the batches of its tail.
     fn restore(store: State<S>) -> Result<Self, Malformed> {
         let mut state = ShardState {
             store,
@@ -178,8 +218,12 @@ impl<S: Storage> Replicated for ShardState<S> {
             tail_weight: 0,
             active: BTreeMap::new(),
             open: BTreeMap::new(),
+            limits: None,
+            producer_count: 0,
+            offset_bytes: 0,
         };
         state.keys(&[], |key| !key.is_empty()).iter().try_for_each(|key| state.load(key))?;
+        state.producer_count = state.partitions.values().map(|it| it.head.producers.count()).sum();
         Ok(state)
     }
 
@@ -198,6 +242,8 @@ impl<S> PartialEq for ShardState<S> {
         (self.counters, &self.catalog, &self.closed) == (other.counters, &other.catalog, &other.closed)
             && (&self.partitions, &self.blobs) == (&other.partitions, &other.blobs)
             && (self.tail_weight, &self.active, &self.open) == (other.tail_weight, &other.active, &other.open)
+            && (self.producer_count, self.offset_bytes) == (other.producer_count, other.offset_bytes)
+            && self.limits == other.limits
     }
 }
 

@@ -11,7 +11,7 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::catalog::allocate_id;
 use crate::error::Error;
-use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, MAX_TRANSACTIONAL_IDS, TRANSACTIONAL_ID_EXPIRY_MS};
+use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, Limit, TRANSACTIONAL_ID_EXPIRY_MS};
 use crate::query::Answer;
 use crate::topic::PartitionId;
 use crate::transaction::{Enlistment, Phase, Producer, Step, Transaction};
@@ -186,7 +186,9 @@ impl<S: Storage> ShardState<S> {
                 return Err(Error::TransactionFenced);
             }
             (Some(mut stored), step) => advance(&mut stored, step, time_ms).map(|()| stored)?,
-            (None, Step::Init { .. }) if self.count(keys::TRANSACTION) >= MAX_TRANSACTIONAL_IDS => {
+            (None, Step::Init { .. })
+                if self.count(keys::TRANSACTION) >= self.limit(Limit::TransactionalIds) =>
+            {
                 return Err(Error::TooManyTransactions);
             }
             (None, Step::Init { timeout_ms, spare_id, .. }) => {
@@ -241,7 +243,7 @@ impl<S: Storage> ShardState<S> {
     /// recently used expire early, so that producers that keep taking new ids do not lock out the others.
     pub(super) fn expire_transactions(&self, now_ms: u64, writes: &mut Writes) {
         let all = self.keys(&[keys::TRANSACTION], |_| true);
-        let surplus = all.len().saturating_sub(MAX_TRANSACTIONAL_IDS as usize / 4 * 3);
+        let surplus = (all.len() as u64).saturating_sub(self.limit(Limit::TransactionalIds) / 4 * 3) as usize;
         let with_idle_time = |key: Vec<u8>| {
             let (it, _) = self.get::<Stored>(&key).filter(|(it, _)| !it.phase.is_active())?;
             Some((now_ms.saturating_sub(it.changed_ms), key))

@@ -24,12 +24,16 @@ const BLOB: Blob = Blob { id: BlobId { volume: 4, epoch: 1, nonce: 5 }, size: 69
 
 /// Compares the samples with the recorded encodings, and checks that none decodes without its last byte.
 fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item = T>) {
+    check_at(6, name, samples);
+}
+
+fn check_at<T: Encode + Decode + Debug>(level: u32, name: &str, samples: impl IntoIterator<Item = T>) {
     let samples = Vec::from_iter(samples);
     for bytes in samples.iter().map(Writer::whole) {
         assert!(Reader::whole::<T>(bytes.slice(..bytes.len() - 1)).is_err());
     }
     encodings::check(
-        &format!("tests/encodings/{name}-level-6.txt"),
+        &format!("tests/encodings/{name}-level-{level}.txt"),
         &Form::of(|sample| format!("{sample:?}")),
         samples,
     );
@@ -265,18 +269,35 @@ fn requests_and_responses_keep_their_encodings() {
 #[test]
 fn errors_keep_their_numbers() {
     let errors = (0..=u8::MAX).filter_map(|number| Reader::whole::<Error>(vec![number].into()).ok());
-    check("errors", errors);
+    check("errors", errors.clone().take(38));
+    check_at(7, "errors", errors.skip(38));
 }
 
-#[test]
-fn stored_keys_and_values_keep_their_encodings() {
-    let (shard, _) = filled();
+fn stored(shard: &Shard) -> Vec<(Bytes, Bytes)> {
     let store = shard.state.store();
     let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
     store.scan_keys(&[], &[], store.revision(), &mut |key| {
         pairs.push((Bytes::copy_from_slice(key), store.at(key, store.revision()).unwrap().value));
         true
     });
+    pairs
+}
+
+#[test]
+fn limits_and_producers_keep_their_encodings() {
+    let (mut shard, _) = filled();
+    let command = Command::SetLimits(limits::Limit::ALL.into_iter().zip(10..).collect());
+    shard.apply(0, command.clone());
+    check_at(7, "commands", [command]);
+    check_at(7, "queries", [Query::Limits]);
+    check_at(7, "answers", [shard.state.query(&Query::Limits)]);
+    check_at(7, "stored", stored(&shard).into_iter().filter(|(key, _)| b"lpq".contains(&key[0])));
+}
+
+#[test]
+fn stored_keys_and_values_keep_their_encodings() {
+    let (shard, _) = filled();
+    let pairs = stored(&shard);
     assert_eq!(BTreeSet::from_iter(pairs.iter().map(|(key, _)| key[0])), BTreeSet::from(*b"abceginoprstux"));
     assert!(*shard.restored().state == *shard.state);
     check("stored", pairs);

@@ -28,6 +28,8 @@ pub enum Content {
 
 #[derive(Default)]
 pub struct Log {
+    /// The rules of level 7 hold.
+    pub is_upgraded: bool,
     pub start_offset: i64,
     pub end_offset: i64,
     pub pieces: Vec<Piece>,
@@ -117,7 +119,7 @@ impl Log {
             history.retain(|(old, ..)| old.epoch == batch.epoch);
             history.push((batch, base_offset, now_ms));
         }
-        if self.producers.len() > MAX_PRODUCERS {
+        if self.producers.len() > MAX_PRODUCERS && !self.is_upgraded {
             let (&oldest, _) = self.producers.iter().min_by_key(|(_, it)| it[it.len() - 1].1).unwrap();
             self.producers.remove(&oldest);
             self.forgotten.insert(oldest);

@@ -348,6 +348,7 @@ impl Run {
     }
 }
 
+/// From seed 2 on, the shard reaches level 7 on the way.
 fn run(seed: u64, plant: Option<Plant>) -> Run {
     let mut run = Run {
         random: Random::new(seed),
@@ -361,6 +362,10 @@ fn run(seed: u64, plant: Option<Plant>) -> Run {
         errors: BTreeSet::new(),
     };
     for step in 0..700 {
+        if seed >= 2 && step == 300 {
+            run.expect(Command::SetLimits(Vec::new()), Outcome::Done);
+            run.model.log(partition(0, 0)).unwrap().is_upgraded = true;
+        }
         run.step(step < 400);
         run.check();
     }
@@ -370,6 +375,7 @@ fn run(seed: u64, plant: Option<Plant>) -> Run {
 #[test]
 fn a_shard_agrees_with_its_model_and_with_its_restored_state() {
     let runs: Vec<Run> = (0..4).map(|seed| run(seed, None)).collect();
+    assert!(runs.iter().any(|run| run.most_producers > MAX_PRODUCERS));
     assert!(runs.iter().any(|run| run.most_segments > 2 * 64), "no partition has filled two pages");
     assert!(runs.iter().any(|run| run.most_producers == MAX_PRODUCERS && run.passing_producers > 1_000));
     for mut run in runs {
@@ -379,7 +385,7 @@ fn a_shard_agrees_with_its_model_and_with_its_restored_state() {
         );
         // Deleted topics leave nothing behind but their ids.
         run.shard.apply(0, Command::CloseTopics((0..7).map(|id| (TopicId(0), TopicId(id))).collect()));
-        for prefix in [b"i", b"o", b"p", b"r"] {
+        for prefix in [b"i", b"o", b"p", b"q", b"r"] {
             let store = run.shard.state.store();
             store.scan_keys(prefix, prefix, store.revision(), &mut |key| panic!("{key:?} is left"));
         }

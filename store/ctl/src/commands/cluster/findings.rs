@@ -71,6 +71,7 @@ fn explain(cause: &str) -> (&str, &str) {
         "importing" => ("Closed until an import ends", "Wait for it, or repeat it if it was interrupted"),
         "moved" => ("Closed by `quorate follow --switch`", "Its clients have moved"),
         "at-limit" => ("Full, and may refuse new data", "Delete data, or raise the limit"),
+        "at-limit of a shard" => ("Near a limit of topics", "The metric quorate_streams_limit_used names it"),
         unknown => (unknown, "See the manual of the members' release"),
     }
 }
@@ -221,7 +222,9 @@ impl<'a> Findings<'a> {
         let mut by_cause: BTreeMap<_, Vec<&pb::GroupHealth>> = BTreeMap::new();
         for group in &self.status.groups {
             for refusal in &group.refusals {
-                by_cause.entry((!refusal.failure, &refusal.cause, &refusal.members)).or_default().push(group);
+                let is_of_shard = group.kind == "shard" && refusal.cause == "at-limit";
+                let cause = if is_of_shard { "at-limit of a shard" } else { &refusal.cause };
+                by_cause.entry((!refusal.failure, cause, &refusal.members)).or_default().push(group);
             }
         }
         let sentences = by_cause.into_iter().map(|((_, cause, members), groups)| {

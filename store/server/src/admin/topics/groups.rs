@@ -84,6 +84,7 @@ impl Call<'_> {
         }
         let commit = GroupCall::Commit { identity: Identity::default(), generation: -1, offsets };
         match self.streams.coordinate(&name, commit).await {
+            Ok(GroupAnswer::Each(_)) => Err(status_of(Error::TooManyGroups)),
             Ok(_) => Ok(response),
             Err(Error::UnknownMember) => Err(status_of(Error::GroupNotEmpty)),
             Err(error) => Err(status_of(error)),

@@ -153,7 +153,8 @@ impl Call<'_> {
         // Batches are decompressed one at a time, on another thread and within the member's memory budget.
         let client = Client::default();
         client.set_standing(Standing::Known);
-        let lease = self.caller.as_node().node.memory.blocks.acquire(&client, 2 * MAX_OPENED_BYTES).await;
+        let lease =
+            super::kafka(&self.caller)?.decompression_budget().acquire(&client, 2 * MAX_OPENED_BYTES).await;
         let lease = lease.map_err(|_| status_of(Error::Overloaded))?;
         let opened = tokio::task::spawn_blocking(move || (open(batches), lease)).await;
         opened.map_err(|_| status_of(Error::Unavailable))?.0
