@@ -7,7 +7,9 @@
 
 extern crate alloc;
 
+pub mod bitfield;
 pub mod float;
 pub mod geo;
 pub mod glob;
 pub mod hyperloglog;
+pub mod lcs;

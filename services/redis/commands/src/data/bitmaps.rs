@@ -4,6 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use quorate_algorithms::bitfield::{Field, Overflow, bytes_of};
 use quorate_resp::{MAX_BULK_BYTES, Reply, parse_integer};
 use quorate_table::{Edit, Text};
 
@@ -28,21 +29,6 @@ pub(super) static COMMANDS: &[Command] = &[
     data("bitop", -4, WRITE | DENY_OOM, Keys::Range(2, -1, 1), bitop),
 ];
 
-/// An integer of up to 64 bits within a string.
-#[derive(Clone, Copy)]
-struct Field {
-    offset: u64,
-    width: u64,
-    is_signed: bool,
-}
-
-#[derive(Clone, Copy)]
-enum Overflow {
-    Wrap,
-    Saturate,
-    Fail,
-}
-
 #[derive(Clone, Copy, PartialEq)]
 enum Action {
     Get,
@@ -58,64 +44,30 @@ fn bit_offset(word: &[u8], unit: u64) -> Result<u64> {
     offset.ok_or("ERR bit offset is not an integer or out of range".into())
 }
 
-fn bytes_of(bits: &Range<u64>) -> Range<usize> {
-    (bits.start / 8) as usize..bits.end.div_ceil(8) as usize
+fn parse_bit(offset: &[u8]) -> Result<Field> {
+    Ok(Field { offset: bit_offset(offset, 1)?, width: 1, is_signed: false })
 }
 
-impl Field {
-    fn bit(offset: &[u8]) -> Result<Self> {
-        Ok(Field { offset: bit_offset(offset, 1)?, width: 1, is_signed: false })
-    }
+fn parse_field(kind: &[u8], offset: &[u8]) -> Result<Field> {
+    const INVALID: &str =
+        "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+    let width = match (kind.first(), kind.get(1..).and_then(parse_integer)) {
+        (Some(b'i'), Some(width @ 1..=64)) | (Some(b'u'), Some(width @ 1..=63)) => width as u64,
+        _ => return Err(INVALID.into()),
+    };
+    let offset = match offset {
+        [b'#', index @ ..] => bit_offset(index, width)?,
+        _ => bit_offset(offset, 1)?,
+    };
+    Ok(Field { offset, width, is_signed: kind[0] == b'i' })
+}
 
-    fn parse(kind: &[u8], offset: &[u8]) -> Result<Self> {
-        const INVALID: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
-        let width = match (kind.first(), kind.get(1..).and_then(parse_integer)) {
-            (Some(b'i'), Some(width @ 1..=64)) | (Some(b'u'), Some(width @ 1..=63)) => width as u64,
-            _ => return Err(INVALID.into()),
-        };
-        let offset = match offset {
-            [b'#', index @ ..] => bit_offset(index, width)?,
-            _ => bit_offset(offset, 1)?,
-        };
-        Ok(Field { offset, width, is_signed: kind[0] == b'i' })
-    }
-
-    fn bytes(self) -> Range<usize> {
-        bytes_of(&(self.offset..self.offset + self.width))
-    }
-
-    /// Returns the bytes of `text` that contain this field, as the most significant bytes of an `i128`.
-    fn window(self, text: Option<Text>) -> i128 {
-        let stored = text.map(|text| text.range(self.bytes())).unwrap_or_default();
-        let mut bytes = [0; 16];
-        bytes[..stored.len()].copy_from_slice(&stored);
-        i128::from_be_bytes(bytes)
-    }
-
-    /// Returns the number of bits to the right of this field in the result of `window`.
-    fn shift(self) -> u64 {
-        128 - self.offset % 8 - self.width
-    }
-
-    fn mask(self) -> i128 {
-        (1 << self.width) - 1
-    }
-
-    fn min(self) -> i128 {
-        if self.is_signed { -1 << (self.width - 1) } else { 0 }
-    }
-
-    fn wrap(self, value: i128) -> i128 {
-        ((value - self.min()) & self.mask()) + self.min()
-    }
-
-    fn fit(self, value: i128, overflow: Overflow) -> Option<i128> {
-        match overflow {
-            Overflow::Wrap => Some(self.wrap(value)),
-            Overflow::Saturate => Some(value.clamp(self.min(), self.min() + self.mask())),
-            Overflow::Fail => (self.wrap(value) == value).then_some(value),
-        }
-    }
+/// Returns the bytes of `text` that contain this field, as the most significant bytes of an `i128`.
+fn window(field: Field, text: Option<Text>) -> i128 {
+    let stored = text.map(|text| text.range(field.bytes())).unwrap_or_default();
+    let mut bytes = [0; 16];
+    bytes[..stored.len()].copy_from_slice(&stored);
+    i128::from_be_bytes(bytes)
 }
 
 /// Applies bit field operations to the string at `key`, and writes one reply for each. The string first grows
@@ -132,7 +84,7 @@ fn operate(db: &mut Database, key: &[u8], operations: &[Operation], reply: &mut 
         write_range(db, key, len, end - 1, &[0])?;
     }
     for &(field, action, overflow) in operations {
-        let window = field.window(db.string(key)?);
+        let window = window(field, db.string(key)?);
         let old = field.wrap(window >> field.shift());
         let wanted = match action {
             Action::Get => old,
@@ -159,11 +111,11 @@ fn operate(db: &mut Database, key: &[u8], operations: &[Operation], reply: &mut 
 }
 
 fn getbit(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
-    operate(db, args[1], &[(Field::bit(args[2])?, Action::Get, Overflow::Wrap)], reply)
+    operate(db, args[1], &[(parse_bit(args[2])?, Action::Get, Overflow::Wrap)], reply)
 }
 
 fn setbit(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
-    let field = Field::bit(args[2])?;
+    let field = parse_bit(args[2])?;
     let Some(bit @ 0..=1) = parse_integer(args[3]) else {
         return Err("ERR bit is not an integer or out of range".into());
     };
@@ -190,7 +142,7 @@ fn bitfield(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
             }
             _ => return Err(SYNTAX),
         };
-        let field = Field::parse(options.value()?, options.value()?)?;
+        let field = parse_field(options.value()?, options.value()?)?;
         let action = write.map_or(Ok(Action::Get), |write| options.integer().map(write))?;
         operations.push((field, action, overflow));
     }
