@@ -140,6 +140,15 @@ impl<R: Rules> Cache<R> {
         self.pipeline.bytes() + self.engine.table().log_len()
     }
 
+    /// Estimates the memory of the [engine](Engine::overhead) besides its data, and that of the entries and
+    /// responses that wait for a commit.
+    pub fn overhead(&self) -> usize {
+        self.engine.overhead()
+            + self.pipeline.bytes()
+            + self.replay.batch.len()
+            + self.clients.response_bytes()
+    }
+
     pub fn step(&mut self, input: Input, clock: Clock, out: &mut Vec<Output>) {
         self.begin_step(clock);
         let mut replayed = Ok(());
@@ -203,6 +212,10 @@ impl<R: Rules> Cache<R> {
 
     /// Returns the monotonic time of the next [`flush`](Self::flush), or `None` if only an input needs one.
     pub fn wake_ms(&self) -> Option<u64> {
+        // Under the durability `none`, no entry reports the commit that has dropped the before-images.
+        if !self.queues.throttled.is_empty() && self.uncommitted_bytes() == 0 && !self.is_throttled() {
+            return Some(self.now_ms);
+        }
         let poll_ms = self.now_ms + POLL_MS;
         let is_waiting = !self.queues.unconfirmed.is_empty() || !self.queues.throttled.is_empty();
         let mut times = [is_waiting.then_some(poll_ms), self.begin_ms(), None, None, None, None];
@@ -277,6 +290,7 @@ impl<R: Rules> Cache<R> {
             // Writes that have been acknowledged must not wait for the end of a slow call.
             _ if self.has_slow_call() => Some(0),
             _ if !self.pipeline.is_empty() => None,
+            _ if self.engine.is_undo_full() => Some(0),
             _ if self.clients.is_holding() || self.engine.is_commit_awaited() => Some(0),
             _ => Some(leader.sealed_ms + BATCH_INTERVAL_MS),
         }

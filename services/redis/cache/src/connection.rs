@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes, BytesMut};
 use quorate_commands::{
-    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, is_repeatable, may_block,
+    Answer, ClientId, LocalCall, Reason, Response, SessionUpdate, is_repeatable, may_block, may_remove,
 };
 use quorate_resp::{Framer, Reply};
 
@@ -37,6 +37,9 @@ const PAUSE_INPUT_BYTES: usize = 1 << 20;
 /// A client that leaves this many bytes of pushed messages unread is closed.
 const MAX_PUSHED_BYTES: usize = 32 << 20;
 
+/// Requests are searched for removals only if the buffers have this size. The host ignores smaller ones.
+const LARGE_BYTES: usize = 32 << 10;
+
 /// What the host must do for a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
@@ -55,6 +58,10 @@ pub struct Connection {
     requests: Bytes,
     output: VecDeque<Bytes>,
     output_bytes: usize,
+    /// The part of the first output that has been written. It stays allocated until the rest has been.
+    written_bytes: usize,
+    /// The requests or the output may belong to a command that removes what it returns.
+    has_removals: bool,
     /// An upper bound on how many of `output_bytes` are pushed messages, as opposed to replies.
     pushed_bytes: usize,
     session: Vec<u8>,
@@ -113,15 +120,32 @@ impl Connection {
         self.pushed_bytes = self.pushed_bytes.min(self.output_bytes);
         while let Some(first) = self.output.pop_front_if(|first| first.len() <= count) {
             count -= first.len();
+            self.written_bytes = 0;
         }
         if let Some(first) = self.output.front_mut() {
             first.advance(count);
+            self.written_bytes += count;
         }
+        self.has_removals &= !self.output.is_empty() || !self.requests.is_empty();
     }
 
     /// Returns the size of the buffers, which the host must bound.
     pub fn memory(&self) -> usize {
-        self.framer.buffered() + self.requests.len() + self.output_bytes + self.session.len()
+        self.framer.buffered() + self.requests.len() + self.output_memory() + self.session.len()
+    }
+
+    pub fn output_memory(&self) -> usize {
+        self.output_bytes + self.written_bytes
+    }
+
+    /// Returns true if the buffers are large, and dropping them may lose data that the cache no longer has.
+    pub fn has_removals(&self) -> bool {
+        self.has_removals && self.pushed_bytes <= self.output_memory() / 2
+    }
+
+    fn note_removals(&mut self, reply_bytes: usize) {
+        self.has_removals = self.has_removals
+            || self.memory() + reply_bytes >= LARGE_BYTES && may_remove(&self.session, &self.requests);
     }
 
     pub fn is_authenticated(&self) -> bool {
@@ -310,6 +334,8 @@ impl Connection {
             Ok(requests) => self.requests = requests,
             Err(error) => self.fail(&format!("ERR {error}")),
         }
+        self.has_removals &= !self.output.is_empty();
+        self.note_removals(0);
         if self.requests.is_empty() && self.last.is_some() && !self.wants_input() {
             self.fail("NOAUTH Authentication required.");
         }
@@ -332,6 +358,9 @@ impl Connection {
     }
 
     fn on_answer(&mut self, mut answer: Answer) {
+        if self.output_bytes + answer.replies.len() >= LARGE_BYTES {
+            self.note_removals(answer.replies.len());
+        }
         match answer.consumed as usize {
             consumed if consumed < self.requests.len() => self.requests.advance(consumed),
             _ => self.requests = Bytes::new(),

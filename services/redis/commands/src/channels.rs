@@ -123,7 +123,9 @@ impl Database {
             self.spend_bytes(bytes)?;
             published_bytes += bytes + receivers.len() * size_of::<Outgoing>();
             if published_bytes > self.reply_limit() {
-                return Err("OOM the published messages are too large for this cache".into());
+                return Err(Error::limit(
+                    "OOM the published messages are too large for this cache's --memory",
+                ));
             }
             messages.push((Message::new(words), receivers.iter().copied().collect()));
             Ok(())

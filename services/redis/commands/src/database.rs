@@ -5,6 +5,7 @@
 //! carried out after the command, because a transaction or a script may still be rolled back.
 
 mod events;
+mod limits;
 mod typed;
 
 use alloc::vec::Vec;
@@ -13,16 +14,17 @@ use core::cell::{Cell, OnceCell, RefCell};
 use bytes::Bytes;
 use quorate_algorithms::glob;
 use quorate_protocol::Random;
-use quorate_resp::MAX_BULK_BYTES;
 use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
 
 use crate::channels::{Channels, Message};
 use crate::contract::{ClientId, Conditions};
-use crate::error::{Error, OUT_OF_MEMORY, Result};
+use crate::error::{Error, Result};
 use crate::tracking::Trackers;
 use crate::waits::Waits;
 use crate::watches::{DbKey, Watches};
 pub(crate) use events::{Backlog, Class, Event, Events, may_match_events};
+use limits::Allowance;
+pub(crate) use limits::TOO_MANY_WRITES;
 pub(crate) use typed::system_hash;
 
 /// The work that a call may do on a thread that other caches share. A unit is one element, or 256 bytes.
@@ -40,9 +42,6 @@ pub(crate) const LONG_KEY_BYTES: usize = 1024;
 
 /// The limit on the length of a long key times the number of its edits.
 const MAX_LOOKUP_BYTES: usize = 1 << 30;
-
-/// A reply may always have this size, however small the cache is.
-const MIN_REPLY_LIMIT: u64 = 64 << 20;
 
 /// The key of the hash in the hidden database that describes the last import, and the field of that hash
 /// which says whether the import is unfinished.
@@ -76,6 +75,19 @@ pub struct Counters {
     pub evicted: u64,
     pub input_bytes: u64,
     pub output_bytes: u64,
+}
+
+/// The limits of the nodes in which Redis would store a stream. 0 means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StreamNodes {
+    pub max_entries: i64,
+    pub max_bytes: i64,
+}
+
+impl Default for StreamNodes {
+    fn default() -> Self {
+        StreamNodes { max_entries: 100, max_bytes: 4096 }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -118,7 +130,12 @@ pub(crate) struct Database {
     pub needs: u64,
     /// The position of the newest change of the hidden database.
     pub system_changed_at: u64,
-    /// The first script of a call sets the time at which all its scripts must have ended.
+    /// This is set while a transaction or script runs.
+    pub allowance: Option<Allowance>,
+    /// The memory of the current call's [`Effect::Changed`].
+    changed_bytes: usize,
+    pub stream_nodes: StreamNodes,
+    /// The first script of a call sets the processor time at which all its scripts must have ended.
     pub script_deadline_us: OnceCell<u64>,
     work: Cell<usize>,
     random: RefCell<Random>,
@@ -147,6 +164,9 @@ impl Database {
             counters: Counters::default(),
             needs: 0,
             system_changed_at: 0,
+            allowance: None,
+            changed_bytes: 0,
+            stream_nodes: StreamNodes::default(),
             script_deadline_us: OnceCell::new(),
             work: Cell::new(0),
             random: random.into(),
@@ -160,6 +180,7 @@ impl Database {
         }
         self.needs = 0;
         self.published_bytes = 0;
+        self.changed_bytes = 0;
         self.event_budget = if conditions.may_take_long { SLOW_EVENT_WORK } else { QUICK_EVENT_WORK };
         self.script_deadline_us.take();
         self.work.set(0);
@@ -193,7 +214,7 @@ impl Database {
         match key.len().saturating_mul(edits) {
             _ if key.len() <= LONG_KEY_BYTES => Ok(()),
             bytes @ ..=MAX_LOOKUP_BYTES => self.spend_bytes(bytes),
-            _ => Err("ERR the key is too long for so many elements".into()),
+            _ => Err(Error::limit("ERR the key is too long for so many elements")),
         }
     }
 
@@ -209,21 +230,7 @@ impl Database {
         let is_match = glob::matches(pattern, text, &mut steps);
         *work += 1 + (text.len() + steps) / GLOB_STEPS_PER_WORK;
         self.spend(steps / GLOB_STEPS_PER_WORK)?;
-        is_match.map_err(|_| "ERR the pattern takes too many steps to match".into())
-    }
-
-    /// Checks that there is room for bytes that the request does not contain, such as padding or a copy.
-    /// Eviction makes room only after the command, so until then these bytes may exceed the memory limit.
-    pub fn reserve(&self, bytes: usize) -> Result {
-        let limit = self.conditions.memory_limit;
-        let evictable = if self.evicts { limit } else { 0 };
-        let kept = (self.table.memory() as u64).saturating_sub(evictable);
-        if bytes as u64 > limit.saturating_sub(kept) { Err(OUT_OF_MEMORY) } else { self.spend_bytes(bytes) }
-    }
-
-    pub fn reply_limit(&self) -> usize {
-        self.conditions.memory_limit.saturating_mul(2).clamp(MIN_REPLY_LIMIT, 2 * MAX_BULK_BYTES as u64)
-            as usize
+        is_match.map_err(|_| Error::limit("ERR the pattern takes too many steps to match"))
     }
 
     /// Returns the work that has been spent, and begins to count anew.
@@ -366,6 +373,7 @@ impl Database {
             matches!(self.effects.last(), Some(Effect::Changed(last, _)) if last.0 == db && last.1 == key);
         let is_observed = !self.watches.is_empty() || !self.trackers.clients().is_empty();
         if !is_repeated && (is_observed || self.waits.contains(db, key)) {
+            self.changed_bytes += size_of::<Effect>() + key.len();
             self.effects.push(Effect::Changed((db, key.into()), self.author));
         }
     }
@@ -374,6 +382,7 @@ impl Database {
         let awaited = dbs.iter().flat_map(|db| self.waits.keys(*db).map(move |key| (db, key)));
         for (db, key) in self.watches.keys().map(|(db, key)| (db, key)).chain(awaited) {
             if dbs.contains(db) && dbs.iter().any(|db| self.table.get(*db, key).is_some()) {
+                self.changed_bytes += size_of::<Effect>() + key.len();
                 self.effects.push(Effect::Changed((*db, key.clone()), None));
             }
         }

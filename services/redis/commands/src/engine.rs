@@ -39,6 +39,9 @@ const ANSWER_BYTES: usize = 256 << 10;
 /// leader that steps down hands over only a few megabytes.
 const MAX_UNAWAITED_BYTES: usize = 2 << 20;
 
+/// Writes wait for a commit while the before-images take this much memory.
+const MAX_UNDO_BYTES: usize = 16 << 20;
+
 /// If `expired` events are enabled, a new leader delays expiry this long, so subscribers can attach first.
 const REATTACH_MS: u64 = 1_000;
 
@@ -118,6 +121,16 @@ impl Engine {
         (0..DATABASES).map(|db| self.db.table.len(db)).sum()
     }
 
+    /// Estimates the memory of uncommitted changes and garbage, and of what clients keep between calls.
+    pub fn overhead(&self) -> usize {
+        self.pinned_bytes + self.db.table.overhead()
+    }
+
+    /// Returns true if writes must wait until a commit has dropped some before-images.
+    pub fn is_undo_full(&self) -> bool {
+        self.db.table.undo_memory() >= MAX_UNDO_BYTES
+    }
+
     /// Returns false if the policy protects all keys from eviction.
     pub fn can_evict(&self) -> bool {
         match self.settings.eviction {
@@ -177,6 +190,7 @@ impl Engine {
     pub(crate) fn read_settings(&mut self) {
         self.settings = Settings::read(&self.db.table);
         self.db.is_importing = self.db.import_field(IS_OPEN) == b"1";
+        self.db.stream_nodes = self.settings.stream_nodes;
         self.db.events = self.settings.events;
         self.db.evicts = self.settings.eviction != Eviction::None && !self.db.is_importing;
         self.db.table.set_volatile(self.settings.durability == Durability::None);

@@ -12,6 +12,11 @@ pub trait Environment: Send {
         0
     }
 
+    /// Reads the processor time of the calling thread. It is compared only within one call.
+    fn processor_us(&self) -> u64 {
+        self.stopwatch_us()
+    }
+
     fn facts(&self) -> Facts {
         Facts::default()
     }

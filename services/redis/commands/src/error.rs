@@ -8,10 +8,13 @@ use core::ops::Range;
 
 use quorate_table::Type;
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Error {
     /// The text of an error reply, with its code. It replaces all that the command has replied so far.
     Reply(Cow<'static, [u8]>),
+    /// Like `Reply`, but for a limit that Redis lacks or would not check at this point. No application
+    /// expects it halfway through a transaction or script, so those are rolled back as a whole.
+    Limit(Cow<'static, [u8]>),
     /// The command has had no effect, and must be repeated on a thread that has time for it.
     Slow,
     /// The command must be repeated once a key is ready. Only `Database::can_block` allows this.
@@ -19,7 +22,7 @@ pub(crate) enum Error {
 }
 
 /// What a blocked command waits for: one of `keys` to become ready or, if `keys` is empty, a commit.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     /// A key is ready when it has changed and has this type.
     pub kind: Type,
@@ -39,9 +42,9 @@ pub(crate) const SYNTAX: Error = Error::text("ERR syntax error");
 pub(crate) const WRONG_TYPE: Error =
     Error::text("WRONGTYPE Operation against a key holding the wrong kind of value");
 pub(crate) const REPLY_TOO_LARGE: Error =
-    Error::text("ERR the reply is too large for this cache, so nothing was changed");
+    Error::limit("ERR the reply is too large for this cache, so nothing was changed; see its --memory");
 pub(crate) const OUT_OF_MEMORY: Error =
-    Error::text("OOM command not allowed when used memory > 'maxmemory'.");
+    Error::limit("OOM command not allowed when used memory > 'maxmemory'.");
 
 const MAX_WORD_BYTES: usize = 64 << 10;
 
@@ -53,6 +56,14 @@ pub(crate) fn quoted(word: &[u8], max_bytes: usize) -> &[u8] {
 impl Error {
     pub const fn text(text: &'static str) -> Self {
         Error::Reply(Cow::Borrowed(text.as_bytes()))
+    }
+
+    pub const fn limit(text: &'static str) -> Self {
+        Error::Limit(Cow::Borrowed(text.as_bytes()))
+    }
+
+    pub fn exceeded(text: String) -> Self {
+        Error::Limit(text.into_bytes().into())
     }
 
     /// Builds an error reply by concatenating `parts`, which may contain a client's raw bytes.

@@ -1,13 +1,14 @@
 //! The contract with the host's interpreter, and the state of scripts. `scripting` has their behaviour.
 
-use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::cell::Cell;
 
 use quorate_resp::Reply;
 
 use crate::engine::Engine;
+use crate::error::Error;
 use crate::session::Client;
 
 /// The SHA-1 of a script's text, in lower-case hexadecimal digits.
@@ -22,6 +23,11 @@ pub trait Interpreter: Send {
     /// # Errors
     /// Returns the compiler's message.
     fn compile(&mut self, id: &ScriptId, source: &[u8]) -> Result<(), Vec<u8>>;
+
+    /// Returns true if a message of the compiler is about a limit, and not about a mistake in the source.
+    fn is_limit(&self, _message: &[u8]) -> bool {
+        false
+    }
 
     /// Runs a compiled script, writes its result or its error, and gives the caller back.
     fn run(
@@ -98,9 +104,11 @@ pub struct Caller {
     pub(crate) flags: Flags,
     /// If the cache has no room, the error for commands that add data. The script's first write clears it, so
     /// that no script stops halfway.
-    pub(crate) lack_of_room: Option<Cow<'static, [u8]>>,
-    pub(crate) max_footprint: usize,
-    pub(crate) deadline_us: u64,
+    pub(crate) lack_of_room: Option<Error>,
+    /// The limit that the script has met, if `abort` does not name it.
+    pub(crate) exceeded: Option<Error>,
+    /// The script cannot be late before this time of the stopwatch.
+    pub(crate) deadline_us: Cell<u64>,
     /// Once this is set, the script's reply and writes are discarded.
     pub abort: Option<Abort>,
 }
@@ -113,4 +121,8 @@ pub(crate) struct Scripting {
     pub stand_in: Option<Box<Engine>>,
     /// The scripts whose last run took long. They are not tried on a shared thread.
     pub slow: BTreeSet<ScriptId>,
+    /// The stored scripts that have run since the last one was added.
+    pub used: BTreeSet<ScriptId>,
+    /// The uses that the running transaction has recorded in the table. Its rollback returns them to `used`.
+    pub recorded: BTreeSet<ScriptId>,
 }

@@ -59,7 +59,7 @@ pub use environment::Environment;
 pub use interpreter::{
     Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
 };
-pub use registry::{commands, is_repeatable, may_block};
+pub use registry::{commands, is_repeatable, may_block, may_remove};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session};
 pub use settings::{Durability, Reads, Settings};

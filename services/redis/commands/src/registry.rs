@@ -3,12 +3,14 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use quorate_resp::{Reply, split_request};
 
 use crate::args::is;
-use crate::command::flags::{ADMIN, BLOCKING, DANGEROUS, FAST, READ, REPEATABLE, WRITE};
+use crate::command::flags::{ADMIN, BLOCKING, DANGEROUS, DENY_OOM, FAST, READ, REPEATABLE, WRITE};
 use crate::command::{Args, Command, Group, Handler, Keys, data};
 use crate::error::{Error, Result, quoted};
+use crate::session::Client;
 
 const SLOTS: usize = 1024;
 const MAX_NAME_BYTES: usize = 32;
@@ -176,6 +178,27 @@ pub fn is_repeatable(mut requests: &[u8]) -> bool {
         requests = rest;
     }
     true
+}
+
+/// Returns true if these requests may remove data, so that their replies may hold the only copy.
+/// `session` is the encoded session before them, which may have an open transaction.
+pub fn may_remove(mut session: &[u8], mut requests: &[u8]) -> bool {
+    let mut args = Vec::new();
+    while let Some(rest) = split_request(requests, &mut args) {
+        let removes = |command: &Command| match command.name {
+            "exec" => Client::restore(0, Bytes::copy_from_slice(core::mem::take(&mut session)), 0)
+                .is_ok_and(|client| may_remove(&[], client.queued())),
+            "getset" | "eval" | "evalsha" | "fcall" => true,
+            "getex" | "persist" | "expire" | "pexpire" | "expireat" | "pexpireat" => false,
+            "set" => args[3..].iter().any(|option| is(option, "get")),
+            _ => command.has(WRITE) && !command.has(DENY_OOM),
+        };
+        if resolve(&args).is_ok_and(removes) {
+            return true;
+        }
+        requests = rest;
+    }
+    false
 }
 
 /// Returns true if a call with these requests may wait for a key. Only its first request can.

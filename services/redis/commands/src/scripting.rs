@@ -77,8 +77,12 @@ fn compile(engine: &Engine, lua: &mut dyn Interpreter, id: &ScriptId, text: &[u8
     engine.script_deadline_us()?;
     if !lua.is_compiled(id) {
         engine.db.spend(source.len().saturating_mul(WORK_PER_COMPILED_BYTE))?;
-        lua.compile(id, source)
-            .map_err(|message| Error::quoting("ERR Error compiling script (new function): ", &message, ""))?;
+        lua.compile(id, source).map_err(|message| {
+            match Error::quoting("ERR Error compiling script (new function): ", &message, "") {
+                Error::Reply(text) if lua.is_limit(&message) => Error::Limit(text),
+                error => error,
+            }
+        })?;
     }
     Ok(flags)
 }
@@ -101,10 +105,12 @@ fn eval(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
         }
         let text = if has_text { args[1] } else { texts::get(&engine.db, &id).ok_or(UNKNOWN_SCRIPT)? };
         let flags = compile(engine, lua, &id, text)?.restricted(is_read_only)?;
-        let outcome = engine.lend(client, flags, &mut |caller| lua.run(&id, keys, rest, caller, reply));
+        let outcome = engine
+            .run_script(client, flags, reply, &mut |caller, reply| lua.run(&id, keys, rest, caller, reply));
         note_speed(engine, id);
+        texts::note_use(engine, id);
         if has_text && outcome.is_ok() {
-            texts::remember(&mut engine.db, &id, args[1]);
+            texts::remember(engine, &id, args[1]);
         }
         outcome
     })
@@ -130,7 +136,7 @@ fn load(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> R
         let id = lua.identify(args[2]);
         compile(engine, lua, &id, args[2])?;
         reply.bulk(&id);
-        texts::keep(&mut engine.db, &id, args[2])
+        texts::keep(engine, &id, args[2])
     })
 }
 

@@ -10,7 +10,7 @@ use quorate_resp::parse_integer;
 use quorate_table::{Eviction, Hash, Table};
 
 use crate::args::{is, keyword};
-use crate::database::{Events, system_hash};
+use crate::database::{Events, StreamNodes, system_hash};
 
 pub(crate) const SETTINGS_KEY: &[u8] = b"settings";
 
@@ -59,6 +59,41 @@ pub struct Settings {
     pub max_memory: Option<u64>,
     pub(crate) slow_log: SlowLogSettings,
     pub(crate) events: Events,
+    pub(crate) scripts: ScriptLimits,
+    pub(crate) stream_nodes: StreamNodes,
+}
+
+/// A low threshold never makes a script fail in Redis, so here it does not shorten the limit.
+const MIN_SCRIPT_MS: u64 = 5_000;
+
+/// A script cannot be killed, and all clients of its cache wait for it, so its time always has a limit.
+const MAX_SCRIPT_MS: i64 = 300_000;
+
+/// Every cache allows a script this much memory, unless its setting is lower.
+const BASE_SCRIPT_BYTES: u64 = 64 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ScriptLimits {
+    pub time_ms: u64,
+    /// With 0, the limit follows the cache's memory.
+    pub bytes: u64,
+}
+
+impl Default for ScriptLimits {
+    fn default() -> Self {
+        ScriptLimits { time_ms: MIN_SCRIPT_MS, bytes: 0 }
+    }
+}
+
+impl ScriptLimits {
+    /// Returns the limit in a cache with this much memory. Clients can change the setting, so the memory
+    /// that the operator has given caps it.
+    pub fn bytes_in(&self, memory: u64) -> u64 {
+        match self.bytes {
+            0 => BASE_SCRIPT_BYTES.max(memory / 2),
+            bytes => bytes.min(BASE_SCRIPT_BYTES.max(memory.saturating_mul(2))),
+        }
+    }
 }
 
 /// Keeps the slow log within a few megabytes, because it does not count towards the cache's memory.
@@ -124,6 +159,13 @@ pub(crate) struct Parameter {
     pub kind: Kind,
 }
 
+impl Parameter {
+    /// Returns the name under which the value is stored, which differs for an alias.
+    pub fn field(&self) -> &'static str {
+        if self.name == "lua-time-limit" { "busy-reply-threshold" } else { self.name }
+    }
+}
+
 const fn stored(name: &'static str, default: &'static str, set: Setter) -> Parameter {
     Parameter { name, default, kind: Kind::Stored(set) }
 }
@@ -163,6 +205,22 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
         settings.slow_log.max_entries = parse_between(word, 0, MAX_SLOW_LOG_ENTRIES)? as usize;
         Ok(settings.slow_log.max_entries.to_string())
     }),
+    stored("busy-reply-threshold", "5000", set_script_time),
+    stored("lua-time-limit", "5000", set_script_time),
+    stored("script-memory-limit", "0", |settings, word| {
+        let bytes = parse_memory(word).filter(|bytes| *bytes == 0 || *bytes >= 8 << 20);
+        settings.scripts.bytes = bytes.ok_or("argument must be 0, or a memory value of at least 8mb")?;
+        Ok(settings.scripts.bytes.to_string())
+    }),
+    stored("stream-node-max-bytes", "4096", |settings, word| {
+        let bytes = parse_memory(word).and_then(|bytes| bytes.try_into().ok());
+        settings.stream_nodes.max_bytes = bytes.ok_or("argument must be a memory value")?;
+        Ok(settings.stream_nodes.max_bytes.to_string())
+    }),
+    stored("stream-node-max-entries", "100", |settings, word| {
+        settings.stream_nodes.max_entries = parse_between(word, 0, i64::MAX)?;
+        Ok(settings.stream_nodes.max_entries.to_string())
+    }),
     Parameter { name: "requirepass", default: "", kind: Kind::Password },
     // This can be set only while a cache has no users, so only one of several concurrent creations succeeds.
     Parameter { name: "first-requirepass", default: "", kind: Kind::Password },
@@ -180,8 +238,6 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     threshold("zset-max-listpack-value", "64"),
     threshold("zset-max-ziplist-entries", "128"),
     threshold("zset-max-ziplist-value", "64"),
-    threshold("stream-node-max-bytes", "4096"),
-    threshold("stream-node-max-entries", "100"),
     threshold("hll-sparse-max-bytes", "3000"),
     derived("appendonly"),
     derived("appendfsync"),
@@ -223,6 +279,12 @@ fn set_max_memory(settings: &mut Settings, word: &[u8]) -> Result<String, String
     let bytes = parse_memory(word).ok_or("argument must be a memory value")?;
     settings.max_memory = (bytes > 0).then_some(bytes);
     Ok(bytes.to_string())
+}
+
+fn set_script_time(settings: &mut Settings, word: &[u8]) -> Result<String, String> {
+    let ms = parse_between(word, 0, MAX_SCRIPT_MS)? as u64;
+    settings.scripts.time_ms = ms.max(MIN_SCRIPT_MS);
+    Ok(ms.to_string())
 }
 
 fn parse_between(word: &[u8], min: i64, max: i64) -> Result<i64, String> {

@@ -62,7 +62,7 @@ impl Served {
             let has_written = had_output && self.write(context)?.is_ready();
             // TLS has a buffer of its own.
             let is_flushed = Pin::new(&mut self.socket).poll_flush(context)?.is_ready();
-            self.session.charge();
+            self.session.charge(has_written);
             let until_ms = match progress {
                 Progress::Aborted => return Poll::Ready(Err(ErrorKind::ConnectionAborted.into())),
                 Progress::Closed if !had_output && is_flushed => return Poll::Ready(Ok(())),

@@ -1,6 +1,7 @@
 //! What a cache's commands can ask of the member.
 
 use std::sync::Weak;
+use std::time::Duration;
 
 use quorate_commands::{Environment, Facts, Interpreter};
 use quorate_config::Url;
@@ -8,8 +9,9 @@ use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
 use quorate_node::process;
 use quorate_protocol::NodeId;
-use quorate_scripts::Lua;
+use quorate_scripts::{Lua, compiler_time};
 use ring::rand::{SecureRandom, SystemRandom};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::shared::Shared;
 use crate::time::monotonic_us;
@@ -51,6 +53,11 @@ impl MemberEnvironment {
 impl Environment for MemberEnvironment {
     fn stopwatch_us(&self) -> u64 {
         monotonic_us()
+    }
+
+    fn processor_us(&self) -> u64 {
+        let own = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+        (own + compiler_time()).as_micros() as u64
     }
 
     fn interpreter(&self) -> Option<Box<dyn Interpreter>> {

@@ -14,6 +14,7 @@ pub struct Figures {
     pub is_importing: bool,
     pub can_evict: bool,
     pub used_bytes: u64,
+    pub overhead_bytes: u64,
     pub limit_bytes: u64,
     pub keys: u64,
     pub clients: u64,
@@ -37,6 +38,7 @@ impl Figures {
         self.can_evict = engine.can_evict();
         self.used_bytes = engine.table().memory() as u64;
         self.limit_bytes = engine.settings().max_memory.unwrap_or(u64::MAX).min(cache.limits.memory_bytes);
+        self.overhead_bytes = cache.overhead() as u64;
         self.keys = engine.key_count() as u64;
         self.clients = engine.client_count() as u64;
         self.counters = engine.counters();

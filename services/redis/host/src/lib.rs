@@ -21,6 +21,7 @@
 //! 3. Each call gets a response, or its session learns that it may have been lost.
 #![forbid(unsafe_code)]
 
+mod buffers;
 mod client;
 mod environment;
 mod export;

@@ -14,6 +14,7 @@ const BUSIEST: usize = 20;
 struct Observed<'a> {
     name: &'a str,
     figures: Figures,
+    buffer_bytes: u64,
     has_leader: bool,
     is_listening: bool,
     is_loading: bool,
@@ -32,6 +33,9 @@ const OF_ALL: &[Metric] = &[
     (Gauge, "quorate_cache_damaged", "1 if this member's replica cannot load", |it| it.is_damaged.into()),
     (Gauge, "quorate_cache_full", "1 at the leader above 95 % of the memory with nothing to evict", |it| {
         it.figures.is_full().into()
+    }),
+    (Gauge, "quorate_cache_overhead_bytes", "Memory of buffers, sessions and uncommitted changes", |it| {
+        it.figures.overhead_bytes + it.buffer_bytes
     }),
 ];
 
@@ -72,6 +76,7 @@ pub fn families(shared: &Shared) -> Vec<Family> {
         caches.push(Observed {
             name,
             figures,
+            buffer_bytes: route.as_ref().map_or(0, |route| route.buffer_bytes()),
             has_leader: route.is_some_and(|route| route.has_leader()),
             is_listening: health.listens_for(entry),
             is_loading: entry.replicas.contains(&member)

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quorate_commands::{ClientId, Response};
 use quorate_node::groups::GroupId;
 
+use crate::buffers::{Buffers, Usage};
 use crate::holders::Holders;
 use crate::link::Link;
 use crate::mailbox::Mailbox;
@@ -21,6 +22,9 @@ use crate::transit::{Charge, Transit};
 
 /// The buffers of a cache's clients may take as much memory as its data, and at least this much.
 const MIN_BUFFER_BYTES: u64 = 128 << 20;
+
+/// A client that is owed removed data may pause this long, unless such clients hold twice their limit.
+const REMOVAL_GRACE_MS: u64 = 10_000;
 
 /// A smaller answer is not counted in its mailbox, since a client has only one at a time.
 const SMALL_ANSWER_BYTES: usize = 4 << 10;
@@ -82,9 +86,10 @@ struct State {
     claims: Vec<Claim>,
     predecessor: Option<u64>,
     sessions: BTreeMap<ClientId, Arc<Mailbox<Mail>>>,
-    /// The sizes of the sessions' large buffers, and their sum.
-    charges: BTreeMap<ClientId, u64>,
-    charged_bytes: u64,
+    /// The large buffers of sessions. Those that may hold removed data have a budget of their own, so that no
+    /// client that only reads, adds or subscribes costs a worker its job.
+    buffers: Buffers,
+    removals: Buffers,
     is_closed: bool,
 }
 
@@ -103,7 +108,8 @@ impl State {
     }
 
     fn remove(&mut self, client: ClientId) -> Option<Arc<Mailbox<Mail>>> {
-        self.charged_bytes -= self.charges.remove(&client).unwrap_or(0);
+        self.buffers.set(client, None);
+        self.removals.set(client, None);
         self.sessions.remove(&client)
     }
 }
@@ -162,11 +168,12 @@ impl Route {
     /// Posts a response, or aborts its session if too much is in transit.
     pub fn deliver(&self, client: ClientId, attachment: u32, mut response: Response) {
         let size = response.size();
-        let is_counted = size > SMALL_ANSWER_BYTES || matches!(response, Response::Push(_));
+        let is_pushed = matches!(response, Response::Push(_));
+        let is_counted = size > SMALL_ANSWER_BYTES || is_pushed;
         let transit = self.transit();
         let mut state = self.state.lock();
         let Some(mailbox) = state.sessions.get(&client) else { return };
-        if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1)) {
+        if is_counted && !transit.admits(size.saturating_mul(mailbox.len() + 1), is_pushed) {
             return state.abort(self.group, client);
         }
         let charge = match &mut response {
@@ -207,20 +214,31 @@ impl Route {
         self.state.lock().claims.iter().find(|claim| claim.member == member).map(|claim| claim.round)
     }
 
-    /// Records the size of a session's buffers. While the total of all sessions exceeds the limit, the
-    /// session with the largest buffers is aborted.
-    pub fn charge(&self, client: ClientId, bytes: u64) {
-        let limit = self.buffer_limit() + self.pushes.duplicate_bytes() as u64;
+    /// Records the state of a session's buffers, and aborts sessions while a budget is exceeded.
+    pub fn charge(&self, client: ClientId, usage: Usage, now_ms: u64) {
+        let limit = self.buffer_limit();
+        let duplicate_bytes = self.pushes.duplicate_bytes() as u64;
         let mut state = self.state.lock();
         if state.sessions.contains_key(&client) {
-            let before = state.charges.insert(client, bytes).unwrap_or(0);
-            state.charged_bytes = state.charged_bytes - before + bytes;
+            state.buffers.set(client, (!usage.has_removals).then_some(usage));
+            state.removals.set(client, usage.has_removals.then_some(usage));
         }
-        while state.charged_bytes > limit
-            && let Some((&client, _)) = state.charges.iter().max_by_key(|(_, bytes)| **bytes)
+        while let Some(client) = state
+            .buffers
+            .victim(limit + duplicate_bytes, 0, now_ms)
+            .or_else(|| state.removals.victim(limit, REMOVAL_GRACE_MS, now_ms))
+            .or_else(|| state.removals.victim(2 * limit, 0, now_ms))
         {
             state.abort(self.group, client);
         }
+    }
+
+    /// Returns the memory of the sessions' large buffers, and of the responses in transit.
+    pub fn buffer_bytes(&self) -> u64 {
+        let duplicate_bytes = self.pushes.duplicate_bytes() as u64;
+        let state = self.state.lock();
+        let transit_bytes = self.transit_bytes.load(Ordering::Relaxed) as u64;
+        state.buffers.bytes().saturating_sub(duplicate_bytes) + state.removals.bytes() + transit_bytes
     }
 
     /// Aborts all present and future sessions.
@@ -253,15 +271,45 @@ mod tests {
         assert_eq!(leaders, [Some(7), Some(7), Some(8), None]);
     }
 
+    const NOW_MS: u64 = 60_000;
+
+    fn output(mebibytes: u64, stalled_ms: u64) -> Usage {
+        let bytes = mebibytes << 20;
+        Usage { bytes, output_bytes: bytes, progress_ms: Some(NOW_MS - stalled_ms), has_removals: false }
+    }
+
+    /// Charges one client for each usage, and returns those that are aborted.
+    fn aborted(usages: &[Usage]) -> Vec<usize> {
+        let route = Route::new(1, 0);
+        let mailboxes = Vec::from_iter((0..usages.len() as u64).map(|client| route.join(client)));
+        (0..).zip(usages).for_each(|(client, usage)| route.charge(client, *usage, NOW_MS));
+        (0..usages.len()).filter(|at| matches!(last(&mailboxes[*at]), Some(Mail::Abort))).collect()
+    }
+
     #[test]
-    fn only_the_client_with_the_largest_buffers_is_aborted() {
+    fn clients_are_aborted_by_their_size_and_their_time_without_progress() {
+        assert_eq!(aborted(&[output(70, 500), output(70, 900), output(100, 0)]), [1]);
+        assert_eq!(aborted(&[output(1, 900), Usage { output_bytes: 0, ..output(129, 0) }]), [1]);
+        assert_eq!(aborted(&[output(1, 900), output(256, 0)]), [0; 0]);
+    }
+
+    #[test]
+    fn removed_data_compete_only_with_each_other() {
+        let popped = |stalled_ms| Usage { has_removals: true, ..output(100, stalled_ms) };
+        assert_eq!(aborted(&[popped(900), output(70, 0), output(70, 100), output(70, 0)]), [2]);
+        assert_eq!(aborted(&[popped(500), popped(9_000), popped(0)]), [0; 0]);
+        assert_eq!(aborted(&[popped(500), popped(11_000), popped(0)]), [1]);
+        assert_eq!(aborted(&[popped(500), popped(900), popped(0), popped(0)]), [1]);
+    }
+
+    #[test]
+    fn an_answer_passes_although_pushes_have_used_up_the_limit() {
         let route = Route::new(1, 0);
         let mailboxes = [1, 2].map(|client| route.join(client));
-        route.charge(1, MIN_BUFFER_BYTES);
-        route.charge(2, 1);
-        route.charge(1, 1);
-        route.charge(2, MIN_BUFFER_BYTES);
-        assert_eq!(mailboxes.map(|it| matches!(last(&it), Some(Mail::Abort))), [true, false]);
+        route.deliver(1, 1, Response::Push(vec![0; 129 << 20].into()));
+        let answer = quorate_commands::Answer { replies: vec![0; 1 << 20].into(), ..Default::default() };
+        route.deliver(2, 1, Response::Answer(answer));
+        assert!(matches!(last(&mailboxes[1]), Some(Mail::Response { .. })));
     }
 
     #[test]
@@ -282,7 +330,7 @@ mod tests {
         let mailboxes = Vec::from_iter((0..200).map(|client| route.join(client)));
         let push = Response::Push(vec![0; 1 << 20].into());
         (0..200).for_each(|client| route.deliver(client, 1, push.clone()));
-        (0..200).for_each(|client| route.charge(client, 1 << 20));
+        (0..200).for_each(|client| route.charge(client, output(1, 0), 0));
         assert!(mailboxes.iter().all(|it| matches!(last(it), Some(Mail::Response { .. }))));
         assert_eq!(route.pushes.duplicate_bytes(), 0);
     }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use quorate_cache::{Address, Connection, Request, Step};
 use quorate_commands::{ClientId, Origin, new_session};
 
+use crate::buffers::{PROGRESS_MS, Usage};
 use crate::link::{LOCAL_LINK, Message};
 use crate::mailbox::Mailbox;
 use crate::route::{Claim, Mail, Route, Target};
@@ -43,7 +44,7 @@ pub struct Session {
     attached: Option<Target>,
     has_called: bool,
     alarm: Alarm,
-    charged_bytes: usize,
+    charged: Usage,
     is_aborted: bool,
 }
 
@@ -60,7 +61,7 @@ impl Session {
             attached: None,
             has_called: false,
             alarm: Alarm::default(),
-            charged_bytes: 0,
+            charged: Usage::default(),
             is_aborted: false,
         }
     }
@@ -119,11 +120,24 @@ impl Session {
         !self.alarm.poll(until_ms, context) && self.mailbox.park(context)
     }
 
-    /// Charges the buffers to the cache's budget.
-    pub fn charge(&mut self) {
-        let bytes = self.connection.memory() / CHARGE_UNIT_BYTES * CHARGE_UNIT_BYTES;
-        if std::mem::replace(&mut self.charged_bytes, bytes) != bytes {
-            self.route.charge(self.id, bytes as u64);
+    /// Charges the buffers to the cache's budget. While output waits, only writing some of it is progress.
+    pub fn charge(&mut self, has_written: bool) {
+        let round = |bytes| (bytes / CHARGE_UNIT_BYTES * CHARGE_UNIT_BYTES) as u64;
+        let connection = &self.connection;
+        let bytes = round(connection.memory());
+        if bytes == 0 && self.charged.bytes == 0 {
+            return;
+        }
+        let now_ms = monotonic_ms();
+        let output_bytes = round(connection.output_memory());
+        let progress_ms = match output_bytes {
+            0 if !connection.is_idle() => None,
+            1.. if self.charged.output_bytes > 0 && !has_written => self.charged.progress_ms,
+            _ => Some(now_ms - now_ms % PROGRESS_MS),
+        };
+        let usage = Usage { bytes, output_bytes, progress_ms, has_removals: connection.has_removals() };
+        if std::mem::replace(&mut self.charged, usage) != usage {
+            self.route.charge(self.id, usage, now_ms);
         }
     }
 

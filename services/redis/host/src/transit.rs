@@ -1,14 +1,18 @@
 //! Counts a cache's responses *in transit* on this member: those in the lanes of links and in mailboxes.
 //!
 //! These responses move on whether or not their clients read. At half of the limit, the leader makes calls
-//! wait. Only a call with many or huge responses, such as `PUBLISH`, can exceed the limit. Recipients are
-//! then closed.
+//! wait. Only a call with many or huge responses, such as `PUBLISH`, can exceed the limit. Recipients of
+//! pushed messages are then closed. An answer may hold the only copy of some data, so answers have more room.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A client may always have this much in transit.
 const ALLOWANCE_BYTES: usize = 64 << 10;
+
+/// The multiple of the limit up to which answers pass. The leader's last call before it waits can add twice
+/// the limit, so it never produces this much.
+const ANSWER_FACTOR: usize = 4;
 
 #[derive(Clone, Copy)]
 pub struct Transit<'a> {
@@ -23,8 +27,9 @@ impl Transit<'_> {
     }
 
     /// Returns true if a client may have this many bytes in transit.
-    pub fn admits(self, bytes: usize) -> bool {
-        bytes <= ALLOWANCE_BYTES || self.bytes.load(Ordering::Relaxed) <= self.limit
+    pub fn admits(self, bytes: usize, is_pushed: bool) -> bool {
+        let limit = if is_pushed { self.limit } else { ANSWER_FACTOR * self.limit };
+        bytes <= ALLOWANCE_BYTES || self.bytes.load(Ordering::Relaxed) <= limit
     }
 
     pub fn charge(self, bytes: usize) -> Charge {

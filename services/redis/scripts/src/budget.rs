@@ -14,17 +14,21 @@ use rilua::{LuaError, LuaResult, Val};
 
 use crate::{running, values};
 
-/// The limit on a script's reachable Lua memory. Including garbage, it may use twice as much.
-pub(crate) const MAX_BYTES: usize = 64 << 20;
-
 /// A script may allocate this much without a collection. To allocate more, it must leave the shared thread.
 const QUICK_BYTES: usize = 2 << 20;
 
 const STEPS_PER_CHECK: usize = 200;
+const MIN_STEPS_PER_CHECK: usize = 4;
+const BYTES_PER_CHECK: usize = 256 << 20;
 pub(crate) const BYTES_PER_STEP: usize = 64;
 
 thread_local! {
     static STEPS_LEFT: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Returns the limit on a script's reachable Lua memory. Including garbage, it may use twice as much.
+pub(crate) fn max_bytes() -> usize {
+    running::with(|running| Some(running.caller.max_bytes())).unwrap_or(usize::MAX)
 }
 
 pub(crate) fn install(state: &mut LuaState) -> LuaResult<()> {
@@ -41,6 +45,12 @@ pub(crate) fn abort(reason: Abort) -> LuaError {
     running::with(|running| _ = running.caller.abort.get_or_insert(reason));
     STEPS_LEFT.set(0);
     LuaError::Memory
+}
+
+/// Ends the running script at a limit that Redis lacks.
+pub(crate) fn exceed(limit: &str) -> LuaError {
+    running::with(|running| running.caller.exceed(limit));
+    abort(Abort::Memory)
 }
 
 /// Fails if the script has been aborted, or has passed its deadline.
@@ -67,7 +77,8 @@ pub(crate) fn step(_: &mut LuaState, count: usize) -> LuaResult<()> {
 /// Announces an allocation of this size. The announcements add up until the next collection, so a growing
 /// buffer announces only its growth.
 pub(crate) fn charge(state: &mut LuaState, bytes: usize) -> LuaResult<()> {
-    if bytes > MAX_BYTES || state.gc.gc_state.total_bytes + bytes > 2 * MAX_BYTES {
+    let max_bytes = max_bytes();
+    if bytes > max_bytes || state.gc.gc_state.total_bytes + bytes > max_bytes.saturating_mul(2) {
         return Err(abort(Abort::Memory));
     }
     state.gc.gc_state.track_alloc(bytes);
@@ -104,11 +115,11 @@ pub(crate) fn enforce(state: &mut LuaState) -> LuaResult<()> {
     let resumers = state.saved_threads.iter().map(|it| stack_bytes(&it.stack, &it.call_stack));
     let stacks = stack_bytes(&state.stack, &state.call_stack) + resumers.sum::<usize>();
     let used = state.gc.gc_state.estimate + stacks + running::with(|running| running.hidden_bytes);
-    if used > MAX_BYTES {
+    if used > max_bytes() {
         return Err(abort(Abort::Memory));
     }
     // One instruction, such as arithmetic on a string, can take time in proportion to the memory.
-    state.hook.hook_count = (4 * MAX_BYTES / used).min(STEPS_PER_CHECK) as i32;
+    state.hook.hook_count = (BYTES_PER_CHECK / used).clamp(MIN_STEPS_PER_CHECK, STEPS_PER_CHECK) as i32;
     Ok(())
 }
 

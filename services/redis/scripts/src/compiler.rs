@@ -1,8 +1,10 @@
 //! Compiles source, and never loads bytecode. It adds a call of a *guard* before each concatenation, which
 //! could allocate gigabytes, and before each comparison that could take seconds on long strings.
 
+use std::cell::Cell;
 use std::panic::resume_unwind;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use rilua::compiler::lexer::Lexer;
 use rilua::compiler::token::Token;
@@ -33,6 +35,18 @@ const MAX_JUMP: u32 = (1 << 17) - 1;
 /// Operands from this value on name constants. Smaller ones name registers.
 const FIRST_CONSTANT: u32 = 256;
 
+/// All messages about the limits of the compiler contain this.
+pub(crate) const LIMIT_MESSAGE: &str = "the source is too";
+
+thread_local! {
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Returns how long this thread has waited for threads that compile. Its own processor time lacks their work.
+pub fn compiler_time() -> Duration {
+    WAITED.get()
+}
+
 /// Compiles `source` into a Lua function that sees the read-only globals.
 pub(crate) fn compile(state: &mut LuaState, source: &[u8], name: &str) -> LuaResult<Val> {
     let mut proto = translate(source, name)?;
@@ -45,7 +59,7 @@ pub(crate) fn compile(state: &mut LuaState, source: &[u8], name: &str) -> LuaRes
 }
 
 fn too_long() -> LuaError {
-    runtime_error(format!("the source is too long: at most {MAX_TOKENS} tokens and 4 MiB are compiled"))
+    runtime_error(format!("{LIMIT_MESSAGE} long: at most {MAX_TOKENS} tokens and 4 MiB are compiled"))
 }
 
 /// Fails if the compiler might take long. It searches for each name among the locals of all enclosing
@@ -73,9 +87,9 @@ fn count_tokens(source: &[u8], name: &str) -> LuaResult<usize> {
             _ => {}
         }
         if work > MAX_WORK {
-            return Err(runtime_error(
-                "the source is too complex: it has too many branches or nested functions",
-            ));
+            return Err(runtime_error(format!(
+                "{LIMIT_MESSAGE} complex: it has too many branches or nested functions"
+            )));
         }
     }
     Err(too_long())
@@ -92,8 +106,11 @@ fn translate(source: &[u8], name: &str) -> LuaResult<ProtoRef> {
     let stack_bytes = BASE_STACK_BYTES + tokens * STACK_BYTES_PER_TOKEN;
     let builder = thread::Builder::new().name(crate::COMPILER_THREAD.into()).stack_size(stack_bytes);
     thread::scope(|scope| {
+        let began = Instant::now();
         let compiler = builder.spawn_scoped(scope, || rilua::compiler::compile(source, name))?;
-        compiler.join().unwrap_or_else(|panic| resume_unwind(panic))
+        let outcome = compiler.join();
+        WAITED.set(WAITED.get() + began.elapsed());
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))
     })
 }
 

@@ -24,6 +24,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use quorate_commands::{Abort, Caller, Interpreter, Loaded, ScriptId};
 use quorate_resp::Reply;
 
+pub use crate::compiler::compiler_time;
 use crate::machine::Machine;
 use crate::running::Running;
 
@@ -84,6 +85,10 @@ impl Interpreter for Lua {
             outcome
         }));
         outcome.map_err(|_| "the compiler has a bug")?.map_err(|error| error.to_string().into())
+    }
+
+    fn is_limit(&self, message: &[u8]) -> bool {
+        String::from_utf8_lossy(message).contains(compiler::LIMIT_MESSAGE)
     }
 
     fn run(

@@ -206,7 +206,7 @@ fn evaluate(state: &mut LuaState, function: Val, args: &[Val], reply: &mut Reply
     state.push(function);
     args.iter().for_each(|value| state.push(*value));
     state.call_function(at, 1)?;
-    let mut result = Reply::with_limit(reply.is_resp3, budget::MAX_BYTES);
+    let mut result = Reply::with_limit(reply.is_resp3, budget::max_bytes());
     replies::write(state, state.stack_get(at), 0, &mut result).map(|()| reply.raw(result.bytes()))
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use quorate_commands::{Abort, REDIS_VERSION, ScriptId};
-use quorate_resp::{Frame, Reply, format_double};
+use quorate_resp::{Frame, MAX_BULK_BYTES, Reply, format_double};
 use rilua::vm::state::LuaState;
 use rilua::{LuaResult, RustFn, Val};
 use sha1::{Digest, Sha1};
@@ -75,10 +75,12 @@ fn execute(state: &mut LuaState) -> LuaResult<Frame> {
     let Some(words) = words(state) else { return Ok(Frame::Error(BAD_WORD.into())) };
     let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
     // A script can pass one string many times, so the request can exceed the script's memory.
-    if words.iter().map(|word| word.len()).fold(0, usize::saturating_add) > budget::MAX_BYTES {
+    if words.iter().map(|word| word.len()).fold(0, usize::saturating_add)
+        > budget::max_bytes().min(MAX_BULK_BYTES)
+    {
         return Err(budget::abort(Abort::Memory));
     }
-    let mut reply = Reply::with_limit(false, budget::MAX_BYTES);
+    let mut reply = Reply::with_limit(false, budget::max_bytes());
     running::with(|running| {
         if running.caller.abort.is_none() {
             reply.is_resp3 = running.is_resp3;

@@ -57,7 +57,7 @@ pub(crate) fn to_value(state: &mut LuaState, frame: &Frame) -> LuaResult<Val> {
 pub(crate) fn write(state: &mut LuaState, value: Val, depth: usize, reply: &mut Reply) -> LuaResult<()> {
     budget::step(state, 1 + as_bytes(state, value).map_or(0, <[u8]>::len) / budget::BYTES_PER_STEP)?;
     match value {
-        _ if depth > MAX_DEPTH => reply.error(b"ERR reached lua stack limit"),
+        _ if depth > MAX_DEPTH => return Err(budget::exceed("reached lua stack limit")),
         Val::Num(number) if number.abs() < i64::MAX as f64 => reply.integer(number as i64),
         Val::Num(_) => reply.integer(i64::MIN),
         Val::Bool(value) if running::with(|running| running.is_resp3) => reply.boolean(value),

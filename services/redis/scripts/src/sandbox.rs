@@ -171,6 +171,9 @@ fn load_string(state: &mut LuaState) -> LuaResult<u32> {
             budget::charge(state, bytes)?;
             give(state, function)
         }
+        Err(error) if error.to_string().starts_with(compiler::LIMIT_MESSAGE) => {
+            Err(budget::exceed(&error.to_string()))
+        }
         Err(error) => {
             let message = values::string(state, error.to_string().as_bytes());
             state.push(Val::Nil);

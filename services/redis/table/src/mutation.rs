@@ -263,6 +263,7 @@ impl BatchWriter {
 
     pub(crate) fn truncate(&mut self, len: usize) {
         self.bytes.truncate(len);
+        self.bytes.shrink_to(2 * len);
         self.last_key = None;
     }
 

@@ -35,8 +35,6 @@ pub(crate) struct Large {
     /// The flags, key and expiry, laid out like a packed record with an empty value.
     head: Box<[u8]>,
     body: Body,
-    /// The interval between savepoints in which the last before-image was taken.
-    pub saved_in: u64,
 }
 
 #[derive(Clone)]
@@ -81,7 +79,7 @@ impl Record {
     }
 
     fn large(head: Box<[u8]>, body: Body) -> Self {
-        Record::Large(Box::new(Large { head, body, saved_in: 0 }))
+        Record::Large(Box::new(Large { head, body }))
     }
 
     /// Returns the same value with another key or expiry.

@@ -63,7 +63,7 @@ impl Table {
             seed: Seed(seed),
             databases: core::array::from_fn(|_| Database::new(Seed(seed))),
             clock: eviction::Clock::default(),
-            history: undo::History::new(),
+            history: undo::History::default(),
             garbage: Garbage::default(),
             log: BatchWriter::default(),
             volatile: false,

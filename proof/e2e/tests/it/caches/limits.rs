@@ -1,10 +1,12 @@
 //! Ports, disks, memory and names that a cache competes for.
 
+use std::io::Write;
 use std::net::{Shutdown, TcpListener};
 
 use quorate_api::proto::quorate as pb;
 use quorate_harness::tmpfs::Tmpfs;
 use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
+use quorate_resp::Frame;
 
 use super::client::{Redis, retry};
 use super::{assert_refused, create, json, leader, said, setup, start};
@@ -129,4 +131,39 @@ async fn a_large_idle_cache_does_not_make_the_log_grow_for_ever() {
         member.call(raw::put("key", value.as_str())).await.expect("a put");
     }
     panic!("the log has grown to {} segments", segments().count());
+}
+
+#[test]
+fn clients_that_do_not_read_cost_a_worker_no_job() {
+    let cluster = start(setup(1), "--durability none");
+    let job = "j".repeat(18 << 20);
+    retry(&cluster, 0, "SETRANGE page 16000000 x");
+    retry(&cluster, 0, &format!("RPUSH jobs {job} {job}"));
+    let mut stalled = Vec::new();
+    for request in ["GET page", "EVAL return(redis.call('get','page')) 0"] {
+        for _ in 0..14 {
+            let mut client = Redis::at(&cluster, 0);
+            client.send(request).expect("sent");
+            _ = client.socket.peek(&mut [0]);
+            stalled.push(client);
+        }
+        assert!(Redis::at(&cluster, 0).call("LPOP jobs") == job);
+    }
+    assert!(stalled.iter_mut().any(|client| client.receive().is_err()), "the buffers have no limit");
+}
+
+#[test]
+fn transactions_that_fill_the_budget_of_before_images_all_complete() {
+    for durability in ["sync", "async", "none"] {
+        let cluster = start(setup(1), &format!("--durability {durability}"));
+        retry(&cluster, 0, "SETRANGE a 60000 x");
+        let mut client = Redis::at(&cluster, 0);
+        let requests = "MULTI\r\nSETRANGE a 0 x\r\nEXEC\r\nMEMORY STATS\r\n".repeat(1000);
+        client.socket.write_all(requests.as_bytes()).expect("sent");
+        for _ in 0..1000 {
+            let replies = [(); 4].map(|()| client.receive_frame().expect("a reply"));
+            let [.., Frame::Array(_), Frame::Array(figures)] = &replies else { panic!("{replies:?}") };
+            assert!(!figures.iter().any(|it| matches!(it, Frame::Integer(18_000_000..))), "{figures:?}");
+        }
+    }
 }

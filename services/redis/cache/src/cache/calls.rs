@@ -140,15 +140,23 @@ impl<R: Rules> Cache<R> {
         })
     }
 
+    /// Returns true if writes, blocked clients and expiry must wait.
     pub(super) fn is_throttled(&self) -> bool {
         let debt = if let Role::Leader(leader) = &self.role { leader.rewrite.debt() } else { 0 };
         self.uncommitted_bytes() + debt >= self.limits.window_bytes
+            || self.engine.is_undo_full()
+            || !self.has_room_for_responses()
+    }
+
+    fn has_room_for_responses(&self) -> bool {
+        self.clients.response_bytes() < self.limits.response_bytes
     }
 
     fn may_execute(&self, waiting: &Waiting) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let has_room = self.clients.response_bytes() < self.limits.response_bytes;
-        has_room && self.unix.is_some() && leader.lease.covers(waiting.arrived_ms, self.now_ms)
+        self.has_room_for_responses()
+            && self.unix.is_some()
+            && leader.lease.covers(waiting.arrived_ms, self.now_ms)
     }
 
     pub(super) fn execute(&mut self, waiting: Waiting, may_take_long: bool, out: &mut Vec<Output>) {

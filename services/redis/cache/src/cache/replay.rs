@@ -31,7 +31,7 @@ pub(super) struct Replay {
     /// The bytes from `offset` on that do not form a whole entry yet.
     partial: BytesMut,
     /// The pieces of an incomplete batch.
-    batch: Vec<u8>,
+    pub batch: Vec<u8>,
     /// The offset of the read in progress.
     reading: Option<u64>,
     /// The table has once reached the end of the journal.

@@ -163,3 +163,20 @@ fn a_session_that_a_follower_has_changed_is_presented_again() {
     assert!(matches!(connection.poll(Some(1), 0), Step::Send { request: Request::Detach, .. }));
     assert_eq!(call(&mut connection, 1, 0).session, Some("new".into()));
 }
+
+#[test]
+fn a_reply_counts_until_its_last_byte_is_written_and_a_popped_one_is_marked() {
+    for (line, has_removals) in
+        [("GET a", false), ("SET a 1", false), ("SET a 1 GET", true), ("LPOP a", true)]
+    {
+        let mut connection = Connection::default();
+        connection.input().extend_from_slice(format!("{line}\r\n").as_bytes());
+        connection.poll(Some(1), 0);
+        let answer = Answer { consumed: u32::MAX, replies: vec![0; 1 << 20].into(), ..Answer::default() };
+        connection.on_response(1, Response::Answer(answer), 0);
+        connection.on_written((1 << 20) - 1);
+        assert_eq!((connection.memory(), connection.has_removals()), (1 << 20, has_removals));
+        connection.on_written(1);
+        assert_eq!((connection.memory(), connection.has_removals()), (0, false));
+    }
+}

@@ -209,3 +209,15 @@ fn a_slow_call_puts_no_acknowledged_write_at_risk() {
     (0..2).for_each(|_| leader.commit());
     assert_eq!(leader.responses.len(), 3);
 }
+
+#[test]
+fn blocked_readers_are_served_only_while_there_is_room_for_responses() {
+    let mut leader = Leader::new(Limits { response_bytes: 1 << 20, ..Limits::default() });
+    (2..22).for_each(|client| leader.call(client, "XREAD BLOCK 0 STREAMS s 0"));
+    leader.call(1, &format!("XADD s 1 f {}", "x".repeat(1 << 20)));
+    (0..10).for_each(|_| leader.step(Input::LinkClosed(9)));
+    assert!(leader.cache.engine().counters().output_bytes < 6 << 20);
+    leader.commit();
+    (0..10).for_each(|_| leader.step(Input::LinkClosed(9)));
+    assert_eq!(leader.responses.len(), 21);
+}

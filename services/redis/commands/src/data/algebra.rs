@@ -162,7 +162,8 @@ fn plain(db: &mut Database, args: Args, reply: &mut Reply, operation: Operation,
     let mut found = Query::new(db, keys, Type::Set, false)?.run(operation)?;
     if output == Store {
         let event = ["sunionstore", "sinterstore", "sdiffstore"][operation as usize];
-        return NewSet::new(db, Type::Set, Box::new(found.into_iter()))?.store(db, args[1], event, reply);
+        return NewSet::new(db, args[1], Type::Set, Box::new(found.into_iter()))?
+            .store(db, args[1], event, reply);
     }
     // No order is promised, but applications have come to rely on Redis's order for small sets of integers.
     if found.iter().all(|member| parse_integer(member.name).is_some()) {
@@ -238,9 +239,8 @@ fn sorted(db: &mut Database, args: Args, reply: &mut Reply, operation: Operation
     let event = ["zunionstore", "zinterstore", "zdiffstore"][operation as usize];
     match output {
         Members => shape.reply(db, Box::new(found.into_iter()), reply)?,
-        Store => {
-            NewSet::new(db, Type::SortedSet, Box::new(found.into_iter()))?.store(db, args[1], event, reply)?
-        }
+        Store => NewSet::new(db, args[1], Type::SortedSet, Box::new(found.into_iter()))?
+            .store(db, args[1], event, reply)?,
         Count => reply.count(found.len()),
     }
     Ok(())

@@ -265,7 +265,7 @@ fn bitop(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         sources.extend((&*operator != b"xor" || repeats.len() % 2 == 1).then_some(text));
     }
     let target = args[2];
-    db.reserve(len.saturating_sub(db.get(target).map_or(0, |old| old.memory())))?;
+    db.reserve(len, db.get(target))?;
     let mut result = vec![0; len];
     if matches!(&*operator, b"and" | b"not") {
         result[..sources.iter().map(|text| text.len()).min().unwrap_or(0)].fill(0xff);

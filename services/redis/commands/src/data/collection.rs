@@ -246,11 +246,12 @@ pub(super) struct NewSet {
 
 impl NewSet {
     /// Checks that there is time and room for these elements, whose names must differ, and copies them.
-    pub fn new(db: &Database, kind: Type, elements: Elements) -> Result<Self> {
+    pub fn new(db: &Database, target: &[u8], kind: Type, elements: Elements) -> Result<Self> {
         db.spend(elements.len() * WRITE_WORK)?;
         let elements: Vec<_> = elements.collect();
         let trees = if kind == Type::Set { 1 } else { 2 };
-        db.reserve(elements.iter().map(|it| trees * (it.name.len() + MEMBER_OVERHEAD_BYTES)).sum())?;
+        let bytes = elements.iter().map(|it| trees * (it.name.len() + MEMBER_OVERHEAD_BYTES)).sum();
+        db.reserve(bytes, db.get(target))?;
         Ok(NewSet { kind, members: elements.iter().map(|it| (it.name.to_vec(), it.score)).collect() })
     }
 

@@ -303,6 +303,6 @@ fn search(db: &mut Database, args: Args, reply: &mut Reply, form: Form, may_stor
     let found = query.find(db, set)?;
     let Some(target) = query.target else { return query.reply(db, found, reply) };
     let stored = |(member, score)| if query.stores_distance { Element { score, ..member } } else { member };
-    let result = NewSet::new(db, Type::SortedSet, Box::new(found.into_iter().map(stored)))?;
+    let result = NewSet::new(db, target, Type::SortedSet, Box::new(found.into_iter().map(stored)))?;
     result.store(db, target, if form == Search { "geosearchstore" } else { "georadiusstore" }, reply)
 }

@@ -60,7 +60,7 @@ fn memory_statistics(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
     let keys = (0..DATABASES).map(|number| db.table.len(number)).sum();
     let bytes = db.table.memory();
     let fields = [
-        ("total.allocated", bytes + db.table.undo_memory()),
+        ("total.allocated", bytes + db.table.overhead()),
         ("keys.count", keys),
         ("keys.bytes-per-key", bytes.checked_div(keys).unwrap_or(0)),
         ("dataset.bytes", bytes),
@@ -140,7 +140,7 @@ fn copy(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     }
     let bytes = db.get(args[1]).map(Value::memory).filter(|_| !db.open(target, args[2], false) || replaces);
     if let Some(bytes) = bytes {
-        db.reserve(bytes)?;
+        db.reserve(bytes, db.table.get(target, args[2]).map(|old| old.value))?;
         db.write(args[1], Edit::Duplicate { db: target, key: args[2] });
         db.notify_in(target, Class::Generic, "copy_to", args[2]);
     }

@@ -63,7 +63,7 @@ fn restore(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     let value = decode(db, args[3])?;
     if deadline_ms.is_none_or(|deadline_ms| !unit.has_come(db, deadline_ms)) {
         db.spend_lookups(key, value.count)?;
-        db.reserve(value.bytes.saturating_sub(args[3].len()))?;
+        db.reserve(value.bytes.saturating_sub(args[3].len()), db.get(key))?;
         if db.entry(key).is_some() {
             db.notify(Class::New, "new", key);
         }

@@ -11,7 +11,7 @@ use super::collection::{Collection, Element, Elements, Shape};
 use crate::args::{integer_in, is};
 use crate::command::Args;
 use crate::database::Database;
-use crate::error::{Result, SYNTAX};
+use crate::error::{Error, Result, SYNTAX};
 
 /// The lowest count that `SRANDMEMBER` and similar commands accept. A negative count allows repetitions, so
 /// the collection's size does not bound the work.
@@ -64,7 +64,9 @@ pub(super) fn pick(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> 
         return shape.reply(db, distinct(db, collection, picks)?, reply);
     }
     if count < MIN_COUNT {
-        return Err(format!("ERR value is out of range, the count must be at least {MIN_COUNT}").into());
+        return Err(Error::exceeded(format!(
+            "ERR value is out of range, the count must be at least {MIN_COUNT}"
+        )));
     }
     db.spend(picks * PICK_WORK)?;
     let elements = (0..picks).map(|_| one(db, collection).expect("the collection is not empty"));

@@ -141,7 +141,9 @@ fn range(db: &mut Database, args: Args, reply: &mut Reply, form: Form) -> Result
     };
     let elements = Selection::parse(db, words, by, is_reversed)?.limited(offset, count).elements();
     match form {
-        Store => NewSet::new(db, Type::SortedSet, elements)?.store(db, args[1], "zrangestore", reply),
+        Store => {
+            NewSet::new(db, args[1], Type::SortedSet, elements)?.store(db, args[1], "zrangestore", reply)
+        }
         _ => shape.reply(db, elements, reply),
     }
 }

@@ -22,7 +22,7 @@ use crate::registry::help;
 const KEY_OF_SUBCOMMAND: Keys = Keys::Range(2, 2, 1);
 const NO_KEY: Error = Error::text("ERR no such key");
 
-/// Redis stores a stream in nodes of this many entries. An approximate trim removes only whole nodes.
+/// `XINFO` reports nodes of this many entries, as Redis has by default.
 const NODE_ENTRIES: usize = 100;
 
 const MAX_QUOTED_BYTES: usize = 1 << 10;

@@ -225,7 +225,7 @@ pub(super) fn write_range(
     if end as u64 > db.conditions.memory_limit {
         return Err(OUT_OF_MEMORY);
     }
-    db.reserve(offset.saturating_sub(len.unwrap_or(0)))?;
+    db.reserve(offset.saturating_sub(len.unwrap_or(0)), None)?;
     if len.is_none() {
         db.write(key, Edit::Put { value: b"", expires_ms: None });
     }

@@ -77,6 +77,7 @@ impl Engine {
         let callers_work = self.db.take_work();
         let mut work = 0;
         while work <= QUICK_WORK
+            && !self.is_undo_full()
             && let Some(((db, key), lane, id)) = self.db.waits.visit_next()
         {
             let kind = self.db.table.get(*db, key).map(|entry| entry.value.kind() as u8);

@@ -4,14 +4,14 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
 
-use quorate_resp::Reply;
+use quorate_resp::{MAX_BULK_BYTES, Reply};
 
-use super::Engine;
+use super::{ANSWER_BYTES, Engine};
 use crate::access::{Source, reports_miss};
 use crate::command::flags::{
     ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
 };
-use crate::command::{Args, Command, Handler};
+use crate::command::{Args, Command, DataFunction, Handler};
 use crate::contract::Postponed;
 use crate::database::{Class, Database, LONG_KEY_BYTES, QUICK_WORK};
 use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
@@ -28,8 +28,8 @@ const MAX_REQUEST_BYTES: u64 = 1 << 30;
 /// the small transactions of all others.
 const OWN_PINNED_BYTES: usize = 16 << 10;
 
-const TOO_MUCH_PINNED: Error = Error::text(
-    "OOM open transactions, watched keys, subscriptions and blocked requests exceed this cache's memory, or \
+const TOO_MUCH_PINNED: Error = Error::limit(
+    "OOM open transactions, watched keys, subscriptions and blocked requests exceed this cache's --memory, or \
      1 GiB",
 );
 
@@ -44,14 +44,27 @@ fn check_subscribed_mode(client: &Client, command: &'static Command) -> Result<&
     Ok(command)
 }
 
-/// Returns true if a command consumes many elements and replies with them. It is rolled back if the reply is
-/// too large. Only such commands are worth a savepoint, which costs a further before-image of each key.
-fn consumes_many(command: &Command, args: Args) -> bool {
+/// Returns true if a write may reply with more than the limit, and must then be rolled back. Only such
+/// commands are worth a savepoint, which costs a further before-image of each key.
+fn may_overflow(db: &Database, command: &Command, args: Args) -> bool {
     match command.name {
-        "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" => args.len() > 2,
+        // A transaction or script is rolled back as a whole.
+        _ if db.allowance.is_some() => false,
+        "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" if args.len() > 2 => true,
         "lmpop" | "blmpop" | "zmpop" | "bzmpop" | "xreadgroup" | "xclaim" | "xautoclaim" => true,
-        _ => false,
+        // One value is too large only in a cache that is far beyond its memory.
+        _ => db.table.memory().min(MAX_BULK_BYTES) + 2 * ANSWER_BYTES > db.reply_limit(),
     }
+}
+
+fn run_or_roll_back(db: &mut Database, run: DataFunction, args: Args, reply: &mut Reply) -> Result {
+    let savepoint = db.savepoint();
+    let outcome = run(db, args, reply);
+    let outcome = outcome.and(if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) });
+    if matches!(outcome, Err(Error::Reply(_) | Error::Limit(_) | Error::Slow)) {
+        db.roll_back(savepoint);
+    }
+    outcome
 }
 
 /// Charges the call for a request's arguments. Writing many elements to a long key costs extra, since each
@@ -89,7 +102,8 @@ impl Engine {
             Ok(command) => (command.flags, request.len()),
             Err(_) => (0, 0),
         };
-        if flags & (WRITE | MAY_WRITE) != 0 && !is_queued && self.db.conditions.is_throttled {
+        let is_throttled = self.db.conditions.is_throttled || self.is_undo_full();
+        if flags & (WRITE | MAY_WRITE) != 0 && !is_queued && is_throttled {
             return Err(Postponed::Throttled);
         }
         let admitted = command.and_then(|command| {
@@ -144,7 +158,7 @@ impl Engine {
     /// Checks that there is room for a request, or for a transaction, of this size.
     fn admit(&mut self, flags: u32, bytes: usize, is_queued: bool) -> Result {
         if flags & DENY_OOM != 0 && bytes as u64 > self.db.conditions.memory_limit.min(MAX_REQUEST_BYTES) {
-            return Err("OOM the request is larger than the memory of this cache, or than 1 GiB".into());
+            return Err("OOM the request is larger than the --memory of this cache, or than 1 GiB".into());
         }
         if !is_queued {
             self.db.spend_bytes(bytes)?;
@@ -180,14 +194,8 @@ impl Engine {
         let position = db.table.position();
         let earlier_effects = db.effects.len();
         let outcome = match command.handler {
-            Handler::Data(run) if command.has(WRITE) && consumes_many(command, args) => {
-                let savepoint = db.savepoint();
-                let outcome = run(db, args, reply);
-                let outcome = outcome.and(if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) });
-                if matches!(outcome, Err(Error::Reply(_) | Error::Slow)) {
-                    db.roll_back(savepoint);
-                }
-                outcome
+            Handler::Data(run) if command.has(WRITE) && may_overflow(db, command, args) => {
+                run_or_roll_back(db, run, args, reply)
             }
             Handler::Data(run) => run(db, args, reply),
             Handler::Server(run) => run(self, client, args, reply),
@@ -211,7 +219,7 @@ impl Engine {
                 self.db.counters.hits += lookups[1];
             }
         }
-        outcome
+        self.db.check_allowance(command.has(DENY_OOM)).and(outcome)
     }
 
     /// Records the keys that a command reads, for `CLIENT TRACKING`. For a script, the keys that it actually
@@ -227,7 +235,7 @@ impl Engine {
     pub(crate) fn finish_reply(&mut self, outcome: Result, mark: usize, reply: &mut Reply) -> Result {
         let Err(error) = outcome else { return Ok(()) };
         reply.truncate(mark);
-        let Error::Reply(text) = error else { return Err(error) };
+        let (Error::Reply(text) | Error::Limit(text)) = error else { return Err(error) };
         self.db.counters.errors += 1;
         reply.error(&text);
         Ok(())

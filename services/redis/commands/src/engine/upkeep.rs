@@ -4,7 +4,7 @@ use quorate_table::Eviction;
 
 use super::Engine;
 use crate::contract::Conditions;
-use crate::error::{OUT_OF_MEMORY, Result};
+use crate::error::{Error, OUT_OF_MEMORY, Result};
 use crate::settings::Durability;
 
 /// The most keys that one round of expiry or eviction deletes. `BUSY_PAUSE_MS` follows a round that has left
@@ -33,7 +33,9 @@ impl Engine {
     /// Checks that data may be added, and evicts keys for that if the policy allows it.
     pub(crate) fn make_room(&mut self) -> Result {
         if self.db.conditions.is_disk_full && self.settings.durability != Durability::None {
-            return Err("MISCONF the disks of this cache are nearly full, so it takes no more data".into());
+            return Err(Error::limit(
+                "MISCONF the disks of this cache are nearly full, so it takes no more data",
+            ));
         }
         while self.is_full() {
             self.db.spend(8)?;

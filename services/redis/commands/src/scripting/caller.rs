@@ -1,6 +1,7 @@
 //! The cache as a running script sees it, and the rollback of a script that exceeds a limit.
 
 use alloc::boxed::Box;
+use alloc::format;
 use core::mem::{swap, take};
 
 use quorate_protocol::Random;
@@ -10,35 +11,34 @@ use quorate_table::Table;
 use crate::access::Source;
 use crate::command::Args;
 use crate::command::flags::{DENY_OOM, NO_SCRIPT, WRITE};
-use crate::database::QUICK_WORK;
+use crate::database::{QUICK_WORK, TOO_MANY_WRITES};
 use crate::engine::Engine;
-use crate::error::{Error, Result};
+use crate::error::{Error, REPLY_TOO_LARGE, Result};
 use crate::interpreter::{Abort, Caller, Flags};
 use crate::registry::{by_name, look_up, resolve};
 use crate::session::Client;
 
-/// The time limits: for one script on a shared thread, and for all scripts of a call on the cache's thread.
+/// The time limit for one script on a shared thread.
 const QUICK_US: u64 = 1_000;
-const LONG_US: u64 = 5_000_000;
-
-impl From<Abort> for Error {
-    fn from(abort: Abort) -> Self {
-        Error::text(match abort {
-            Abort::Time => "ERR the script was rolled back: the scripts of a request may run for 5 seconds",
-            Abort::Memory => "ERR the script was rolled back: it needs more than 64 MiB of memory",
-            Abort::Writes => "OOM the script was rolled back: it writes too much for this cache's memory",
-            Abort::Panic => "ERR the script was rolled back because of a bug in the interpreter",
-        })
-    }
-}
-
-fn footprint(table: &Table) -> usize {
-    table.memory() + table.undo_memory() + table.log_len()
-}
 
 impl Caller {
     pub fn is_late(&self) -> bool {
-        self.engine.environment.stopwatch_us() > self.deadline_us
+        // The processor time is costly to read, and cannot pass faster than the stopwatch.
+        self.engine.environment.stopwatch_us() > self.deadline_us.get()
+            && (!self.may_take_long()
+                || self.engine.script_deadline_us().map(|later_us| self.deadline_us.set(later_us)).is_err())
+    }
+
+    /// Returns the limit on the script's memory.
+    pub fn max_bytes(&self) -> usize {
+        self.engine.script_bytes()
+    }
+
+    /// Names the limit of the interpreter for which the script is about to be aborted.
+    pub fn exceed(&mut self, limit: &str) {
+        if self.abort.is_none() {
+            self.exceeded = Some(Error::exceeded(format!("ERR the script was rolled back: {limit}")));
+        }
     }
 
     pub fn may_take_long(&self) -> bool {
@@ -67,7 +67,10 @@ impl Caller {
     pub fn call(&mut self, args: &[&[u8]], reply: &mut Reply) {
         self.client.profile.is_resp3 = reply.is_resp3;
         let outcome = self.execute(args, reply);
-        if self.engine.finish_reply(outcome, 0, reply).is_err() {
+        if let Err(limit @ Error::Limit(_)) = outcome {
+            self.exceeded = Some(limit);
+            self.abort = Some(Abort::Writes);
+        } else if self.engine.finish_reply(outcome, 0, reply).is_err() {
             self.abort = Some(Abort::Time);
         }
     }
@@ -91,48 +94,82 @@ impl Caller {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         match &self.lack_of_room {
-            Some(text) if command.has(DENY_OOM) => return Err(Error::Reply(text.clone())),
+            Some(error) if command.has(DENY_OOM) => return Err(error.clone()),
             _ if command.has(WRITE) => self.lack_of_room = None,
             _ => {}
         }
         self.engine.db.spend_bytes(args.iter().map(|word| word.len()).sum())?;
-        let outcome = self.engine.invoke(&mut self.client, command, args, reply);
-        let db = &self.engine.db;
-        let is_overfull = command.has(DENY_OOM) && db.table.memory() as u64 / 2 > db.conditions.memory_limit;
-        if is_overfull || footprint(&db.table) > self.max_footprint {
-            self.abort = Some(Abort::Writes);
-        }
-        outcome
+        self.engine.invoke(&mut self.client, command, args, reply)
     }
 }
 
+type Script<'a> = &'a mut dyn FnMut(Box<Caller>, &mut Reply) -> Box<Caller>;
+
 impl Engine {
-    /// Returns the time at which a script that begins now must end. Fails if it has passed.
+    pub(crate) fn script_bytes(&self) -> usize {
+        self.settings.scripts.bytes_in(self.db.conditions.memory_limit).try_into().unwrap_or(usize::MAX)
+    }
+
+    fn error_of(&self, abort: Abort) -> Error {
+        let reason = match abort {
+            Abort::Time if !self.db.conditions.may_take_long => return Error::Slow,
+            Abort::Time => format!(
+                ": the scripts of a request may run for {} seconds; see CONFIG SET busy-reply-threshold",
+                self.settings.scripts.time_ms as f64 / 1000.0
+            ),
+            Abort::Memory => format!(
+                ": it needs more than {} MiB of memory; see CONFIG SET script-memory-limit",
+                self.script_bytes() >> 20
+            ),
+            Abort::Writes => return TOO_MANY_WRITES,
+            Abort::Panic => " because of a bug in the interpreter".into(),
+        };
+        Error::exceeded(format!("ERR the script was rolled back{reason}"))
+    }
+
+    /// Returns the time of the stopwatch until which a script can certainly run. Fails if the scripts of the
+    /// call have used up their processor time.
     pub(super) fn script_deadline_us(&self) -> Result<u64> {
         let now_us = self.environment.stopwatch_us();
         if !self.db.conditions.may_take_long {
             return Ok(now_us + QUICK_US);
         }
-        let deadline_us = *self.db.script_deadline_us.get_or_init(|| now_us + LONG_US);
-        if now_us > deadline_us { Err(Abort::Time.into()) } else { Ok(deadline_us) }
+        let used_us = self.environment.processor_us();
+        let end_us =
+            self.db.script_deadline_us.get_or_init(|| used_us + self.settings.scripts.time_ms * 1000);
+        end_us.checked_sub(used_us).map(|left_us| now_us + left_us).ok_or_else(|| self.error_of(Abort::Time))
     }
 
-    /// Lends the engine and a client to a script, and rolls the script back if it is aborted.
-    pub(super) fn lend(
+    /// Runs a script, and rolls it back if it is aborted. Within a transaction, `EXEC` does the rollback.
+    pub(super) fn run_script(
         &mut self,
         client: &mut Client,
         flags: Flags,
-        script: &mut dyn FnMut(Box<Caller>) -> Box<Caller>,
+        reply: &mut Reply,
+        script: Script,
     ) -> Result {
-        let lack_of_room = match if flags.is_read_only { Ok(()) } else { self.make_room() } {
-            Err(Error::Reply(_)) if flags.allows_oom => None,
-            Err(Error::Reply(text)) if !flags.are_declared => Some(text),
-            outcome => outcome.map(|()| None)?,
+        if self.db.allowance.is_some() {
+            return self.lend(client, flags, reply, script);
+        }
+        let room = if flags.is_read_only { Ok(()) } else { self.make_room() };
+        self.db.grant_allowance(room, 0)?;
+        let savepoint = self.db.savepoint();
+        let outcome = self.lend(client, flags, reply, script);
+        self.db.allowance = None;
+        outcome.inspect_err(|_| self.db.roll_back(savepoint))
+    }
+
+    /// Lends the engine and a client to a script.
+    fn lend(&mut self, client: &mut Client, flags: Flags, reply: &mut Reply, script: Script) -> Result {
+        let lack_of_room = match self.db.allowance.as_ref().and_then(|it| it.lack_of_room.clone()) {
+            _ if flags.is_read_only || flags.allows_oom => None,
+            Some(text) if flags.are_declared => return Err(Error::Limit(text)),
+            text if client.profile.is_in_transaction => text.map(Error::Limit),
+            // Nothing has been written when the script gets this error, so it may catch it, as in Redis.
+            text => text.map(Error::Reply),
         };
         let began_us = self.environment.stopwatch_us();
-        let deadline_us = self.script_deadline_us()?;
-        let max_footprint = footprint(&self.db.table).saturating_add(self.db.reply_limit());
-        let savepoint = self.db.savepoint();
+        let deadline_us = self.script_deadline_us()?.into();
         let choices = (client.profile.db, client.profile.is_resp3, client.profile.is_read_only);
 
         let empty = || Box::new(Engine::new(Table::new([0, 0]), Box::new(()), Random::new(0)));
@@ -143,11 +180,12 @@ impl Engine {
             client: take(client),
             flags,
             lack_of_room,
-            max_footprint,
+            exceeded: None,
             deadline_us,
             abort: None,
         };
-        let mut caller = script(Box::new(caller));
+        let mut caller = script(Box::new(caller), reply);
+        let abort = caller.abort;
         swap(self, &mut caller.engine);
         self.scripting.stand_in = Some(caller.engine);
         *client = caller.client;
@@ -156,13 +194,11 @@ impl Engine {
         // Charge the call for the script's time. That may postpone its later requests, but never reruns this
         // script.
         let elapsed_us = self.environment.stopwatch_us().saturating_sub(began_us);
-        _ = self.db.spend((elapsed_us.min(LONG_US) * QUICK_WORK as u64 / QUICK_US) as usize);
-        let Some(abort) = caller.abort else { return Ok(()) };
-        self.db.roll_back(savepoint);
-        Err(if abort == Abort::Time && !self.db.conditions.may_take_long {
-            Error::Slow
-        } else {
-            abort.into()
-        })
+        _ = self.db.spend((elapsed_us.min(2 * QUICK_US) * QUICK_WORK as u64 / QUICK_US) as usize);
+        match abort {
+            Some(abort) => Err(caller.exceeded.unwrap_or_else(|| self.error_of(abort))),
+            None if reply.is_full() => Err(REPLY_TOO_LARGE),
+            None => Ok(()),
+        }
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn add(db: &mut Database, library: &[u8], id: &ScriptId, text: &[u8],
         encode_request(&words, &mut record);
         db.set_system_field(RECORDS, &name.to_ascii_lowercase(), &record);
         if (memory(db, TEXTS) + memory(db, RECORDS)) as u64 > db.conditions.memory_limit / 4 {
-            return Err("OOM libraries may take only a quarter of this cache's memory".into());
+            return Err(Error::limit("OOM libraries may take only a quarter of this cache's --memory"));
         }
     }
     Ok(())

@@ -37,8 +37,12 @@ fn compile(
     let (_, source) = shebang::split_library(text)?;
     let mut outcome = Ok(Vec::new());
     let flags = Flags { is_read_only: true, ..Flags::default() };
-    engine.lend(&mut Client::default(), flags, &mut |caller| lua.load(id, source, caller, &mut outcome))?;
-    outcome.map_err(|text| Error::Reply(text.into()))
+    engine.run_script(&mut Client::default(), flags, &mut Reply::new(false), &mut |caller, _| {
+        lua.load(id, source, caller, &mut outcome)
+    })?;
+    outcome.map_err(
+        |text| if lua.is_limit(&text) { Error::Limit(text.into()) } else { Error::Reply(text.into()) },
+    )
 }
 
 pub(super) fn call(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
@@ -56,7 +60,9 @@ pub(super) fn call(engine: &mut Engine, client: &mut Client, args: Args, reply: 
         } else if !engine.db.conditions.may_take_long && engine.scripting.slow.contains(&function) {
             return Err(Error::Slow);
         }
-        let outcome = engine.lend(client, flags, &mut |it| lua.call(&id, args[1], [keys, rest], it, reply));
+        let outcome = engine.run_script(client, flags, reply, &mut |it, reply| {
+            lua.call(&id, args[1], [keys, rest], it, reply)
+        });
         note_speed(engine, function);
         outcome
     })

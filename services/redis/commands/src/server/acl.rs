@@ -21,7 +21,7 @@ const MAX_NAME_BYTES: usize = 1024;
 const MAX_RULE_BYTES: usize = 64 << 10;
 const MAX_PASSWORD_BITS: usize = 4096;
 
-const TOO_MANY_RULES: Error = Error::text("ERR the rules of a user cannot be longer than 64 KiB");
+const TOO_MANY_RULES: Error = Error::limit("ERR the rules of a user cannot be longer than 64 KiB");
 const BAD_BITS: Error = Error::text(
     "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
 );
@@ -86,10 +86,10 @@ fn set_user(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Re
         return Err("ERR Usernames can't contain spaces or null characters".into());
     }
     if name.len() > MAX_NAME_BYTES {
-        return Err(format!("ERR Usernames cannot be longer than {MAX_NAME_BYTES} bytes").into());
+        return Err(Error::exceeded(format!("ERR Usernames cannot be longer than {MAX_NAME_BYTES} bytes")));
     }
     if old.is_none() && engine.users.all().len() >= MAX_USERS {
-        return Err(format!("ERR a cache cannot have more than {MAX_USERS} users").into());
+        return Err(Error::exceeded(format!("ERR a cache cannot have more than {MAX_USERS} users")));
     }
     if args[3..].iter().map(|word| word.len() + 1).sum::<usize>() > MAX_RULE_BYTES {
         return Err(TOO_MANY_RULES);

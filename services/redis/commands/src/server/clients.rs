@@ -72,7 +72,7 @@ fn attribute(what: &str, value: &[u8]) -> Result<Bytes> {
         return Err(format!("ERR {what} cannot contain spaces, newlines or special characters.").into());
     }
     if value.len() > MAX_NAME_BYTES {
-        return Err(format!("ERR {what} cannot be longer than {MAX_NAME_BYTES} bytes.").into());
+        return Err(Error::exceeded(format!("ERR {what} cannot be longer than {MAX_NAME_BYTES} bytes.")));
     }
     Ok(Bytes::copy_from_slice(value))
 }

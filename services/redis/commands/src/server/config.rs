@@ -31,10 +31,11 @@ static SUBCOMMANDS: &[Command] = &[
 
 /// Returns the value that is in effect. A password cannot be read.
 fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
-    Some(match (parameter.name, engine.settings.durability) {
+    Some(match (parameter.field(), engine.settings.durability) {
         ("requirepass", _) if !engine.users.needs_no_password() => return None,
         ("first-requirepass", _) => return None,
         ("maxmemory", _) => engine.memory_limit().to_string(),
+        ("script-memory-limit", _) => engine.script_bytes().to_string(),
         ("maxclients", _) => engine.environment.facts().max_clients.to_string(),
         ("port", _) => engine.environment.facts().address.1.to_string(),
         ("appendonly" | "appendfsync", Durability::None) => "no".into(),
@@ -108,6 +109,9 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
         "maxmemory" if new.max_memory > Some(memory) => &format!(
             "this cache has {memory} bytes; give it more with `quorate cache set NAME --memory SIZE`"
         ),
+        "script-memory-limit" if new.scripts.bytes > new.scripts.bytes_in(memory) => {
+            "it can be at most twice this cache's --memory, or 64mb if that is more"
+        }
         _ => return Ok(()),
     };
     Err(failure(name, reason))
@@ -120,9 +124,8 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
     for (parameter, value) in assignments(&args[2..])? {
         let name = parameter.name;
         match parameter.kind {
-            Kind::Stored(set) => {
-                fields.push((name, set(&mut settings, value).map_err(|why| failure(name, &why))?))
-            }
+            Kind::Stored(set) => fields
+                .push((parameter.field(), set(&mut settings, value).map_err(|why| failure(name, &why))?)),
             Kind::Password => password = Some(value),
             Kind::ReadOnly if value_of(engine, parameter).is_some_and(|current| is(value, &current)) => {}
             Kind::ReadOnly => return Err(failure(name, "can't set immutable config")),

@@ -104,7 +104,7 @@ fn memory(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.size("maxmemory", engine.memory_limit());
     report.field("maxmemory_policy", &engine.settings.eviction_name());
     report.field("mem_clients_normal", &engine.pinned_bytes);
-    report.field("mem_not_counted_for_evict", &(engine.pinned_bytes + engine.db.table.undo_memory()));
+    report.field("mem_not_counted_for_evict", &engine.overhead());
 }
 
 fn persistence(engine: &Engine, _: &Facts, report: &mut Report) {

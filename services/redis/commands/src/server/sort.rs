@@ -89,7 +89,8 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn charge(&mut self, elements: usize, bytes: usize) -> Result {
         let rest = self.budget.checked_sub(elements * size_of::<Row>() + bytes);
-        self.budget = rest.ok_or("ERR SORT needs more memory than this cache allows for a reply")?;
+        self.budget =
+            rest.ok_or(Error::limit("ERR SORT needs more than this cache's --memory allows for a reply"))?;
         self.db.spend(elements * WORK)?;
         self.db.spend_bytes(bytes)
     }
@@ -197,16 +198,15 @@ fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
 
 fn store(db: &mut Database, key: &[u8], values: &[Vec<u8>]) -> Result {
     db.spend_lookups(key, values.len())?;
-    let replaced = db.get(key).map(Value::memory);
     let bytes: usize = values.iter().map(|value| value.len() + ELEMENT_OVERHEAD_BYTES).sum();
-    db.reserve(bytes.saturating_sub(replaced.unwrap_or(0)))?;
+    db.reserve(bytes, db.get(key))?;
     if !values.is_empty() {
         db.write(key, Edit::Create(Type::List));
         for (index, element) in values.iter().enumerate() {
             db.write(key, Edit::InsertElement { index, element });
         }
         db.notify(Class::List, "sortstore", key);
-    } else if replaced.is_some() {
+    } else if db.get(key).is_some() {
         db.write(key, Edit::Delete);
         db.notify(Class::Generic, "del", key);
     }

@@ -84,9 +84,9 @@ fn check_mode(old: Option<&Tracking>, new: &Tracking, is_broadcast: bool) -> Res
 
 fn check_prefixes(old: &Tracking, added: Args) -> Result {
     if old.prefixes.len() + added.len() > MAX_PREFIXES || added.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
-        return Err(
-            format!("ERR a client may track {MAX_PREFIXES} prefixes of {MAX_PREFIX_BYTES} bytes").into()
-        );
+        return Err(Error::exceeded(format!(
+            "ERR a client may track {MAX_PREFIXES} prefixes of {MAX_PREFIX_BYTES} bytes"
+        )));
     }
     for (at, prefix) in added.iter().enumerate() {
         let existing = old.prefixes.iter().map(|it| (&it[..], "' overlaps with an existing prefix '"));

@@ -3,15 +3,18 @@
 use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use quorate_resp::{Reply, split_request};
 
 use crate::access::Source;
+use crate::channels::Topic;
 use crate::command::flags::*;
 use crate::command::{Args, Command, Handler, Keys, server};
 use crate::engine::Engine;
 use crate::error::{Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
-use crate::session::Client;
+use crate::session::{Client, Profile};
+use crate::tracking::Tracking;
 
 const MAP_ENTRY_BYTES: usize = 80;
 
@@ -44,7 +47,35 @@ pub(crate) fn queued_flags(client: &Client) -> u32 {
     queued_commands(client).fold(0, |flags, command| flags | command.flags)
 }
 
+/// What commands about the server can change in a session.
+struct SessionImage {
+    profile: Profile,
+    tracking: Option<Tracking>,
+    subscriptions: Vec<(Topic, Bytes)>,
+}
+
 impl Engine {
+    /// Completes the rollback of a transaction that has changed more than the database. Clients that it has
+    /// closed or unblocked stay so.
+    fn restore_server(&mut self, client: &mut Client, image: SessionImage) {
+        let log = core::mem::take(&mut self.users.log);
+        self.read_system();
+        self.users.log = log;
+        self.scripting.interpreter = None;
+        client.profile = image.profile;
+        client.tracking = image.tracking;
+        self.db.trackers.set(client.id, client.tracking.clone());
+        if client.tracking.is_some() {
+            // The transaction may have turned tracking off, which forgets what the client caches.
+            self.db.invalidate_all();
+        }
+        self.unsubscribe_all(client);
+        for (topic, name) in image.subscriptions {
+            self.db.channels.add(topic, name.clone(), client.id);
+            client.set_subscribed(topic, name, true);
+        }
+    }
+
     pub(crate) fn unwatch(&mut self, client: &mut Client) {
         core::mem::take(&mut client.watched).keys().for_each(|key| self.db.watches.remove(key));
         client.watched_bytes = 0;
@@ -61,7 +92,7 @@ impl Engine {
 
     /// Records that a request has failed its checks, and returns the error for the client.
     pub(crate) fn reject(&mut self, client: &mut Client, args: Args, error: Error) -> Error {
-        let Error::Reply(text) = &error else { return error };
+        let (Error::Reply(text) | Error::Limit(text)) = &error else { return error };
         if !args[0].eq_ignore_ascii_case(b"exec") {
             client.profile.is_doomed = client.profile.is_in_transaction;
             client.take_queued();
@@ -85,18 +116,23 @@ impl Engine {
         let start = reply.mark();
         let mut args = Vec::new();
         let mut count = 0;
-        while let Some(rest) = split_request(requests, &mut args) {
+        while !reply.is_full()
+            && let Some(rest) = split_request(requests, &mut args)
+        {
             let mark = reply.mark();
             let outcome = resolve(&args).and_then(|command| {
                 self.authorize(client, command, &args, Source::Exec)?;
                 self.invoke(client, command, &args, reply)
             });
+            if let Err(Error::Limit(_)) = outcome {
+                return outcome;
+            }
             self.finish_reply(outcome, mark, reply)?;
             requests = rest;
             count += 1;
         }
         reply.array_at(start, count);
-        Ok(())
+        if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) }
     }
 }
 
@@ -108,7 +144,7 @@ fn multi(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Res
     Ok(())
 }
 
-fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+fn exec(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     if !client.profile.is_in_transaction {
         return Err("ERR EXEC without MULTI".into());
     }
@@ -117,29 +153,44 @@ fn exec(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) ->
         return Err("EXECABORT Transaction discarded because of previous errors.".into());
     }
     engine.db.spend(client.watched.len())?;
+    let mut has_scripts = false;
+    let mut is_reversible = true;
+    for command in queued_commands(client) {
+        has_scripts |= command.has(MAY_WRITE);
+        is_reversible &= command.has(REVERSIBLE) || matches!(command.handler, Handler::Data(_));
+    }
+    // Eviction comes first, because it may remove a watched key.
+    let room = if has_scripts { engine.make_room() } else { Ok(()) };
     if !engine.are_watches_intact(client) {
         engine.end_transaction(client);
         reply.null_array();
         return Ok(());
     }
-    // A transaction that cannot be rolled back runs as a slow call, so it cannot run out of time halfway.
-    let is_reversible =
-        queued_commands(client).all(|it| it.has(REVERSIBLE) || matches!(it.handler, Handler::Data(_)));
+    // A transaction that cannot be repeated runs as a slow call, so it cannot run out of time halfway.
     if !is_reversible {
         engine.db.spend(usize::MAX)?;
     }
+    let image = (!is_reversible).then(|| SessionImage {
+        profile: client.profile.clone(),
+        tracking: client.tracking.clone(),
+        subscriptions: client.all_subscriptions().collect(),
+    });
+    engine.db.grant_allowance(room, client.queued().len())?;
     let savepoint = engine.db.savepoint();
     let requests = client.take_queued();
     let outcome = engine.run_queued(client, &requests, reply);
-    if outcome.is_ok() {
-        engine.end_transaction(client);
-        if is_reversible && reply.is_full() {
-            engine.db.roll_back(savepoint);
-            return Err(REPLY_TOO_LARGE);
-        }
-    } else {
+    engine.db.allowance = None;
+    let recorded = core::mem::take(&mut engine.scripting.recorded);
+    if outcome.is_err() {
+        engine.scripting.used.extend(recorded);
         engine.db.roll_back(savepoint);
-        client.queue(&requests);
+        image.into_iter().for_each(|image| engine.restore_server(client, image));
+        reply.is_resp3 = client.profile.is_resp3;
+    }
+    match outcome {
+        Err(Error::Slow) => client.queue(&requests),
+        Err(limit) if limit != REPLY_TOO_LARGE => return Err(engine.reject(client, args, limit)),
+        _ => engine.end_transaction(client),
     }
     outcome
 }

@@ -113,6 +113,7 @@ fn a_crowd_is_served_in_order_and_in_portions() {
         for id in (2_100..10_100).rev() {
             assert_eq!(run(&mut driver, OPERATOR, addition, 0)[1].client, id);
             assert_eq!(driver.engine.wake_ms(driver.conditions), None, "the others are not visited");
+            driver.engine.commit(driver.engine.table().position());
         }
         driver.ask(OPERATOR, "MULTI");
         (0..2_000).for_each(|_| drop(driver.ask(OPERATOR, addition)));
@@ -120,6 +121,7 @@ fn a_crowd_is_served_in_order_and_in_portions() {
         let mut served = run(&mut driver, OPERATOR, "EXEC", 0);
         assert!(served.len() < 1_000);
         while driver.engine.wake_ms(driver.conditions).is_some() {
+            driver.engine.commit(driver.engine.table().position());
             served.extend(tick(&mut driver, 0));
         }
         assert!(served[1..].iter().map(|it| it.client).eq((100..2_100).rev()));

@@ -57,12 +57,13 @@ fn huge_counts_are_cut_to_the_collection_or_refused() {
 fn a_result_without_room_leaves_its_target_alone() {
     let mut driver = filled(1000);
     driver.ask(OPERATOR, "CONFIG SET maxmemory-policy noeviction");
+    driver.ask(OPERATOR, "HSET t f v");
     driver.conditions.memory_limit = driver.engine.table().memory() as u64 + 10_000;
-    for line in ["SUNIONSTORE h s", "ZINTERSTORE h 2 z s", "ZRANGESTORE h z 0 -1"] {
+    for line in ["SUNIONSTORE t s", "ZINTERSTORE t 2 z s", "ZRANGESTORE t z 0 -1"] {
         assert!(driver.ask(OPERATOR, line).starts_with("-OOM"), "{line}");
     }
-    assert_eq!(driver.ask(OPERATOR, "HLEN h"), "1000");
-    assert_eq!(driver.ask(OPERATOR, "ZRANGESTORE h z 0 9"), "10");
+    assert_eq!(driver.ask(OPERATOR, "HLEN t"), "1");
+    assert_eq!(driver.ask(OPERATOR, "ZRANGESTORE t z 0 9"), "10");
 }
 
 #[test]

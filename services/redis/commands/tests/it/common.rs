@@ -36,7 +36,8 @@ struct Connection {
 }
 
 /// An environment whose stopwatch advances by a fixed step whenever it is read.
-struct Host {
+#[derive(Default)]
+pub struct Host {
     now_us: Cell<u64>,
     step_us: u64,
 }
@@ -91,7 +92,7 @@ impl Driver {
         let host = Host { now_us: Cell::new(0), step_us };
         let mut driver = Driver {
             engine: Engine::new(Table::new(SEED), Box::new(host), Random::new(1)),
-            conditions: Conditions { memory_limit: 1 << 30, ..Conditions::default() },
+            conditions: Conditions { memory_limit: 128 << 20, ..Conditions::default() },
             slow_calls: 0,
             connections: BTreeMap::new(),
             follower: Table::new(SEED),
@@ -283,7 +284,7 @@ impl Connection {
     }
 }
 
-fn parse_all(mut bytes: &[u8]) -> Vec<Frame> {
+pub fn parse_all(mut bytes: &[u8]) -> Vec<Frame> {
     let mut frames = Vec::new();
     while !bytes.is_empty() {
         let (frame, len) = Frame::parse(bytes).expect("a reply is RESP").expect("a reply is complete");

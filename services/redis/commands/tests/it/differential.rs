@@ -20,6 +20,8 @@ mod frames;
 mod grammar;
 mod hyperloglogs;
 mod libraries;
+mod measured;
+mod memory;
 mod payloads;
 mod pushes;
 mod request;

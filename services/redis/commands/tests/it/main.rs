@@ -1,5 +1,6 @@
 //! The tests of the commands, in one binary.
 
+mod atomicity;
 mod bits_and_sort;
 mod blocking;
 mod ceilings;

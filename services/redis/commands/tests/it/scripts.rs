@@ -43,7 +43,7 @@ fn endless_scripts_change_nothing() {
         return coroutine.resume(coroutine.create(function() while true do end end))
         local function f() return f() end f()
         return pcall(string.find, ('a'):rep(40), ('a*'):rep(40) .. 'b')
-        local t = {} t[1] = t t[2] = t return t";
+        local t = {} for i = 1, 90 do t = {t, t} end return t";
     assert_rolled_back(Driver::with_stopwatch(5_000), TOO_LONG, scripts);
 }
 
@@ -215,10 +215,13 @@ fn a_slow_script_has_its_effects_once() {
 #[test]
 fn the_scripts_of_a_transaction_share_their_time() {
     let mut driver = Driver::with_stopwatch(5_000);
-    for request in ["MULTI", "EVAL 'while true do end' 0", "EVAL 'return 1' 0"] {
+    let script = "EVAL 'for i = 1, 1.5e5 do end' 0";
+    assert_eq!(driver.ask(OPERATOR, script), "nil");
+    for request in ["MULTI", script, script] {
         driver.ask(OPERATOR, request);
     }
-    assert_eq!(driver.ask(OPERATOR, "EXEC").matches(TOO_LONG).count(), 2);
+    let reply = driver.ask(OPERATOR, "EXEC");
+    assert!(reply.starts_with("-EXECABORT") && reply.contains(TOO_LONG), "{reply}");
 }
 
 #[test]
@@ -245,4 +248,76 @@ fn a_new_leader_knows_the_loaded_scripts_and_the_newest_others() {
     assert_eq!(driver.ask(OPERATOR, &format!("SCRIPT EXISTS {}", ids.join(" "))), "[1 0 1]");
     assert_eq!(driver.ask(OPERATOR, &format!("EVALSHA {} 0", ids[2])), "2");
     driver.assert_replicated();
+}
+
+#[test]
+fn a_script_in_use_outlasts_newer_ones_and_loaded_ones() {
+    let mut driver = Driver::new();
+    driver.conditions.memory_limit = 4 << 20;
+    let call = format!("EVALSHA {} 0", eval(&mut driver, "return redis.sha1hex('return 0')"));
+    eval(&mut driver, "return 0");
+    for number in 1..1100 {
+        eval(&mut driver, &format!("return {number}"));
+        match number % 300 {
+            0 => {
+                assert_eq!(driver.ask(OPERATOR, &call), "0");
+                let undone = ["MULTI", "EVAL 'return -1' 0", "SETBIT a 99999999 1", "EXEC"];
+                assert!(undone.map(|line| driver.ask(OPERATOR, line))[3].starts_with("-EXECABORT"));
+            }
+            100 => driver.change_leader(),
+            _ => {}
+        }
+    }
+    let mut loads = (0..30).map(|number| driver.ask(OPERATOR, &format!("SCRIPT LOAD --{number:060000}")));
+    assert!(loads.any(|reply| reply.contains("SCRIPT FLUSH")));
+    assert_eq!(driver.ask(OPERATOR, &call), "0");
+}
+
+#[test]
+fn the_time_of_scripts_is_a_setting() {
+    let mut driver = Driver::with_stopwatch(5_000);
+    let script = "for i = 1, 4e5 do end return 'done'";
+    assert_eq!(driver.ask(OPERATOR, "CONFIG SET lua-time-limit 0"), "OK");
+    expect(&mut driver, script, "5 seconds; see CONFIG SET busy-reply-threshold");
+    assert_eq!(driver.ask(OPERATOR, "CONFIG SET lua-time-limit 60000"), "OK");
+    driver.change_leader();
+    assert_eq!(driver.ask(OPERATOR, "CONFIG GET busy-*"), "['busy-reply-threshold' '60000']");
+    expect(&mut driver, script, "done");
+}
+
+#[test]
+fn the_memory_of_scripts_follows_the_cache_and_is_a_setting() {
+    let mut driver = Driver::new();
+    let script = "return #('x'):rep(2^20):rep(65) / 2^20";
+    expect(&mut driver, script, "script-memory-limit");
+    assert!(driver.ask(OPERATOR, "CONFIG SET script-memory-limit 1gb").contains("twice"));
+    driver.conditions.memory_limit = 1 << 30;
+    assert_eq!(eval(&mut driver, script), "65");
+    assert_eq!(driver.ask(OPERATOR, "CONFIG SET script-memory-limit 32mb"), "OK");
+    expect(&mut driver, script, "more than 32 MiB");
+}
+
+#[test]
+fn time_without_a_processor_does_not_count() {
+    struct Starved(Cell<u64>);
+
+    impl Environment for Starved {
+        fn stopwatch_us(&self) -> u64 {
+            self.0.replace(self.0.get() + 1_000_000)
+        }
+
+        fn processor_us(&self) -> u64 {
+            self.0.get() / 100
+        }
+
+        fn interpreter(&self) -> Option<Box<dyn Interpreter>> {
+            Some(Box::new(Lua::default()))
+        }
+    }
+
+    let mut driver = Driver::locked();
+    driver.engine = Engine::new(Table::new([3, 4]), Box::new(Starved(Cell::new(0))), Random::new(1));
+    driver.change_leader();
+    expect(&mut driver, "for i = 1, 1e4 do end return 'done'", "done");
+    expect(&mut driver, "while true do end", TOO_LONG);
 }

@@ -178,3 +178,25 @@ fn a_payload_must_have_a_possible_number_of_added_entries() {
         assert_eq!(show_all(&[driver.call(OPERATOR, &[&b"RESTORE"[..], b"t", b"0", &payload])]), expected);
     }
 }
+
+#[test]
+fn an_approximate_trim_goes_by_the_size_of_entries_and_by_the_settings() {
+    for (settings, value_bytes, len) in [
+        ("stream-node-max-bytes 4096", 5000, "10"),
+        ("stream-node-max-bytes 4096", 900, "13"),
+        ("stream-node-max-bytes 4096", 1, "25"),
+        ("stream-node-max-bytes 0", 5000, "25"),
+        ("stream-node-max-entries 7", 1, "13"),
+    ] {
+        let mut driver = Driver::new();
+        let client = driver.connect();
+        driver.ask(client, &format!("CONFIG SET {settings}"));
+        for id in 1..=125 {
+            for head in ["a MAXLEN ~ 10", "b"] {
+                driver.ask(client, &format!("XADD {head} {id} frame {}", "x".repeat(value_bytes)));
+            }
+        }
+        driver.ask(client, "XTRIM b MINID ~ 116");
+        assert_eq!(["XLEN a", "XLEN b"].map(|line| driver.ask(client, line)), [len; 2], "{value_bytes}");
+    }
+}

@@ -62,7 +62,8 @@ impl Outbox {
         };
         let lane = self.lanes.entry(client).or_default();
         let is_pushed = matches!(message, Message::Response { response: Response::Push(_), .. });
-        if is_pushed && lane.bytes > MAX_LANE_BYTES || transit.is_some_and(|it| !it.admits(lane.bytes + size))
+        if is_pushed && lane.bytes > MAX_LANE_BYTES
+            || transit.is_some_and(|it| !it.admits(lane.bytes + size, is_pushed))
         {
             for (dropped, _) in &lane.messages {
                 self.payloads.remove_receiver(dropped, &mut self.frame);

@@ -196,7 +196,7 @@ impl Matcher {
             }
         };
         if self.choices.len() == MAX_CHOICES {
-            return Err(runtime_error("pattern too complex"));
+            return Err(crate::budget::exceed("pattern too complex"));
         }
         self.cursor.item += class.len() + 1;
         self.choices.push((self.cursor, choice));

@@ -159,7 +159,7 @@ impl Table {
 
     fn drop_snapshot(&mut self) {
         if let Some(Snapshot { db, hash, record, .. }) = self.snapshot.take() {
-            self.garbage.add_record(db, hash, record);
+            self.discard_record(db, hash, record);
         }
     }
 

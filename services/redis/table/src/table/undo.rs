@@ -8,23 +8,36 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
 
+use hashbrown::HashTable;
+
 use super::write::Key;
 use crate::database::Database;
 use crate::record::Record;
-use crate::{Db, Table};
+use crate::{Db, Table, Value};
 
 const CHANGE_SLOTS: usize = 4096;
 /// The room for before-images that an idle table keeps.
 const IDLE_IMAGES: usize = 1024;
 /// A value smaller than this is freed at once.
 const GARBAGE_BYTES: usize = 256 << 10;
-const GARBAGE_IMAGES: usize = 1024;
+/// The estimated size of the tree nodes that the first edit of a large value copies.
+pub(super) const PATH_BYTES: usize = 4096;
 
 pub(super) enum Image {
     Record { db: Db, hash: u64, record: Record },
     Absent { db: Db, hash: u64, key: Box<[u8]> },
     Database(Db, Box<Database>),
     Swap(Db, Db),
+}
+
+impl Image {
+    fn key(&self) -> Option<Key<'_>> {
+        match self {
+            Image::Record { db, hash, record } => Some(Key { db: *db, hash: *hash, name: record.key() }),
+            Image::Absent { db, hash, key } => Some(Key { db: *db, hash: *hash, name: key }),
+            Image::Database(..) | Image::Swap(..) => None,
+        }
+    }
 }
 
 struct Undo {
@@ -44,24 +57,16 @@ pub struct Savepoint {
 
 /// Values that take long to free. The host drops them on another thread.
 #[derive(Default)]
-pub struct Garbage(Vec<Image>);
-
-impl Garbage {
-    pub(super) fn add(&mut self, image: Image, memory: usize) {
-        if memory >= GARBAGE_BYTES && self.0.len() < GARBAGE_IMAGES {
-            self.0.push(image);
-        }
-    }
-
-    pub(super) fn add_record(&mut self, db: Db, hash: u64, record: Record) {
-        let memory = record.memory();
-        self.add(Image::Record { db, hash, record }, memory);
-    }
+pub struct Garbage {
+    images: Vec<Image>,
+    memory: usize,
+    /// All that the table held when the first value was added.
+    max_memory: usize,
 }
 
 impl fmt::Debug for Garbage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Garbage").field(&self.0.len()).finish()
+        f.debug_tuple("Garbage").field(&self.images.len()).finish()
     }
 }
 
@@ -71,10 +76,9 @@ pub(super) struct History {
     committed: u64,
     undos: VecDeque<Undo>,
     memory: usize,
-    /// The number of the current interval, the span since the last position to which the table may roll back.
-    /// Unlike positions, these numbers are never reused.
-    interval: u64,
-    interval_start: u64,
+    /// Finds the before-images of the current interval by their keys. They are the last ones in `undos`, and
+    /// are numbered from 0.
+    interval: HashTable<usize>,
     /// The position of the last change among the keys that hash to each slot.
     changes: Vec<u64>,
     /// The position of the last flush or swap.
@@ -86,13 +90,11 @@ fn change_slot(db: Db, hash: u64) -> usize {
 }
 
 impl History {
-    pub fn new() -> Self {
-        History { interval: 1, ..History::default() }
-    }
-
     pub fn begin_interval(&mut self) {
-        self.interval += 1;
-        self.interval_start = self.position;
+        self.interval.clear();
+        if self.interval.capacity() > IDLE_IMAGES {
+            self.interval = HashTable::new();
+        }
     }
 
     pub fn mark(&mut self, key: Key<'_>) {
@@ -108,42 +110,39 @@ impl History {
         position.max(self.all_changed_at).min(self.position)
     }
 
-    /// Returns whether the last before-image is of this key and this interval.
-    pub fn ends_with(&self, key: Key<'_>) -> bool {
-        match self.undos.back().filter(|undo| undo.position > self.interval_start).map(|undo| &undo.image) {
-            Some(Image::Record { db, hash, record }) => {
-                (*db, *hash) == (key.db, key.hash) && record.key() == key.name
-            }
-            Some(Image::Absent { db, hash, key: name }) => {
-                (*db, *hash) == (key.db, key.hash) && **name == *key.name
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns whether the caller must take a before-image, and notes in a large record that it has one.
-    pub fn needs_image(&self, key: Key<'_>, record: &mut Record) -> bool {
-        let saved = match record {
-            Record::Packed(_) => false,
-            Record::Large(large) => core::mem::replace(&mut large.saved_in, self.interval) == self.interval,
-        };
-        !saved && !self.ends_with(key)
+    /// Returns the index of the key's before-image in the current interval.
+    pub fn find(&self, key: Key<'_>) -> Option<usize> {
+        let first = self.undos.len() - self.interval.len();
+        self.interval
+            .find(key.hash, |at| self.undos[first + at].image.key() == Some(key))
+            .map(|at| first + at)
     }
 
     pub fn push(&mut self, image: Image, memory: usize) {
-        if let Image::Database(..) | Image::Swap(..) = image {
+        if let Some(key) = image.key() {
+            let first = self.undos.len() - self.interval.len();
+            let hash_of = |at: &usize| self.undos[first + at].image.key().map_or(0, |key| key.hash);
+            self.interval.insert_unique(key.hash, self.interval.len(), hash_of);
+        } else {
+            // After a flush or a swap, the same names stand for other keys.
             self.all_changed_at = self.position;
+            self.begin_interval();
         }
         let memory = memory + size_of::<Undo>();
         self.memory += memory;
         self.undos.push_back(Undo { position: self.position, memory, image });
     }
 
-    /// Charges the last before-image for `bytes` of tree nodes that have left the table, but that it may
-    /// still hold.
-    pub fn charge(&mut self, bytes: usize) {
-        if let Some(Undo { memory, image: Image::Record { record, .. }, .. }) = self.undos.back_mut() {
-            let bytes = bytes.min(record.memory().saturating_sub(*memory));
+    /// Charges a before-image for tree nodes that it may no longer share with the table, because an edit has
+    /// `removed` or `copied` so many bytes.
+    pub fn charge(&mut self, index: usize, removed: usize, copied: usize) {
+        if let Undo { memory, image: Image::Record { record, .. }, .. } = &mut self.undos[index] {
+            let copied = match record.entry().value {
+                // Large elements are never copied, so a short list has little to copy.
+                Value::List(list) if *memory / PATH_BYTES >= list.len() => 0,
+                _ => copied,
+            };
+            let bytes = (removed + copied).min(record.memory().saturating_sub(*memory));
             *memory += bytes;
             self.memory += bytes;
         }
@@ -175,6 +174,7 @@ impl Table {
         }
         self.history.position = savepoint.position;
         self.history.begin_interval();
+        self.history.undos.shrink_to(IDLE_IMAGES.max(2 * self.history.undos.len()));
         self.log.truncate(savepoint.log_len);
     }
 
@@ -186,22 +186,21 @@ impl Table {
             Image::Swap(a, b) => return self.databases.swap(a.into(), b.into()),
         };
         if let Some(record) = newer {
-            self.garbage.add_record(db, hash, record);
+            self.discard_record(db, hash, record);
         }
     }
 
     /// Drops the before-images up to `position`. It must be the current position, or one at which `take_log`
     /// was called.
     pub fn commit(&mut self, position: u64) {
-        let history = &mut self.history;
-        history.committed = history.committed.max(position.min(history.position));
-        while let Some(undo) = history.undos.pop_front_if(|undo| undo.position <= position) {
-            history.memory -= undo.memory;
-            self.garbage.add(undo.image, undo.memory);
+        self.history.committed = self.history.committed.max(position.min(self.position()));
+        while let Some(undo) = self.history.undos.pop_front_if(|undo| undo.position <= position) {
+            self.history.memory -= undo.memory;
+            self.discard(undo.image, undo.memory);
         }
-        if history.undos.is_empty() {
-            history.undos.shrink_to(IDLE_IMAGES);
-            history.begin_interval();
+        if self.history.undos.is_empty() {
+            self.history.undos.shrink_to(IDLE_IMAGES);
+            self.history.begin_interval();
         }
     }
 
@@ -213,8 +212,33 @@ impl Table {
         self.abandon_rewrite();
     }
 
-    /// Takes the values to free. Both leaders and followers produce them, and no memory figure counts them.
+    /// Frees a value, or keeps it as garbage if it is large. The garbage never outgrows what the table held,
+    /// however often a batch replaces a value.
+    pub(super) fn discard(&mut self, image: Image, memory: usize) {
+        if memory < GARBAGE_BYTES {
+            return;
+        }
+        if self.garbage.images.is_empty() {
+            self.garbage.max_memory = memory + self.memory() + self.undo_memory();
+        }
+        if self.garbage.memory + memory <= self.garbage.max_memory {
+            self.garbage.memory += memory;
+            self.garbage.images.push(image);
+        }
+    }
+
+    pub(super) fn discard_record(&mut self, db: Db, hash: u64, record: Record) {
+        let memory = record.memory();
+        self.discard(Image::Record { db, hash, record }, memory);
+    }
+
+    /// Estimates the memory besides the keys: before-images, the log, and garbage.
+    pub fn overhead(&self) -> usize {
+        self.undo_memory() + self.log.len() + self.garbage.memory
+    }
+
+    /// Takes the values to free. Both leaders and followers produce them.
     pub fn take_garbage(&mut self) -> Option<Garbage> {
-        (!self.garbage.0.is_empty()).then(|| core::mem::take(&mut self.garbage))
+        (!self.garbage.images.is_empty()).then(|| core::mem::take(&mut self.garbage))
     }
 }

@@ -4,14 +4,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use super::undo::Image;
+use super::undo::{Image, PATH_BYTES};
 use crate::database::Database;
 use crate::record::{Record, UNCOPIED};
 use crate::{Db, Edit, Mutation, SYSTEM, Table, allocation, value};
 
-/// The estimated size of the tree nodes that a large value's before-image does not share with the edited
-/// value.
-const PATH_BYTES: usize = 4096;
+/// The estimated size of a leaf and its parent, which each further edit of a large value may copy.
+const LEAF_COPY_BYTES: usize = 1536;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Role {
@@ -20,7 +19,7 @@ pub(super) enum Role {
     Follower,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct Key<'a> {
     pub db: Db,
     pub hash: u64,
@@ -85,7 +84,7 @@ impl Table {
         let image = Image::Database(db, Box::new(old));
         match role {
             Role::Leader => self.history.push(image, memory),
-            Role::Follower => self.garbage.add(image, memory),
+            Role::Follower => self.discard(image, memory),
         }
     }
 
@@ -103,7 +102,8 @@ impl Table {
             Edit::Rename { db: target_db, key: target } => {
                 self.duplicate(key, self.key(target_db, target), role)?;
                 let old = self.db_mut(db).remove(key.hash, name)?;
-                let memory = unshared_memory(&old);
+                // The target shares the value for now, but its later edits are not charged to this image.
+                let memory = old.memory();
                 self.retire(key, Some(old), memory, role);
             }
             _ => self.update(key, edit, role)?,
@@ -155,9 +155,10 @@ impl Table {
     fn update(&mut self, key: Key<'_>, edit: Edit<'_>, role: Role) -> Option<()> {
         let mut old = None;
         let mut overwritten = 0;
+        let saved = self.history.find(key);
         let freed = self.databases[usize::from(key.db)].update(key.hash, key.name, |record| {
             let keep = match role {
-                Role::Leader => self.history.needs_image(key, record),
+                Role::Leader => saved.is_none(),
                 Role::Follower => removes_many(edit),
             };
             old = keep.then(|| record.clone());
@@ -166,11 +167,11 @@ impl Table {
             overwritten = written_bytes(edit).saturating_sub(record.memory().saturating_sub(before));
         })?;
         if let Some(old) = old {
-            let memory = (unshared_memory(&old) + freed + overwritten).min(old.memory());
+            let memory = (unshared_memory(&old) + copied_bytes(edit) + freed + overwritten).min(old.memory());
             self.retire(key, Some(old), memory, role);
-        } else if role == Role::Leader {
+        } else if let Some(index) = saved {
             self.history.mark(key);
-            self.history.charge(freed + overwritten);
+            self.history.charge(index, freed + overwritten, copied_bytes(edit));
         }
         Some(())
     }
@@ -181,20 +182,32 @@ impl Table {
         let image = old.map(|record| Image::Record { db, hash, record });
         if role == Role::Leader {
             self.history.mark(key);
-            if !self.history.ends_with(key) {
+            let Some(index) = self.history.find(key) else {
                 let image = image.unwrap_or_else(|| Image::Absent { db, hash, key: name.into() });
                 return self.history.push(image, memory);
-            }
-            self.history.charge(memory);
+            };
+            self.history.charge(index, memory, 0);
         }
         if let Some(image) = image {
-            self.garbage.add(image, memory);
+            self.discard(image, memory);
         }
     }
 }
 
 fn unshared_memory(record: &Record) -> usize {
     if record.is_packed() { record.memory() } else { record.memory().min(PATH_BYTES) }
+}
+
+/// Estimates how much of a large value an edit copies because a before-image shares it.
+fn copied_bytes(edit: Edit<'_>) -> usize {
+    match edit {
+        Edit::SetRange { .. } => value::text::CHUNK + LEAF_COPY_BYTES,
+        Edit::SetScore { .. } | Edit::RemoveScore(_) => 2 * LEAF_COPY_BYTES,
+        // The members of a range lie scattered in the tree of scores.
+        Edit::RemoveRanks { count, .. } => count.min(1 << 20) * LEAF_COPY_BYTES,
+        Edit::Expire(_) | Edit::AppendEntry { .. } => 0,
+        _ => LEAF_COPY_BYTES,
+    }
 }
 
 /// Returns the number of new bytes with which an edit may overwrite existing data.

@@ -114,3 +114,15 @@ fn a_huge_element_is_not_copied_by_its_neighbours_and_ends_as_garbage() {
     commit(&mut table);
     let _: Box<dyn Send> = Box::new((table.take_garbage().unwrap(), table));
 }
+
+#[test]
+fn garbage_is_counted_and_does_not_outgrow_the_table() {
+    let mut leader = Table::new(SEED);
+    let mut follower = Table::new(SEED);
+    let value = vec![1; 1 << 20];
+    (0..20).for_each(|_| leader.write(0, b"k", Edit::Put { value: &value, expires_ms: None }));
+    follower.replay(&leader.take_log()).unwrap();
+    for table in [leader, follower] {
+        assert!((1 << 20..3 << 20).contains(&table.overhead()), "{}", table.overhead());
+    }
+}

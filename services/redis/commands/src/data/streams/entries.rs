@@ -4,17 +4,18 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use quorate_resp::Reply;
-use quorate_table::{Edit, Fields, Stream, StreamId, Type};
+use quorate_table::{Edit, Fields, Stream, StreamId, Type, Value};
 
 use super::ids::{self, NewId};
-use super::{NO_KEY, NODE_ENTRIES, limit, reply_entries, reply_id};
+use super::{NO_KEY, limit, reply_entries, reply_id};
 use crate::args::{Options, keyword};
 use crate::command::Args;
-use crate::database::{Class, Database};
+use crate::database::{Class, Database, StreamNodes};
 use crate::error::{Error, Result, SYNTAX};
 
-/// An approximate trim without `LIMIT` removes at most this many entries.
-const DEFAULT_TRIM_LIMIT: usize = 100 * NODE_ENTRIES;
+/// Estimates of what Redis stores for an entry, and for each name or value, besides their bytes.
+const ENTRY_BYTES: usize = 8;
+const WORD_BYTES: usize = 2;
 
 #[derive(Clone, Copy)]
 enum Threshold {
@@ -78,21 +79,65 @@ impl Change {
     }
 
     /// Returns the number of entries to trim once `added` has been appended.
-    fn excess(&self, stream: Option<&Stream>, added: Option<StreamId>) -> usize {
+    fn excess(
+        &self,
+        db: &Database,
+        stream: Option<&Stream>,
+        added: Option<(StreamId, Fields)>,
+    ) -> Result<usize> {
         let len = stream.map_or(0, Stream::len) + usize::from(added.is_some());
         let excess = match self.threshold {
             None => 0,
             Some(Threshold::MaxLen(max)) => len.saturating_sub(max),
-            Some(Threshold::MinId(min)) if added.is_some_and(|id| id < min) => len,
+            Some(Threshold::MinId(min)) if added.is_some_and(|(id, _)| id < min) => len,
             Some(Threshold::MinId(min)) => stream.map_or(0, |stream| stream.rank(min)),
         };
         if !self.is_approximate {
-            return excess;
+            return Ok(excess);
         }
-        // Remove only whole nodes of `NODE_ENTRIES` entries, unless the trim empties the stream.
-        let allowed = excess.min(self.limit.map_or(DEFAULT_TRIM_LIMIT, limit));
-        if allowed == len { len } else { allowed - allowed % NODE_ENTRIES }
+        let default_limit = match db.stream_nodes.max_entries {
+            0 => 10_000,
+            entries => 100 * entries.min(10_000),
+        };
+        let allowed = excess.min(limit(self.limit.unwrap_or(default_limit)));
+        if allowed == len || allowed == 0 {
+            return Ok(allowed);
+        }
+        // Mostly the excess is less than a node, which the mean size shows without reading any entry.
+        let mean_bytes = stream.map_or(0, |stream| Value::Stream(stream).memory() / stream.len().max(1));
+        let StreamNodes { max_entries, max_bytes } = db.stream_nodes;
+        if allowed < limit(max_entries) && (allowed + 1) * mean_bytes < limit(max_bytes) {
+            return Ok(0);
+        }
+        let entries = stream.into_iter().flat_map(Stream::iter).chain(added).take(allowed + 1);
+        last_node_start(db, &mut entries.map(|(_, fields)| fields))
     }
+}
+
+/// Divides entries into nodes as Redis would, and returns how many precede the last node. An approximate trim
+/// removes only whole nodes.
+fn last_node_start(db: &Database, entries: &mut dyn Iterator<Item = Fields>) -> Result<usize> {
+    let StreamNodes { max_entries, max_bytes } = db.stream_nodes;
+    let mut start = 0;
+    let mut node_bytes = 0;
+    let mut shared_name_bytes = 0;
+    for (at, fields) in entries.enumerate() {
+        let mut name_bytes = 0;
+        let mut bytes = ENTRY_BYTES;
+        for (name, value) in fields.iter() {
+            db.spend(1)?;
+            name_bytes += WORD_BYTES + name.len();
+            bytes += 2 * WORD_BYTES + name.len() + value.len();
+        }
+        if at == 0 || at - start >= limit(max_entries) || node_bytes + bytes >= limit(max_bytes) {
+            start = at;
+            node_bytes = name_bytes;
+            shared_name_bytes = name_bytes;
+        }
+        // A node stores the names of its first entry once. Names of the same size are taken to be those.
+        node_bytes += if name_bytes == shared_name_bytes { bytes - name_bytes } else { bytes };
+    }
+    Ok(start)
 }
 
 pub(super) fn xadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
@@ -108,13 +153,13 @@ pub(super) fn xadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         return Ok(());
     }
     let id = change.id.resolve(stream.map_or(StreamId::MIN, Stream::last_id), db.now_ms())?;
-    let excess = change.excess(stream, Some(id));
+    let mut buffer = Vec::new();
+    let fields = Fields::pack(pairs.iter().map(|[name, value]| (*name, *value)), &mut buffer);
+    let excess = change.excess(db, stream, Some((id, fields)))?;
     db.spend(excess)?;
     if stream.is_none() {
         db.write(args[1], Edit::Create(Type::Stream));
     }
-    let mut buffer = Vec::new();
-    let fields = Fields::pack(pairs.iter().map(|[name, value]| (*name, *value)), &mut buffer);
     db.write(args[1], Edit::AppendEntry { id, fields });
     db.notify(Class::Stream, "xadd", args[1]);
     if excess > 0 {
@@ -126,7 +171,7 @@ pub(super) fn xadd(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 }
 
 pub(super) fn xtrim(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
-    let excess = Change::parse(&mut Options(&args[2..]), false)?.excess(db.stream(args[1])?, None);
+    let excess = Change::parse(&mut Options(&args[2..]), false)?.excess(db, db.stream(args[1])?, None)?;
     db.spend(excess)?;
     if excess > 0 {
         db.write(args[1], Edit::TrimEntries(excess));

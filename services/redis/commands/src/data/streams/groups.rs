@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 128;
 
 fn check_name(name: &[u8]) -> Result {
     if name.len() > MAX_NAME_BYTES {
-        return Err("ERR the name of a group or consumer must not be longer than 1024 bytes".into());
+        return Err(Error::limit("ERR the name of a group or consumer must not be longer than 1024 bytes"));
     }
     Ok(())
 }
@@ -37,7 +37,9 @@ pub(super) fn admit_consumer(db: &Database, view: Group, name: &[u8], pending: u
     check_name(name)?;
     let bytes = pending * RECORD_BYTES + view.consumer(name).map_or(RECORD_BYTES + 2 * name.len(), |_| 0);
     if bytes > 0 && (db.table.memory() + bytes) as u64 > db.conditions.memory_limit.saturating_mul(2) {
-        return Err("OOM pending entries would exceed twice this cache's memory; use XACK or COUNT".into());
+        return Err(Error::limit(
+            "OOM pending entries would exceed twice this cache's memory; use XACK or COUNT",
+        ));
     }
     Ok(())
 }

@@ -153,7 +153,7 @@ impl Claim {
     fn apply(&self, db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         let &[_, key, group, consumer, ..] = args else { return Err(SYNTAX) };
         let (stream, view) = find_group(db, key, group, "")?;
-        db.spend_bytes((self.claimed.len() + self.deleted.len()) * (group.len() + consumer.len()))?;
+        db.reserve_log(self.claimed.len() + self.deleted.len(), group.len() + consumer.len())?;
         let added = self.claimed.iter().filter(|(id, _)| self.is_forced && view.pending_entry(*id).is_none());
         admit_consumer(db, view, consumer, added.count())?;
         reply.array(self.claimed.len());

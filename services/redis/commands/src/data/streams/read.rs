@@ -196,7 +196,7 @@ impl<'a> Read<'a> {
         if reply.is_full() {
             return Ok(());
         }
-        db.spend_bytes(edits.len() * (group.len() + consumer.len()))?;
+        db.reserve_log(edits.len(), group.len() + consumer.len())?;
         let added = edits.iter().filter(|it| after == UNDELIVERED && matches!(it, Edit::SetPending { .. }));
         admit_consumer(db, view, consumer, added.count())?;
         let attempt = match after {

@@ -85,7 +85,9 @@ fn run(engine: &mut Engine, client: &mut Client, last_piece: &[u8]) -> Result {
         rest = split_request(rest, &mut args).filter(|_| !is(args[0], "transfer")).ok_or(MALFORMED)?;
         let mut reply = Reply::with_limit(false, engine.db.reply_limit());
         match resolve(&args).and_then(|command| engine.invoke(client, command, &args, &mut reply)) {
-            Err(Error::Reply(why)) => Err(Error::joined(&[format!("REFUSED {offset} ").as_bytes(), &why])),
+            Err(Error::Reply(why) | Error::Limit(why)) => {
+                Err(Error::joined(&[format!("REFUSED {offset} ").as_bytes(), &why]))
+            }
             outcome => outcome.and_then(|()| engine.make_room()),
         }?;
     }

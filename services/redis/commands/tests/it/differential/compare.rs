@@ -20,13 +20,13 @@ const MAX_SCAN_CALLS: usize = 10_000;
 /// The client that subscribes to the keyspace events.
 const LISTENER: usize = 2;
 
-enum Stop {
+pub enum Stop {
     Differs(String),
     /// The difference is a known one, but the data may differ from here on.
     Excused,
 }
 
-type Outcome<T = ()> = Result<T, Stop>;
+pub type Outcome<T = ()> = Result<T, Stop>;
 
 #[derive(Debug, Default)]
 pub struct Counts {
@@ -44,14 +44,14 @@ pub struct Pair<'a> {
     /// The commands that have had a reply other than an error or null.
     pub successes: BTreeSet<String>,
     pub counts: Counts,
-    began_ms: u64,
+    pub began_ms: u64,
     client: usize,
     watches: Watches,
     /// The events of the current step that have been taken from the oracle already.
     events: Vec<Frame>,
 }
 
-fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
 }
 
@@ -202,7 +202,7 @@ impl<'a> Pair<'a> {
         self.call_oracle(&Request::on(line, key))
     }
 
-    fn judge(&mut self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
+    pub fn judge(&mut self, request: &Request, [mut ours, mut theirs]: [Frame; 2]) -> Outcome<Frame> {
         if ours != theirs {
             self.counts.respelled_scores += respell_scores(request, &mut ours, &mut theirs);
         }
@@ -229,7 +229,7 @@ impl<'a> Pair<'a> {
         self.judge(&request, replies)
     }
 
-    fn compare_data(&mut self) -> Outcome {
+    pub fn compare_data(&mut self) -> Outcome {
         // Generated requests use no databases other than these.
         for db in ["0", "1", "15"] {
             self.read("SELECT _", db)?;

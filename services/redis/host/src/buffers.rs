@@ -1,0 +1,57 @@
+//! A budget for the buffers of a cache's clients, which says whom to close when it is exceeded.
+//!
+//! That is the client with the greatest product of its size and its time without progress. By size alone,
+//! many stalled clients would cost a healthy one its larger reply. By time alone, one client that sends
+//! without end would outlast all others. The largest output does not count, so every reply that a command may
+//! produce can be delivered.
+
+use std::collections::BTreeMap;
+
+use quorate_commands::ClientId;
+
+/// Sessions report their progress with this precision.
+pub const PROGRESS_MS: u64 = 50;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub bytes: u64,
+    /// The part of `bytes` that waits to be written.
+    pub output_bytes: u64,
+    /// The time of the client's last progress, or `None` while it waits for the cache.
+    pub progress_ms: Option<u64>,
+    /// The buffers may hold the only copy of some data.
+    pub has_removals: bool,
+}
+
+#[derive(Default)]
+pub struct Buffers {
+    clients: BTreeMap<ClientId, Usage>,
+    bytes: u64,
+}
+
+impl Buffers {
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Records the usage of a client, or that it has none in this budget.
+    pub fn set(&mut self, client: ClientId, usage: Option<Usage>) {
+        self.bytes -= self.clients.remove(&client).map_or(0, |old| old.bytes);
+        if let Some(usage) = usage.filter(|usage| usage.bytes > 0) {
+            self.bytes += usage.bytes;
+            self.clients.insert(client, usage);
+        }
+    }
+
+    /// Returns the client to close, if the limit is exceeded, among those that have stalled for `grace_ms`.
+    pub fn victim(&self, limit: u64, grace_ms: u64, now_ms: u64) -> Option<ClientId> {
+        let excess = self.bytes.checked_sub(limit)?;
+        if self.clients.values().any(|usage| usage.output_bytes >= excess) {
+            return None;
+        }
+        let stalled_ms = |usage: &Usage| usage.progress_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
+        let cost = |usage: &Usage| usage.bytes.saturating_mul(PROGRESS_MS.max(stalled_ms(usage)));
+        let stalled = self.clients.iter().filter(|(_, usage)| stalled_ms(usage) >= grace_ms);
+        stalled.max_by_key(|(_, usage)| cost(usage)).map(|(client, _)| *client)
+    }
+}
