@@ -22,6 +22,9 @@ use crate::origin::Origin;
 /// The factor by which a slow uploader is slower than the others.
 const SLOWDOWN: u64 = 20;
 
+/// The factor by which a slow connection to the origin is slower than a link.
+const FETCH_SLOWDOWN: u64 = 300;
+
 /// The shortest time between two reports of a transfer's progress.
 const PROGRESS_US: u64 = 50_000;
 
@@ -76,7 +79,10 @@ impl Fleet {
         transfers.retain(|&(place, id)| {
             let Some(transfer) = self.poll(place, id) else { return false };
             let from = if let Source::Peer(from) = transfer.source { from } else { origin };
-            let wanted = u64::from(transfer.bytes - transfer.received);
+            let mut wanted = u64::from(transfer.bytes - transfer.received);
+            if from == origin && now < self.base.nodes[place].fetches_slowly_until {
+                wanted = wanted.min(link_bytes / FETCH_SLOWDOWN);
+            }
             flows.push(Flow { links: [from, origin + 1 + place], wanted, granted: 0 });
             true
         });

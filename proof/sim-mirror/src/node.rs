@@ -97,6 +97,8 @@ pub struct Node {
     pub seeds: Vec<SocketAddr>,
     pub wall_clock_offset_us: u64,
     pub uploads_slowly_until: u64,
+    /// Until this time, the origin is slow on this machine's connections.
+    pub fetches_slowly_until: u64,
     /// Whether the machine has lost power. Connections to it then get no answer, not even a refusal.
     pub is_powered_off: bool,
     life: u64,

@@ -49,6 +49,8 @@ impl Host<'_> {
         };
         let request = self.open(client, Kind::Read(read));
         self.tell(Event::Read { request, file, pieces, verify });
+        // A probe is so short that it may be fast even on a slow connection.
+        self.tell(Event::Probed { request, piece_ms: 100 });
         self.settle();
     }
 

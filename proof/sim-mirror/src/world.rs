@@ -202,6 +202,7 @@ impl MirrorWorld {
         log!(env, "the fault is drawn for node {}, object {object} and {lasts_us} us", place + 1);
         match class {
             FaultClass::Replace => origin.replace(object),
+            FaultClass::Throttle if random.percent(30) => node.fetches_slowly_until = env.now + 5 * lasts_us,
             FaultClass::Throttle => origin.throttles_until = until,
             FaultClass::WrongBytes => origin.forges_until = until,
             FaultClass::Revoke => {
@@ -239,6 +240,7 @@ impl MirrorWorld {
         for node in nodes {
             node.disk.full_until = 0;
             node.uploads_slowly_until = 0;
+            node.fetches_slowly_until = 0;
             env.schedule_node(0, node.place, node.life(), NodeEvent::Start);
         }
         env.schedule(CHECK_US, Event::CheckRecovery);

@@ -43,6 +43,8 @@ enum Item {
 
 pub struct CachedPiece {
     pub uploads: u32,
+    /// Its file was deleted while the piece was in use. It gets no new users, and goes with its last one.
+    is_stale: bool,
     bytes: u32,
     used: u64,
 }
@@ -92,6 +94,18 @@ impl Cache {
 
     pub fn has(&self, piece: Piece) -> bool {
         self.pieces.contains_key(&piece)
+    }
+
+    pub fn can_share(&self, piece: Piece) -> bool {
+        self.pieces.get(&piece).is_some_and(|cached| !cached.is_stale)
+    }
+
+    fn pieces_of(&self, file: FileId) -> impl Iterator<Item = (&Piece, &CachedPiece)> {
+        self.pieces.range(Piece { file, index: 0 }..=Piece { file, index: u32::MAX })
+    }
+
+    pub fn has_stale_piece(&self, file: FileId) -> bool {
+        self.pieces_of(file).any(|(_, cached)| cached.is_stale)
     }
 
     /// Returns the room that the absent pieces of a file need.
@@ -166,7 +180,7 @@ impl Cache {
     pub fn insert(&mut self, piece: Piece, bytes: u32, is_announced: bool) {
         self.reserved -= cost(bytes);
         self.bytes += cost(bytes);
-        self.pieces.insert(piece, CachedPiece { uploads: 0, bytes, used: 0 });
+        self.pieces.insert(piece, CachedPiece { uploads: 0, is_stale: false, bytes, used: 0 });
         if is_announced {
             self.announced.insert((piece.key(), piece));
         }
@@ -209,12 +223,15 @@ impl Cache {
         link.emit(Effect::Delete(piece));
     }
 
-    /// Deletes the pieces of a file that are not in use.
+    /// Deletes the pieces of a file, each as soon as it is not in use.
     pub fn delete_file(&mut self, file: FileId, link: &mut Link) {
-        let all = self.pieces.range(Piece { file, index: 0 }..=Piece { file, index: u32::MAX });
-        let unused: Vec<_> =
-            all.map(|(piece, _)| *piece).filter(|piece| !self.pins.contains_key(piece)).collect();
-        unused.into_iter().for_each(|piece| self.delete(piece, link));
+        let pieces: Vec<_> = self.pieces_of(file).map(|(piece, _)| *piece).collect();
+        for piece in pieces {
+            match self.pieces.get_mut(&piece) {
+                Some(cached) if self.pins.contains_key(&piece) => cached.is_stale = true,
+                _ => self.delete(piece, link),
+            }
+        }
     }
 
     pub fn delete_record(&mut self, name: Name, link: &mut Link) {
@@ -230,9 +247,11 @@ impl Cache {
         }
     }
 
-    pub fn unpin(&mut self, piece: Piece) {
+    pub fn unpin(&mut self, piece: Piece, link: &mut Link) {
         if let Some(count @ 2..) = self.pins.remove(&piece) {
             self.pins.insert(piece, count - 1);
+        } else if !self.can_share(piece) {
+            self.delete(piece, link);
         }
         self.touch(piece);
     }

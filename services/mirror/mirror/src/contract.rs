@@ -13,7 +13,7 @@ use quorate_chord::overlay::Peer;
 use sha2::{Digest as _, Sha256};
 
 use crate::message::Message;
-use crate::piece::{Digest, File, Piece};
+use crate::piece::{Digest, File, FileId, Piece};
 
 /// The time between two [`Event::Tick`].
 pub const TICK_MS: u64 = 100;
@@ -50,6 +50,10 @@ pub struct TransferId(pub u64);
 /// The hash of a name in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(pub [u8; 32]);
+
+/// The digest of the empty value that a get finds under a [`Name::watched`] which has no value, if another
+/// node has just asked for it too.
+pub const CONTENDED: Digest = Digest([0xff; 32]);
 
 /// Says which value a name has. Of two records for a name, the greater one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,12 +109,25 @@ pub enum Event {
         pieces: Range<u32>,
         verify: bool,
     },
+    /// Judging by its probe, this read would fetch a full piece in this time. A read without an estimate
+    /// waits for the fetches of others, however slow they are.
+    Probed {
+        request: RequestId,
+        piece_ms: u64,
+    },
     /// The client has taken the piece of the last [`Effect::Deliver`], or the next piece of its get.
     Delivered(RequestId),
     /// The answer to [`Effect::Verify`]. After [`Outcome::Relay`], the host reports its own check this way.
     Verified {
         request: RequestId,
         matches: bool,
+    },
+    /// The host has found, outside a read, that the cached pieces of this file do not match its digest.
+    WrongDigest(FileId),
+    /// Remove a file from all nodes. The request ends with [`Outcome::Complete`] if all have confirmed that.
+    Purge {
+        request: RequestId,
+        file: FileId,
     },
     /// The request is over, for whatever reason. The host sends this for every request.
     Close(RequestId),
@@ -260,8 +277,7 @@ pub enum Outcome {
     Relay,
     /// The rest of the file cannot be fetched in pieces. Try to relay it, or cut the client's connection.
     Failed(Failure),
-    /// The file does not match its digest; or it recently failed that check, and the client asks for a range
-    /// of it.
+    /// The file does not match its digest.
     WrongDigest,
     /// No whole value was found for the name.
     Missing,

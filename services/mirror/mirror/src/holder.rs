@@ -64,7 +64,7 @@ impl Holder {
         cache: &mut Cache,
         link: &mut Link,
     ) {
-        if !cache.has(piece) {
+        if !cache.can_share(piece) {
             return link.send(home, Message::Gone { piece });
         }
         cache.touch(piece);
@@ -109,7 +109,12 @@ impl Holder {
             let candidates = self.wanted.iter().filter_map(|(&(piece, home), call)| {
                 let is_open =
                     (call.is_scarce || !is_slow) && self.offers.iter().all(|offer| offer.piece != piece);
-                is_open.then_some((cache.pieces.get(&piece)?.uploads, piece.index, piece, home))
+                (is_open && cache.can_share(piece)).then_some((
+                    cache.pieces.get(&piece)?.uploads,
+                    piece.index,
+                    piece,
+                    home,
+                ))
             });
             let Some((_, _, piece, home)) = candidates.min() else { return };
             if is_slow {

@@ -17,6 +17,8 @@ const MAX_WAITERS: usize = 1 << 17;
 /// A want whose serial is behind the waiter's last one by this much or more was not reordered: it comes from
 /// a new process.
 const MAX_REORDERING: u64 = 1 << 32;
+/// After one waiter has begun a second fetch of a piece, no other learns of the claim for this time.
+const HEDGE_PAUSE_MS: u64 = 5000;
 
 struct Waiter {
     serial: u64,
@@ -50,6 +52,8 @@ struct Demand {
     /// The earliest time at which the piece is fetched again because its only holder is slow. That holder
     /// first gets as much time as the fetch from the origin took.
     refetch_at: u64,
+    /// The earliest time at which another waiter may hedge the claim.
+    hedge_at: u64,
 }
 
 /// The holders of each piece, the most recent last. The entries are kept in two generations, `young` and
@@ -113,20 +117,23 @@ impl Home {
             None => self.waiter_count += 1,
         }
         let holder = known.and_then(|known| known.holder);
+        let was_fetching = known.is_some_and(|known| known.stance.is_fetching);
         let demand = self.demands.entry(piece).or_insert_with(|| Demand { served: now, ..Demand::default() });
         demand.waiters.insert(from, Waiter { serial, stance, heard: now, holder });
         let is_owner = demand.claim.as_ref().is_some_and(|claim| claim.owner == from);
         if stance.is_fetching && (is_owner || demand.claim.is_none()) {
-            demand.claim = Some(Claim { owner: from, serial, renewed: now, granted: now, fetched });
+            demand.claim =
+                Some(Claim { owner: from, serial, renewed: now, granted: now, fetched: fetched.max(1) });
         } else if stance.can_fetch && (is_owner || !self.grants_one_claim && demand.claim.is_some()) {
             demand.grant(piece, from, link);
         } else if is_owner {
             demand.claim = None;
+        } else if stance.is_fetching && !was_fetching {
+            demand.hedge_at = now + HEDGE_PAUSE_MS;
         }
-        link.send(
-            from,
-            Message::Wait { piece, fetched: demand.claim.as_ref().map_or(0, |claim| claim.fetched) },
-        );
+        let live = demand.claim.as_ref().filter(|claim| now - claim.renewed <= SILENCE_MS);
+        let shown = live.filter(|_| stance.is_fetching || now >= demand.hedge_at);
+        link.send(from, Message::Wait { piece, fetched: shown.map_or(0, |claim| claim.fetched) });
         self.serve(piece, link);
     }
 

@@ -36,6 +36,7 @@ pub enum Purpose {
     Announce(Piece),
     Put(RequestId),
     Get(RequestId),
+    Purge(RequestId),
     Sweep(Subject),
 }
 

@@ -13,6 +13,8 @@ use crate::{Digest, FileId, MAX_VALUE_BYTES, Name, Piece, Record, RequestId};
 pub const MAX_MESSAGE_BYTES: usize = 1150;
 pub(crate) const PIECES_PER_MESSAGE: usize = 30;
 pub(crate) const RECORDS_PER_MESSAGE: usize = 12;
+/// See [`Message::Copying`]. Unlike a verdict, this lets the writer send the record again later.
+pub(crate) const CANNOT_WRITE: u64 = u64::MAX;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -32,7 +34,8 @@ pub enum Message {
     Withdraw {
         piece: Piece,
     },
-    /// Home to waiter: the want is noted, and the claim's owner has fetched this many bytes.
+    /// Home to waiter: the want is noted, and the claim's owner has fetched this many bytes. It is 0 if
+    /// there is no fetch that the waiter may hedge, and at least 1 otherwise.
     Wait {
         piece: Piece,
         fetched: u32,
@@ -75,7 +78,7 @@ pub enum Message {
     Strained {
         piece: Piece,
     },
-    /// Reader to holder: the file had a wrong digest, and some of it came from you.
+    /// To a holder: delete this file. It had a wrong digest, or is purged.
     Doubt {
         file: FileId,
     },
@@ -91,7 +94,7 @@ pub enum Message {
     Verdicts {
         verdicts: Vec<(Record, Verdict)>,
     },
-    /// Keeper to writer: I have this many bytes of the value so far.
+    /// Keeper to writer: I have this many bytes of the value so far; or `u64::MAX`: I cannot write it now.
     Copying {
         name: Name,
         bytes: u64,

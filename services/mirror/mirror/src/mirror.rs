@@ -1,13 +1,14 @@
 //! A node together with its part of the ring.
 
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 use quorate_chord::LookupId;
 use quorate_chord::overlay::{self, Overlay};
 use quorate_protocol::Violation;
 
 use crate::roles::Roles;
-use crate::{Config, Correct, Effect, Event, Message, Peer, Rules, Status, TICK_MS};
+use crate::{Config, Correct, Effect, Event, Message, Peer, Piece, RequestId, Rules, Status, TICK_MS};
 
 /// The node's clock advances by at most this much between two events. A longer gap means that the process was
 /// paused, and the answers of its peers are probably waiting to be read.
@@ -105,6 +106,16 @@ impl<R: Rules> Mirror<R> {
             uncopied_values: cache.uncopied.len(),
             requests: reads.len() + reservations.len() + puts.len() + gets.len(),
         }
+    }
+
+    pub fn has_piece(&self, piece: Piece) -> bool {
+        self.roles.cache.can_share(piece)
+    }
+
+    /// Returns the nodes that an [`Event::Purge`] has found, and whether each has confirmed it.
+    pub fn confirmations(&self, request: RequestId) -> Vec<(SocketAddr, bool)> {
+        let purges = self.roles.purges.iter().filter(|purge| purge.request == request);
+        purges.flat_map(|purge| purge.confirmations()).collect()
     }
 
     /// Checks the node's invariants. It visits the whole cache, so it is meant for tests.

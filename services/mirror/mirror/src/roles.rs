@@ -1,6 +1,8 @@
 //! The state of a node apart from its ring, and the dispatch of events to its roles.
 
+mod hedge;
 mod keeper;
+mod purge;
 mod reader;
 mod store;
 mod sweep;
@@ -8,6 +10,7 @@ mod transfer;
 mod want;
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use quorate_protocol::Violation;
@@ -18,7 +21,8 @@ use crate::home::Home;
 use crate::link::{Link, Member, Purpose, User, Work};
 use crate::routes::Routes;
 use crate::{Config, Event, FileId, Message, Name, Piece, Record, RequestId, Rules};
-use keeper::Incoming;
+use keeper::{Incoming, Miss};
+use purge::Purge;
 use reader::Read;
 use store::{Get, Put};
 use sweep::Sweeps;
@@ -51,6 +55,8 @@ pub struct Roles {
     pub puts: BTreeMap<RequestId, Put>,
     pub gets: BTreeMap<RequestId, Get>,
     pub incoming: BTreeMap<Name, Incoming>,
+    pub misses: Vec<Miss>,
+    pub purges: Vec<Purge>,
     pub verifies_before_last_piece: bool,
     pub newer_record_wins: bool,
 }
@@ -75,6 +81,8 @@ impl Roles {
             puts: BTreeMap::new(),
             gets: BTreeMap::new(),
             incoming: BTreeMap::new(),
+            misses: Vec::new(),
+            purges: Vec::new(),
             verifies_before_last_piece: R::verifies_before_last_piece(),
             newer_record_wins: R::newer_record_wins(),
         }
@@ -103,7 +111,11 @@ impl Roles {
                 self.get_delivered(request);
             }
             Event::Verified { request, matches } => self.on_verified(request, matches),
+            Event::Probed { request, piece_ms } => self.note_speed(request, piece_ms),
+            Event::WrongDigest(file) => self.condemn(file),
+            Event::Purge { request, file } => self.begin_purge(request, file),
             Event::Close(request) => {
+                self.purges.retain(|purge| purge.request != request);
                 self.close_read(request);
                 self.close_put(request);
                 self.close_get(request);
@@ -145,14 +157,17 @@ impl Roles {
             Message::Unwanted { piece } => holder.unwanted(from, piece, cache, link),
             Message::Slow => holder.called_slow(link),
             Message::Strained { piece } => home.strained(from, piece, link),
-            Message::Doubt { file } => cache.delete_file(file, link),
+            Message::Doubt { file } => self.on_doubt(file),
             Message::Replicate { records, reason } => self.on_replicate(from, records, reason),
             Message::Verdicts { verdicts } => {
                 verdicts.into_iter().for_each(|(record, verdict)| self.on_verdict(from, record, verdict))
             }
             Message::Copying { name, bytes } => self.on_copying(from, name, bytes),
             Message::Ask { request, name } => self.on_ask(from, request, name),
-            Message::Answer { request, name, record } => self.on_answer(from, request, name, record),
+            Message::Answer { request, name, record } => {
+                self.purge_answered(from, request);
+                self.on_answer(from, request, name, record);
+            }
         }
     }
 
@@ -166,6 +181,7 @@ impl Roles {
         self.tick_reads();
         self.tick_wants();
         self.tick_store();
+        self.tick_purges();
         self.tick_sweeps();
     }
 
@@ -186,6 +202,7 @@ impl Roles {
                     Purpose::Announce(piece) => self.announce([piece].into(), &nodes),
                     Purpose::Put(request) => self.put_located(request, nodes),
                     Purpose::Get(request) => self.get_located(request, nodes),
+                    Purpose::Purge(request) => self.purge_located(request, &nodes),
                     Purpose::Sweep(subject) => self.sweep_located(subject, &nodes),
                 },
                 Some(Work::Wake(User::Read(request))) => self.advance_read(request),

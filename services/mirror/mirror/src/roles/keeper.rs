@@ -10,13 +10,24 @@ use core::ops::Range;
 use super::{MAX_REQUESTS, Roles};
 use crate::cache::{BLOCK_BYTES, cost, value_cost};
 use crate::link::{User, Work};
-use crate::message::RECORDS_PER_MESSAGE;
-use crate::{ALL_PIECES, Effect, File, Id, Message, Name, Reason, Record, RequestId, Verdict};
+use crate::message::{CANNOT_WRITE, RECORDS_PER_MESSAGE};
+use crate::{
+    ALL_PIECES, CONTENDED, Effect, File, Id, Message, Name, Piece, Reason, Record, RequestId, Verdict,
+};
 
 /// Once the node has this many wants, it begins only the copies that a client waits for. The sender's next
 /// sweep asks for the other copies again.
 const MAX_WANTS_FOR_SWEEPS: usize = 512;
 const MAX_SOURCES: usize = 8;
+const CONTENTION_MS: u64 = 2000;
+const MAX_MISSES: usize = 1024;
+
+/// The first node that has lately asked in vain for a watched name.
+pub struct Miss {
+    name: Name,
+    asker: SocketAddr,
+    at: u64,
+}
 
 /// A value on its way to this keeper.
 pub struct Incoming {
@@ -34,6 +45,13 @@ impl Record {
 }
 
 impl Name {
+    /// Returns a name whose keepers report [`CONTENDED`]. The mark is in the name, so that keepers of release
+    /// 0.4 can be asked with the same message. They report nothing.
+    pub fn watched(mut self) -> Name {
+        self.0[20..].fill(0);
+        self
+    }
+
     /// Returns the name's place on the ring. Names and their keys have the same order.
     pub fn key(&self) -> Id {
         Id(u64::from_be_bytes(core::array::from_fn(|at| self.0[at])))
@@ -191,6 +209,16 @@ impl Roles {
         None
     }
 
+    /// Tells the writers of the values with this piece not to wait for this keeper.
+    pub fn report_unwritable(&mut self, piece: Piece) {
+        for user in self.wants.get(&piece).into_iter().flat_map(|want| &want.users) {
+            let User::Copy(name) = *user else { continue };
+            for (sender, _) in self.incoming.get(&name).into_iter().flat_map(|copy| &copy.senders) {
+                self.link.send(*sender, Message::Copying { name, bytes: CANNOT_WRITE });
+            }
+        }
+    }
+
     pub fn advance_copy(&mut self, name: Name) {
         let Some(&Incoming { record, supplier, .. }) = self.incoming.get(&name) else { return };
         let Some(is_whole) = self.gathered(User::Copy(name), record.file(), &ALL_PIECES) else { return };
@@ -214,6 +242,23 @@ impl Roles {
         if record.is_some() {
             self.cache.touch_value(name);
         }
+        let record = record.or_else(|| self.note_miss(from, name));
         self.link.send(from, Message::Answer { request, name, record });
+    }
+
+    fn note_miss(&mut self, asker: SocketAddr, name: Name) -> Option<Record> {
+        if name != name.watched() {
+            return None;
+        }
+        let now = self.link.now;
+        self.misses.retain(|miss| now - miss.at < CONTENTION_MS);
+        if let Some(first) = self.misses.iter().find(|miss| miss.name == name) {
+            let record = Record { name, time_us: 0, writer: Id(0), digest: CONTENDED, size: 0 };
+            return (first.asker != asker).then_some(record);
+        }
+        if self.misses.len() < MAX_MISSES {
+            self.misses.push(Miss { name, asker, at: now });
+        }
+        None
     }
 }

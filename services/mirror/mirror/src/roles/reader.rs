@@ -35,6 +35,8 @@ pub struct Read {
     /// The end of the backoff: nothing is fetched from the origin for this request before this time.
     pub fetch_at: u64,
     pub progressed: u64,
+    /// How long a full piece takes from the origin with this request's credentials, as last measured.
+    pub piece_ms: Option<u64>,
     file: File,
     /// The pinned pieces. The first is the one that the client gets next.
     window: Range<u32>,
@@ -65,24 +67,28 @@ impl Read {
 impl Roles {
     pub fn on_read(&mut self, request: RequestId, file: File, pieces: Range<u32>, verify: bool) {
         let is_quarantined = self.quarantine.get(&file.id).is_some_and(|until| self.link.now < *until);
+        let is_relayed =
+            is_quarantined || self.cache.has_stale_piece(file.id) || self.reads.len() >= MAX_REQUESTS;
         let read = Read {
             fetch_at: 0,
+            piece_ms: None,
             progressed: self.link.now,
             file,
             window: pieces.start..pieces.start,
             end: pieces.end.min(file.piece_count()),
             phase: Phase::Waiting,
             must_verify: verify && self.verifies_before_last_piece,
-            ending: match is_quarantined {
-                true if !verify => Some(Outcome::WrongDigest),
-                _ => (is_quarantined || self.reads.len() >= MAX_REQUESTS).then_some(Outcome::Relay),
-            },
+            ending: is_relayed.then_some(Outcome::Relay),
             suppliers: BTreeSet::new(),
             backoffs: 0,
             damages: 0,
         };
         self.reads.insert(request, read);
         self.advance_read(request);
+    }
+
+    pub fn note_speed(&mut self, request: RequestId, piece_ms: u64) {
+        self.reads.entry(request).and_modify(|read| read.piece_ms = Some(piece_ms));
     }
 
     pub fn advance_read(&mut self, request: RequestId) {
@@ -197,7 +203,7 @@ impl Roles {
 
     /// Quarantines a file with a wrong digest. It is unknown which piece was wrong, so all pieces are
     /// deleted.
-    fn condemn(&mut self, file: FileId) {
+    pub fn condemn(&mut self, file: FileId) {
         if self.quarantine.len() >= MAX_QUARANTINED
             && let Some((&oldest, _)) = self.quarantine.iter().min_by_key(|(_, until)| **until)
         {
@@ -212,6 +218,14 @@ impl Roles {
         }
         requests.into_iter().for_each(|request| self.end_read(request, Outcome::WrongDigest));
         suppliers.into_iter().for_each(|supplier| self.link.send(supplier, Message::Doubt { file }));
+        self.cache.delete_file(file, &mut self.link);
+    }
+
+    /// Deletes a file. Its reads go on at the origin.
+    pub fn on_doubt(&mut self, file: FileId) {
+        let reads = self.reads.iter().filter(|(_, read)| read.file.id == file);
+        let requests: Vec<_> = reads.map(|(request, _)| *request).collect();
+        requests.into_iter().for_each(|request| self.end_read_soon(request, Outcome::Relay));
         self.cache.delete_file(file, &mut self.link);
     }
 

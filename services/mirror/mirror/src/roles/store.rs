@@ -9,11 +9,12 @@ use super::reader::MAX_DAMAGES;
 use super::{MAX_REQUESTS, Roles};
 use crate::cache::{BLOCK_BYTES, KEEPERS, cost};
 use crate::link::{Link, Member, Purpose, RETRY_MS, User};
+use crate::message::CANNOT_WRITE;
 use crate::{
     ALL_PIECES, Effect, MAX_VALUE_BYTES, Message, Name, Outcome, Piece, Reason, Record, RequestId, Verdict,
 };
 
-/// A put stops waiting for the keepers, and is acknowledged, if none has reported on its copy for this long.
+/// A put stops waiting for the keepers, and is acknowledged, if none has reported any bytes for this long.
 const PUT_SILENCE_MS: u64 = 1000;
 /// How long a put waits for keepers that still report, but whose copies make no progress.
 const PUT_STALL_MS: u64 = 5000;
@@ -163,7 +164,11 @@ impl Roles {
         let question = Message::Replicate { records: [put.record].into(), reason: Reason::Put };
         let Some(open) = put.poll.ask(&question, &mut self.link) else { return };
         let now = self.link.now;
-        if open > 0 && now - put.heard < PUT_SILENCE_MS && now - put.progressed < PUT_STALL_MS {
+        let unable = put
+            .copied
+            .iter()
+            .filter(|(keeper, bytes)| **bytes == CANNOT_WRITE && !put.poll.answers.contains_key(keeper));
+        if open > unable.count() && now - put.heard < PUT_SILENCE_MS && now - put.progressed < PUT_STALL_MS {
             return;
         }
         let newest = put.poll.answers.values().copied().max();
@@ -186,9 +191,11 @@ impl Roles {
 
     pub fn on_copying(&mut self, from: SocketAddr, name: Name, bytes: u64) {
         for put in self.puts.values_mut().filter(|put| put.record.name == name && put.poll.includes(from)) {
-            put.heard = self.link.now;
+            if (1..=MAX_VALUE_BYTES).contains(&bytes) {
+                put.heard = self.link.now;
+            }
             let copied = put.copied.entry(from).or_default();
-            if bytes > *copied && bytes <= MAX_VALUE_BYTES {
+            if bytes > *copied && (bytes <= MAX_VALUE_BYTES || bytes == CANNOT_WRITE) {
                 *copied = bytes;
                 put.progressed = self.link.now;
             }
@@ -215,7 +222,7 @@ impl Roles {
     pub fn close_put(&mut self, request: RequestId) {
         self.cache.reserved -= self.reservations.remove(&request).unwrap_or(0);
         if let Some(put) = self.puts.remove(&request) {
-            put.record.file().pieces().for_each(|piece| self.cache.unpin(piece));
+            put.record.file().pieces().for_each(|piece| self.cache.unpin(piece, &mut self.link));
         }
     }
 

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::Roles;
+use super::hedge::{MEASURE_MS, extrapolate};
 use crate::link::RETRY_MS;
 use crate::{Effect, Failure, Message, Outcome, PIECE_BYTES, Piece, RequestId, TransferId};
 
@@ -32,14 +33,20 @@ pub struct Transfer {
     pub bytes: u32,
     /// The pull is too slow, so the node is looking for another holder.
     pub is_slow: bool,
+    /// Another node has the claim, and fetches the same piece.
+    pub is_hedge: bool,
+    pub began: u64,
     id: TransferId,
     source: Source,
     is_resumed: bool,
-    began: u64,
     progressed: u64,
 }
 
 impl Transfer {
+    pub fn request(&self) -> Option<RequestId> {
+        if let Source::Origin(request) = self.source { Some(request) } else { None }
+    }
+
     pub fn holder(&self) -> Option<SocketAddr> {
         if let Source::Peer(holder) = self.source { Some(holder) } else { None }
     }
@@ -74,18 +81,19 @@ impl Transfers {
 }
 
 impl Roles {
-    /// Returns a request for which the piece can be fetched now, if `promised` more slots count as taken. A
-    /// request with no running fetch may exceed `FETCH_SLOTS` for its next piece, so an origin that hangs
-    /// does not delay the requests to other origins.
+    /// Returns the fastest request for which the piece can be fetched now, if `promised` more slots count as
+    /// taken. A request with no running fetch may exceed `FETCH_SLOTS` for its next piece, so an origin that
+    /// hangs does not delay the requests to other origins.
     pub fn request_to_fetch(&self, piece: Piece, promised: usize) -> Option<RequestId> {
         let want = self.wants.get(&piece)?;
         let taken = self.transfers.fetches + promised;
         let is_starved =
             |request| self.transfers.running.values().all(|(_, source)| *source != Source::Origin(request));
-        want.readers().find(|request| {
+        let ready = want.readers().filter(|request| {
             (taken < FETCH_SLOTS || want.is_urgent && is_starved(*request))
                 && self.reads.get(request).is_some_and(|read| self.link.now >= read.fetch_at)
-        })
+        });
+        ready.min_by_key(|request| self.reads.get(request).and_then(|read| read.piece_ms))
     }
 
     pub fn has_pull_slot(&self, piece: Piece, promised: usize) -> bool {
@@ -157,8 +165,16 @@ impl Roles {
         let id = TransferId(self.transfers.last_id);
         let now = self.link.now;
         let is_resumed = resumes.is_some();
-        want.transfer =
-            Some(Transfer { id, source, bytes: 0, is_slow: false, is_resumed, began: now, progressed: now });
+        want.transfer = Some(Transfer {
+            id,
+            source,
+            bytes: 0,
+            is_slow: false,
+            is_hedge: false,
+            is_resumed,
+            began: now,
+            progressed: now,
+        });
         self.transfers.running.insert(id, (piece, source));
         self.transfers.fetches += usize::from(matches!(source, Source::Origin(_)));
         self.link.emit(match source {
@@ -206,6 +222,9 @@ impl Roles {
             self.transfers.durations.truncate(SAMPLES);
             self.transfers.sampled_at = self.link.now;
         }
+        if let Some(request) = transfer.request().filter(|_| is_full) {
+            self.note_speed(request, self.link.now - transfer.began);
+        }
         self.link.emit(Effect::Keep { transfer: id, piece });
         self.arrived(piece, transfer.holder());
     }
@@ -219,6 +238,9 @@ impl Roles {
     }
 
     fn failed(&mut self, piece: Piece, source: Source, failure: Failure) {
+        if failure == Failure::Disk {
+            self.report_unwritable(piece);
+        }
         let Some(want) = self.wants.get_mut(&piece) else { return };
         want.heard = self.link.now;
         match source {
@@ -261,6 +283,11 @@ impl Roles {
             let Some(transfer) = &mut want.transfer else { continue };
             let stalled = now - transfer.progressed;
             let age = now - transfer.began;
+            if let Some(read) = transfer.request().and_then(|request| self.reads.get_mut(&request))
+                && age >= MEASURE_MS
+            {
+                read.piece_ms = Some(extrapolate(age, transfer.bytes, PIECE_BYTES as u32));
+            }
             let mut is_dead = stalled >= FETCH_STALL_MS;
             if let Source::Peer(holder) = source
                 && stalled >= RETRY_MS

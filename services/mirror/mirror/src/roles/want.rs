@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::Roles;
+use super::hedge::Hedging;
 use super::transfer::Transfer;
 use crate::cache::cost;
 use crate::link::{Member, Purpose, REPEAT_MS, RETRY_MS, User, Work};
@@ -27,6 +28,7 @@ pub struct Want {
     /// pieces in that order.
     rank: u64,
     pub transfer: Option<Transfer>,
+    pub hedging: Hedging,
     pub is_urgent: bool,
     pub is_value: bool,
     /// For a piece of a value: the peers that are still to be tried, and the time of the next try.
@@ -119,7 +121,7 @@ impl Roles {
 
     /// Removes a user's pin on a piece, and removes the user from the piece's want.
     pub fn release(&mut self, user: User, piece: Piece) {
-        self.cache.unpin(piece);
+        self.cache.unpin(piece, &mut self.link);
         if self.wants.get_mut(&piece).is_some_and(|want| want.users.remove(&user) && want.users.is_empty()) {
             self.abandon(piece);
         }
@@ -201,6 +203,7 @@ impl Roles {
                 self.reads.entry(request).and_modify(|read| read.progressed = now);
             }
         }
+        self.hedge(piece, fetched);
     }
 
     pub fn on_grant(&mut self, from: SocketAddr, piece: Piece, serial: u64) {

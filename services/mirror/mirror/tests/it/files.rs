@@ -1,6 +1,6 @@
 //! Reads of files.
 
-use quorate_mirror::{Event, Failure, File, Message, Outcome, PIECE_BYTES, TICK_MS};
+use quorate_mirror::{Event, Failure, File, Message, Outcome, PIECE_BYTES, RequestId, TICK_MS};
 
 use crate::ring::Ring;
 
@@ -181,7 +181,7 @@ fn a_file_with_a_wrong_digest_does_not_come_back_from_peers() {
     assert_eq!(ring.outcome(whole), Outcome::Relay);
     let range =
         ring.request(0, &|request| Event::Read { request, file: file(3), pieces: 2..3, verify: false });
-    assert_eq!(ring.outcome(range), Outcome::WrongDigest);
+    assert_eq!(ring.outcome(range), Outcome::Relay);
     assert!(ring.hosts.iter().all(|host| host.pieces.is_empty()));
 
     ring.has_wrong_digest = false;
@@ -215,4 +215,83 @@ fn a_holder_that_sends_but_does_not_receive_is_passed_over() {
     }
     ring.download(0..1, file);
     assert!(ring.now < 10_000, "{} ms", ring.now);
+}
+
+/// Begins a read whose probe was fast.
+fn read_after_fast_probe(ring: &mut Ring, node: usize, file: File) -> RequestId {
+    let request = ring.read(node..node + 1, file)[0];
+    ring.after(0, node, Event::Probed { request, piece_ms: 100 });
+    ring.run(100);
+    request
+}
+
+#[test]
+fn a_slow_or_silent_fetch_holds_up_no_other_client() {
+    for (others, silent_ms) in [(0..1, 0), (1..8, 0), (0..1, 50_000), (1..8, 50_000)] {
+        let mut ring = Ring::new(8, LARGE);
+        ring.silent_ms = silent_ms;
+        ring.fetch_ms = 300;
+        let slow = ring.read(0..1, file(8))[0];
+        ring.fetch_times.insert(slow, 400_000);
+        ring.run(4000);
+        let reads = Vec::from_iter(others.map(|node| read_after_fast_probe(&mut ring, node, file(8))));
+        ring.complete(&reads);
+        assert!(ring.now < 12_000 && ring.fetches <= 16, "{} in {} ms", ring.fetches, ring.now);
+    }
+}
+
+#[test]
+fn an_origin_that_is_slow_for_all_gets_one_brief_hedge_at_a_time() {
+    let mut ring = Ring::new(8, LARGE);
+    ring.fetch_ms = 200_000;
+    let reads = Vec::from_iter((0..8).map(|node| read_after_fast_probe(&mut ring, node, file(1))));
+    while ring.now < 100_000 {
+        ring.run(100);
+        assert!(ring.fetches - ring.cancelled <= 2, "at {} ms", ring.now);
+    }
+    assert_eq!(ring.fetches - ring.cancelled, 1);
+    ring.complete(&reads);
+    assert!(ring.now < 201_000 && ring.fetches <= 8, "{} in {} ms", ring.fetches, ring.now);
+}
+
+fn purge(ring: &mut Ring, file: File) -> Outcome {
+    let request = ring.request(0, &|request| Event::Purge { request, file: file.id });
+    ring.outcome(request)
+}
+
+#[test]
+fn a_purge_reaches_every_node_despite_lost_datagrams() {
+    for nodes in [1, 2, 40] {
+        let mut ring = Ring::new(nodes, LARGE);
+        ring.download(0..nodes, file(2));
+        ring.download(0..nodes, file(1));
+        ring.fault_percent = 10;
+        assert_eq!(purge(&mut ring, file(2)), Outcome::Complete);
+        assert!(ring.hosts.iter().all(|host| host.pieces == [file(1).piece(0)].into()));
+    }
+}
+
+#[test]
+fn a_purge_fails_if_a_node_is_silent() {
+    let mut ring = Ring::new(3, LARGE);
+    ring.download(0..3, file(1));
+    ring.hosts[2].side = None;
+    assert_eq!(purge(&mut ring, file(1)), Outcome::Failed(Failure::Broken));
+    assert!(ring.hosts[..2].iter().all(|host| host.pieces.is_empty()));
+}
+
+#[test]
+fn a_stalled_client_keeps_no_purged_piece_for_others() {
+    let mut ring = Ring::new(2, LARGE);
+    let stalled = ring.read(1..2, file(3))[0];
+    ring.stalled.insert(stalled);
+    ring.run(50);
+    assert_eq!(purge(&mut ring, file(3)), Outcome::Complete);
+    ring.download(0..1, file(3));
+    assert_eq!(ring.pulls, 0);
+    let later = ring.read(1..2, file(3))[0];
+    assert_eq!(ring.outcome(later), Outcome::Relay);
+    ring.after(0, 1, Event::Delivered(stalled));
+    assert_eq!(ring.outcome(stalled), Outcome::Relay);
+    assert!(ring.hosts[1].pieces.is_empty());
 }

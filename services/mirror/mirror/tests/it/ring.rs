@@ -29,6 +29,9 @@ pub struct Ring {
     pub has_wrong_digest: bool,
     pub pull_failure: Option<Failure>,
     pub fetch_failures: BTreeMap<RequestId, Failure>,
+    /// The requests whose fetches take another time than `fetch_ms`.
+    pub fetch_times: BTreeMap<RequestId, u64>,
+    pub cancelled: u32,
     pub stalled: BTreeSet<RequestId>,
     pub fetches: u32,
     pub pulls: u32,
@@ -141,7 +144,8 @@ impl Ring {
             Effect::Send { to, message } => self.send(node, usize::from(to.port() - 1), message),
             Effect::Fetch { transfer, request, .. } => {
                 self.fetches += 1;
-                self.transfer(node, transfer, self.fetch_ms, self.fetch_failures.get(&request).copied());
+                let ms = *self.fetch_times.get(&request).unwrap_or(&self.fetch_ms);
+                self.transfer(node, transfer, ms, self.fetch_failures.get(&request).copied());
             }
             Effect::Pull { transfer, from, piece, resumes, .. } => {
                 self.pulls += 1;
@@ -175,7 +179,8 @@ impl Ring {
                 assert_eq!(self.outcomes.insert(request, outcome), None);
                 self.after(0, node, Event::Close(request));
             }
-            Effect::Cancel(_) | Effect::Reserved(_) => {}
+            Effect::Cancel(_) => self.cancelled += 1,
+            Effect::Reserved(_) => {}
         }
     }
 

@@ -130,3 +130,33 @@ fn a_value_without_a_copy_is_counted_and_handed_over() {
     ring.run(2 * TICK_MS);
     assert_eq!(ring.hosts[0].mirror.status().uncopied_values, 0);
 }
+
+#[test]
+fn a_put_does_not_wait_for_keepers_that_cannot_copy() {
+    for (failure, limit_ms) in [(Failure::Disk, 200), (Failure::Broken, 1200)] {
+        let mut ring = Ring::new(3, 1 << 30);
+        ring.pull_failure = Some(failure);
+        assert_eq!(ring.put(0, 1, 1000, 1), Outcome::Complete);
+        assert!(ring.now < limit_ms, "{failure:?}: {} ms", ring.now);
+        ring.pull_failure = None;
+        ring.run(10_000);
+        assert!(ring.hosts.iter().all(|host| host.records.len() == 1));
+    }
+}
+
+#[test]
+fn only_another_node_finds_a_watched_name_contended_and_only_briefly() {
+    let mut ring = Ring::new(5, LARGE);
+    let is_found = |ring: &mut Ring, node, name| {
+        let request = ring.request(node, &|request| Event::Get { request, name, pieces: 0..0 });
+        ring.outcome(request) == Outcome::Complete
+    };
+    assert_eq!(
+        [0, 0, 1, 2].map(|node| is_found(&mut ring, node, name(1).watched())),
+        [false, false, true, true]
+    );
+    assert_eq!([0, 1].map(|node| is_found(&mut ring, node, name(1))), [false, false]);
+    ring.run(2200);
+    assert!(!is_found(&mut ring, 1, name(1).watched()));
+    assert!(ring.hosts.iter().all(|host| host.records.is_empty()));
+}
