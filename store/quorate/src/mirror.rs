@@ -21,6 +21,7 @@ use crate::logging::{self, Level};
 use crate::serve::notify;
 
 mod discovery;
+mod purge;
 mod status;
 
 /// The maximum number of worker threads, and also of threads for disk I/O. It is low because a mirror runs
@@ -35,7 +36,8 @@ const EXAMPLES: &str = "\
 Examples:
   quorate mirror --origin 5001=https://files.example.com
   quorate mirror --store 5003 --join mirror.example.com --secret-file ring.key
-  quorate mirror status";
+  quorate mirror status
+  quorate mirror purge https://files.example.com/model.bin";
 
 /// Share downloads and a build cache among many machines, without a cluster
 #[derive(Debug, Args)]
@@ -44,14 +46,15 @@ Examples:
     subcommand_negates_reqs = true,
     group = ArgGroup::new("ports").required(true).multiple(true),
     override_usage = "quorate mirror [OPTIONS] <--origin PORT=URL|--store PORT>\n       \
-        quorate mirror status",
+        quorate mirror status\n       quorate mirror purge URL",
     after_help = EXAMPLES
 )]
 pub(crate) struct Mirror {
     #[command(subcommand)]
     command: Option<Command>,
     /// Serve the files of this URL on this port; on 127.0.0.1 unless an address is given. Repeat the flag for
-    /// each origin
+    /// each origin. After the URL, `,allow-post` passes on every POST, and `,registry=NAME` refuses
+    /// containerd's requests for other registries
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT=URL")]
     origin: Vec<OriginPort>,
     /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle
@@ -92,12 +95,14 @@ pub(crate) struct Mirror {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Status),
+    Purge(purge::Purge),
 }
 
 /// Runs `quorate mirror`. Returns the exit code.
 pub(crate) fn main(mirror: Mirror, output: Output) -> u8 {
     let result = match &mirror.command {
         Some(Command::Status(status)) => status.run(output),
+        Some(Command::Purge(purge)) => purge.run(output),
         None => mirror.run(),
     };
     match &result {

@@ -3,12 +3,15 @@
 mod client;
 mod commands;
 mod downloads;
+mod fidelity;
 mod hardship;
 mod integrity;
+mod isolation;
 mod manual;
 mod node;
 mod origin;
 mod packaging;
+mod purge;
 mod quirks;
 mod rings;
 mod security;
@@ -21,8 +24,11 @@ use sha2::{Digest, Sha256};
 
 const PIECE: usize = 4 << 20;
 
-/// The number of bytes that a mirror asks the origin for in a probe, its first request for a file.
+/// The number of bytes that a mirror asks the origin for in a probe, which identifies a file.
 const PROBE: usize = 16 << 10;
+
+/// What a cached download costs the origin: the probe, and the last byte as a proof of permission.
+const HIT: usize = PROBE + 1;
 
 /// A file size that is large enough for the mirror to cache the file, yet small enough to keep tests fast.
 const SMALL: usize = 100_000;

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::web::bypass::Bypass;
+
 #[derive(Default)]
 pub struct Counter(AtomicU64);
 
@@ -13,7 +15,7 @@ pub struct Counters {
     pub to_peers: Counter,
     pub to_clients: Counter,
     pub requests: Counter,
-    pub relayed: Counter,
+    pub relayed: [Counter; Bypass::ALL.len()],
     pub wrong_digests: Counter,
     pub damaged_pieces: Counter,
     pub failed_transfers: Counter,
@@ -25,6 +27,19 @@ pub struct Counters {
     pub store_misses: Counter,
     pub store_no_room: Counter,
     pub store_puts: Counter,
+}
+
+impl Counters {
+    /// Counts a relayed file. The first few of each reason are logged, and later ones at the level `debug`.
+    pub fn count_relay(&self, reason: Bypass, path_hash: &str) {
+        let (.., why) = Bypass::ALL[reason as usize];
+        let count = self.relayed[reason as usize].add(1);
+        if count < 4 || count.is_power_of_two() {
+            tracing::info!("the path with hash {path_hash} is relayed: {why}");
+        } else {
+            tracing::debug!("the path with hash {path_hash} is relayed: {why}");
+        }
+    }
 }
 
 impl Counter {

@@ -7,17 +7,19 @@
 //! | `records/NAME` | an encoded record, and its CRC-64 |
 //! | `temporary/NUMBER.part` | a file that is being written |
 //!
-//! Files with other names are left alone. Nothing is synced: what a crash has torn fails its checksum.
+//! Files with other names are left alone. Nothing is synced: what a crash has torn fails its checksum. If
+//! somebody deletes the folders, the next write creates them again.
 //!
 //! One thread creates, renames, deletes and opens all files, in the order of the calls. Since nothing new is
 //! written before that thread has created a file for it, a slow disk slows down what feeds the queue.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_mirror::{Event, Failure, FileId, Name, PIECE_BYTES, Piece, Record};
 use quorate_protocol::codec::{Reader, Writer};
 use tokio::sync::{mpsc, oneshot};
@@ -30,10 +32,10 @@ type Job = Box<dyn FnOnce() + Send>;
 
 pub struct Disk {
     root: PathBuf,
-    lock: File,
+    lock: Mutex<File>,
     jobs: mpsc::UnboundedSender<Job>,
     temporaries: Counter,
-    failures: Counter,
+    pub failures: Counter,
 }
 
 /// A temporary file. It is deleted on drop, unless `keep` has moved it into the cache.
@@ -59,15 +61,7 @@ impl Disk {
     /// Locks the folder, and returns its content as events for the node. This blocks.
     pub fn recover(data_dir: &Path) -> io::Result<(Arc<Disk>, Vec<Event>)> {
         let root = data_dir.join("mirror-v1");
-        for folder in ["pieces", "records", "temporary"] {
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(root.join(folder))?;
-        }
-        fs::set_permissions(&root, fs::Permissions::from_mode(0o700))?;
-        let lock = File::options().append(true).create(true).open(root.join("lock"))?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => io::Error::other("it is in use by another mirror"),
-            TryLockError::Error(error) => error,
-        })?;
+        let lock = Mutex::new(prepare(&root, None)?);
         let events = scan(&root)?;
         let (jobs, mut queue) = mpsc::unbounded_channel::<Job>();
         std::thread::Builder::new().name("mirror-disk".into()).spawn(move || {
@@ -83,12 +77,14 @@ impl Disk {
     /// it.
     pub async fn close(&self) {
         _ = self.in_turn(self.root.clone(), File::open).await;
-        _ = self.lock.unlock();
+        _ = self.lock.lock().unlock();
     }
 
     pub async fn create(self: &Arc<Self>) -> io::Result<Temporary> {
         let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
-        self.in_turn(temporary.path.clone(), File::create_new).await.inspect_err(|error| self.warn(error))?;
+        let disk = self.clone();
+        let create = move |path| disk.repairing(&|| File::create_new(&path));
+        self.in_turn(temporary.path.clone(), create).await.inspect_err(|error| self.warn(error))?;
         Ok(temporary)
     }
 
@@ -106,12 +102,27 @@ impl Disk {
         let temporary = Temporary { disk: self.clone(), path: self.temporary_path() };
         let path = self.record_path(record.name);
         self.change(move || {
-            fs::write(&temporary.path, bytes).and_then(|()| fs::rename(&temporary.path, path))
+            temporary.disk.repairing(&|| {
+                fs::write(&temporary.path, &bytes).and_then(|()| fs::rename(&temporary.path, &path))
+            })
         });
     }
 
     pub fn delete_record(self: &Arc<Self>, name: Name) {
         self.remove(self.record_path(name));
+    }
+
+    /// Runs `write`. If a folder is missing, creates it and runs `write` again.
+    fn repairing<T>(&self, write: &dyn Fn() -> io::Result<T>) -> io::Result<T> {
+        match write() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let mut lock = self.lock.lock();
+                *lock = prepare(&self.root, Some(&lock))?;
+                tracing::warn!("files in {} were deleted; its folders exist again", self.root.display());
+                write()
+            }
+            result => result,
+        }
     }
 
     /// Logs a failed write, but only the 1st, 2nd, 4th, 8th and so on.
@@ -121,7 +132,11 @@ impl Disk {
         }
     }
 
-    async fn in_turn(&self, path: PathBuf, open: fn(PathBuf) -> io::Result<File>) -> io::Result<File> {
+    async fn in_turn(
+        &self,
+        path: PathBuf,
+        open: impl FnOnce(PathBuf) -> io::Result<File> + Send + 'static,
+    ) -> io::Result<File> {
         let (sender, file) = oneshot::channel();
         _ = self.jobs.send(Box::new(move || _ = sender.send(open(path))));
         file.await.map_err(io::Error::other)?
@@ -155,7 +170,8 @@ impl Disk {
 impl Temporary {
     /// Moves the file into the cache. If that fails, the piece's first reader reports it as damaged.
     pub fn keep(self, piece: Piece) {
-        self.disk.clone().change(move || fs::rename(&self.path, self.disk.piece_path(piece)));
+        let path = self.disk.piece_path(piece);
+        self.disk.clone().change(move || self.disk.repairing(&|| fs::rename(&self.path, &path)));
     }
 
     pub fn warn(&self, error: &io::Error) {
@@ -167,6 +183,25 @@ impl Drop for Temporary {
     fn drop(&mut self) {
         self.disk.remove(std::mem::take(&mut self.path));
     }
+}
+
+/// Creates the folders, and returns the locked file. `held` is the one that this mirror has locked before.
+fn prepare(root: &Path, held: Option<&File>) -> io::Result<File> {
+    for folder in ["pieces", "records", "temporary"] {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(root.join(folder))?;
+    }
+    fs::set_permissions(root, fs::Permissions::from_mode(0o700))?;
+    let lock = File::options().append(true).create(true).open(root.join("lock"))?;
+    if let Some(held) = held
+        && held.metadata()?.ino() == lock.metadata()?.ino()
+    {
+        return held.try_clone();
+    }
+    lock.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::other("it is in use by another mirror"),
+        TryLockError::Error(error) => error,
+    })?;
+    Ok(lock)
 }
 
 fn piece_name(piece: Piece) -> String {

@@ -6,15 +6,18 @@
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use quorate_mirror::{
-    Config, Effect, Event, Failure, Mirror, PIECE_BYTES, Piece, Record, RequestId, Status, TransferId,
+    Config, Effect, Event, Failure, File, FileId, Mirror, PIECE_BYTES, Piece, Record, RequestId, Status,
+    TransferId,
 };
 use tokio::sync::mpsc;
 
+use crate::audit::Audits;
 use crate::counters::{Counter, Counters};
 use crate::disk::{Disk, Temporary, write_failure};
 use crate::net::Task;
@@ -34,6 +37,7 @@ pub struct Node {
     pub counters: Arc<Counters>,
     /// The addresses in `--join`, other than this node's.
     pub seeds: Mutex<Vec<SocketAddr>>,
+    pub audits: Audits,
     pub started: Instant,
     request_ids: Counter,
     state: Mutex<State>,
@@ -96,6 +100,7 @@ impl Node {
             link,
             counters,
             seeds: Mutex::default(),
+            audits: Audits::new(),
             started: Instant::now(),
             request_ids: Counter::default(),
             state,
@@ -104,6 +109,20 @@ impl Node {
 
     pub fn status(&self) -> Status {
         self.state.lock().mirror.status()
+    }
+
+    /// Returns false if the range is empty.
+    pub fn has_pieces(&self, file: File, pieces: &Range<u32>) -> bool {
+        let state = self.state.lock();
+        !pieces.is_empty() && file.pieces_in(pieces).all(|piece| state.mirror.has_piece(piece))
+    }
+
+    /// Removes a file from the ring. Returns the nodes that were found, and whether each has confirmed that.
+    pub async fn purge(self: &Arc<Self>, file: FileId) -> Vec<(SocketAddr, bool)> {
+        let mut session = self.begin(None);
+        self.step(Event::Purge { request: session.id, file });
+        session.effects.recv().await;
+        self.state.lock().mirror.confirmations(session.id)
     }
 
     /// Waits until the status meets a condition, but not beyond the deadline.
@@ -190,6 +209,7 @@ impl Node {
             Effect::Keep { transfer, piece } => {
                 if let Some(Transfer::Finished(temporary)) = state.transfers.remove(&transfer) {
                     temporary.keep(piece);
+                    self.audits.forget(piece.file);
                 }
             }
             Effect::KeepValue { request, file } => {

@@ -1,16 +1,22 @@
 //! Requests to origins: pooled connections, TLS, timeouts and redirects.
+//!
+//! An origin may remember who has logged in on a connection. So only requests with the same credentials share
+//! one, and a client whose scheme relies on that memory gets its own.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Empty};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use quorate_mirror::Digest;
 use quorate_tls::rustls::pki_types::ServerName;
 use quorate_tls::{ClientSettings, TlsError};
 use tokio::net::TcpStream;
@@ -19,8 +25,8 @@ use tokio_rustls::TlsConnector;
 use crate::counters::{Counter, Counters};
 use crate::net::{Pool, Stream, Work, blocking, resolve, within};
 use crate::settings::{Settings, StartError};
-use crate::web::headers;
 use crate::web::url::{HostPattern, Redirect, Server, Url, judge_redirect};
+use crate::web::{headers, identity, range};
 
 /// How long an origin may take for the head of an answer, and how long any body may pause.
 const STALL: Duration = Duration::from_secs(60);
@@ -28,11 +34,18 @@ const STALL: Duration = Duration::from_secs(60);
 const CONNECT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 10;
 const BUFFER_BYTES: usize = 128 << 10;
+/// A longer body makes the kernel widen the receive window, and so the cost of a later unread body.
+const WIDENING_BYTES: u64 = 256 << 10;
 
-type Connection = SendRequest<Empty<Bytes>>;
+type Connection = SendRequest<Full<Bytes>>;
+
+/// The connection to an origin that belongs to one connection of a client, and ends with it.
+pub type Dedicated = Arc<Mutex<Option<Connection>>>;
 
 pub struct Origins {
-    pub pool: Pool<Server, Connection>,
+    /// Idle connections, by their server, the hash of the credentials that they have carried, and whether
+    /// their window is wide.
+    pub pool: Pool<(Server, Digest, bool), Connection>,
     /// The TLS client for origins. If it uses the system's CA certificates, it is created on first use.
     tls: OnceLock<quorate_tls::Client>,
     allowed: Vec<HostPattern>,
@@ -45,6 +58,22 @@ pub struct Origins {
 pub struct Question {
     pub url: Url,
     pub headers: HeaderMap,
+    pub body: Bytes,
+    /// The answer's body may never be read, so it needs a connection with a narrow window.
+    pub may_stay_unread: bool,
+    pub dedicated: Option<Dedicated>,
+}
+
+impl Question {
+    pub fn new(url: Url, headers: HeaderMap) -> Question {
+        Question { url, headers, body: Bytes::new(), may_stay_unread: false, dedicated: None }
+    }
+
+    fn credentials(&self) -> Digest {
+        let lines = headers::credentials(&self.headers).into_iter();
+        let lines = Vec::from_iter(lines.map(|(name, value)| [name.as_bytes(), value].join(&b':')));
+        identity::sha256(&lines.join(&b'\n'))
+    }
 }
 
 pub struct Answer {
@@ -83,6 +112,9 @@ impl Origins {
     ) -> io::Result<Answer> {
         let mut description = HeaderMap::new();
         let mut has_left = question.url.server != origin.server;
+        let mut cookies = Vec::new();
+        // Neither a POST nor the login of a connection can be sent twice.
+        let may_follow = method.is_safe() && question.dedicated.is_none();
         for _ in 0..=MAX_REDIRECTS {
             let (head, body) = within(STALL, Box::pin(self.exchange(&method, &question))).await?.into_parts();
             for (name, value) in &head.headers {
@@ -93,23 +125,32 @@ impl Origins {
                     description.append(name.clone(), value.clone());
                 }
             }
+            if !has_left {
+                cookies.extend(head.headers.get_all("set-cookie").iter().cloned());
+            }
             let next = headers::text(&head.headers, "location")
-                .filter(|_| matches!(head.status.as_u16(), 301..=303 | 307 | 308))
+                .filter(|_| may_follow && matches!(head.status.as_u16(), 301..=303 | 307 | 308))
                 .and_then(|location| question.url.resolve(location));
             let Some(next) = next.filter(|next| self.follows(origin, &question.url, next)) else {
                 // Drop another host's challenges and cookies: a client would mistake them for the origin's.
                 let mut headers = headers::filtered(&headers::end_to_end(&head.headers), &|name| {
                     !(headers::describes_file(name)
-                        || has_left && ["set-cookie", "www-authenticate"].contains(&name))
+                        || name == "set-cookie"
+                        || has_left && name == "www-authenticate")
                 });
                 for (name, value) in &description {
                     headers.append(name.clone(), value.clone());
+                }
+                for cookie in cookies {
+                    headers.append("set-cookie", cookie);
                 }
                 let counters = self.counters.clone();
                 return Ok(Answer { status: head.status, headers, reached: question, body, counters });
             };
             headers::inherit_audience(&mut description, &head.headers);
-            if next.server != origin.server {
+            if next.server == question.url.server {
+                headers::add_cookies(&mut question.headers, &head.headers);
+            } else {
                 has_left = true;
                 question.headers = headers::for_other_host(&question.headers);
             }
@@ -140,9 +181,22 @@ impl Origins {
         question: &Question,
     ) -> io::Result<Response<Incoming>> {
         let server = question.url.server.clone();
-        let mut pooled = std::iter::from_fn(|| self.pool.take(&server)).find(Connection::is_ready);
+        let mut key = (server.clone(), question.credentials(), false);
+        let mut pooled = match &question.dedicated {
+            Some(dedicated) => dedicated.lock().take(),
+            None if !method.is_safe() => None,
+            None => [!question.may_stay_unread, false].into_iter().find_map(|is_wide| {
+                key.2 = is_wide;
+                std::iter::from_fn(|| self.pool.take(&key)).find(Connection::is_ready)
+            }),
+        };
+        if let Some(connection) = &mut pooled
+            && connection.ready().await.is_err()
+        {
+            pooled = None;
+        }
         loop {
-            let mut request = Request::new(Empty::new());
+            let mut request = Request::new(Full::new(question.body.clone()));
             *request.method_mut() = method.clone();
             *request.uri_mut() = question.url.target.parse().map_err(io::Error::other)?;
             *request.headers_mut() = question.headers.clone();
@@ -154,15 +208,20 @@ impl Origins {
             };
             match connection.send_request(request).await {
                 // Retry on a new connection: the origin may have just closed the pooled one.
-                Err(_) if is_reused => {}
+                Err(_) if is_reused && method.is_safe() => {}
                 Err(error) => return Err(io::Error::other(error)),
                 Ok(response) => {
-                    let origins = self.clone();
-                    tokio::spawn::<Work>(Box::pin(async move {
-                        if connection.ready().await.is_ok() {
-                            origins.pool.put(server, connection);
-                        }
-                    }));
+                    if let Some(dedicated) = &question.dedicated {
+                        *dedicated.lock() = Some(connection);
+                    } else if method.is_safe() {
+                        key.2 |= response.body().size_hint().lower() > WIDENING_BYTES;
+                        let origins = self.clone();
+                        tokio::spawn::<Work>(Box::pin(async move {
+                            if connection.ready().await.is_ok() {
+                                origins.pool.put(key, connection);
+                            }
+                        }));
+                    }
                     return Ok(response);
                 }
             }
@@ -213,6 +272,15 @@ fn load_tls(trusted_ca_file: Option<PathBuf>) -> Result<quorate_tls::Client, Tls
 }
 
 impl Answer {
+    /// Returns the range of a file that the answer holds, and the size of that file.
+    pub fn extent(&self) -> Option<(Range<u64>, u64)> {
+        match self.status {
+            StatusCode::PARTIAL_CONTENT => range::content_range(&self.headers),
+            StatusCode::OK => range::content_length(&self.headers).map(|size| (0..size, size)),
+            _ => None,
+        }
+    }
+
     pub async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
         let frame = tokio::time::timeout(STALL, self.body.frame()).await?;
         let chunk = frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok());

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_budget::{Connections, Timeouts};
 use quorate_mirror::{Config, Event, TICK_MS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -22,7 +23,7 @@ use crate::origin::Origins;
 use crate::peers::link::{self, PeerPort};
 use crate::peers::secret::{Keys, MIN_SECRET_BYTES};
 use crate::peers::seeds::SeedNames;
-use crate::settings::{Settings, StartError};
+use crate::settings::{OriginPort, Settings, StartError};
 
 /// The limit on connections from all clients together. Peers have a separate limit of the same size.
 const MAX_CONNECTIONS: u64 = 1024;
@@ -37,6 +38,7 @@ const LONELY_SECONDS: u64 = 5;
 pub struct Proxy {
     node: Arc<Node>,
     ports: Vec<(SocketAddr, String)>,
+    downloads: Arc<Mutex<Vec<Arc<Downloads>>>>,
     listeners: Vec<Task>,
     tasks: Vec<Task>,
 }
@@ -52,18 +54,27 @@ impl Proxy {
         let mut seeds = SeedNames::parse(&settings.join)?;
         let (link, peer_listener) = open_peer_port(&settings, &mut seeds).await?.unzip();
         let node = recover(&settings, link, counters).await?;
-        let mut proxy =
-            Proxy { node: node.clone(), ports: Vec::new(), listeners: Vec::new(), tasks: Vec::new() };
+        let mut proxy = Proxy {
+            node: node.clone(),
+            ports: Vec::new(),
+            downloads: Arc::default(),
+            listeners: Vec::new(),
+            tasks: Vec::new(),
+        };
         let limit = connection_limit();
         let clients = Connections::new("clients", limit, limit, Timeouts::default());
         for port in settings.origins {
             let label = port.url.to_string();
-            let role = Role::Origin(Downloads::new(node.clone(), origins.clone(), port.url));
-            proxy.listen("--origin", port.address, label, role, &clients).await?;
+            let (listener, address) = bind("--origin", port.address).await?;
+            let downloads =
+                Arc::new(Downloads::new(node.clone(), origins.clone(), OriginPort { address, ..port }));
+            proxy.downloads.lock().push(downloads.clone());
+            proxy.listen(listener, address, label, Role::Origin(downloads), &clients);
         }
         if let Some(port) = settings.store {
             let role = Role::Store { is_read_only: port.is_read_only };
-            proxy.listen("--store", port.address, "store".into(), role, &clients).await?;
+            let (listener, address) = bind("--store", port.address).await?;
+            proxy.listen(listener, address, "store".into(), role, &clients);
         }
         if settings.join.is_empty() {
             node.step(Event::Seeds(Vec::new()));
@@ -111,22 +122,19 @@ impl Proxy {
         self.tasks.push(Task::spawn(work));
     }
 
-    async fn listen(
+    fn listen(
         &mut self,
-        flag: &str,
+        listener: TcpListener,
         address: SocketAddr,
         label: String,
         role: Role,
         clients: &Arc<Connections>,
-    ) -> Result<(), StartError> {
-        let failed = |error: io::Error| StartError::new(flag, &address, &error);
-        let listener = TcpListener::bind(address).await.map_err(failed)?;
+    ) {
         let port =
-            Arc::new(Port { node: self.node.clone(), address: listener.local_addr().map_err(failed)?, role });
+            Arc::new(Port { node: self.node.clone(), address, role, downloads: self.downloads.clone() });
         self.ports.push((port.address, label));
         let serve = move |socket, client| -> Work { Box::pin(port.clone().serve(socket, client)) };
         self.listeners.push(Task::spawn(Box::pin(accept(listener, clients.clone(), Box::new(serve)))));
-        Ok(())
     }
 }
 
@@ -134,6 +142,13 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.node.leave();
     }
+}
+
+async fn bind(flag: &str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
+    let failed = |error: io::Error| StartError::new(flag, &address, &error);
+    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    Ok((listener, bound))
 }
 
 async fn recover(

@@ -45,12 +45,15 @@ impl Settings {
     }
 }
 
-/// `[ADDRESS:]PORT=URL`: a port that stands for an origin.
+/// `[ADDRESS:]PORT=URL[,allow-post][,registry=NAME]…`: a port that stands for an origin.
 #[derive(Clone, Debug)]
 pub struct OriginPort {
     pub(crate) address: SocketAddr,
     /// The origin's base URL. Its path does not end with a slash, and may be empty.
     pub(crate) url: Url,
+    /// The registries that containerd may ask this port for; any if there are none.
+    pub(crate) registries: Vec<String>,
+    pub(crate) allows_post: bool,
 }
 
 /// `[ADDRESS:]PORT[,read-only]`: the port of the mirror's store, where clients put and get values by name.
@@ -74,9 +77,22 @@ impl FromStr for OriginPort {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (address, url) = text.split_once('=').ok_or("expected [ADDRESS:]PORT=URL")?;
+        let (address, mut url) = text.split_once('=').ok_or("expected [ADDRESS:]PORT=URL")?;
         if url.split_once(',').is_some_and(|(_, rest)| rest.contains("://")) {
             return Err("repeat the flag for each origin".into());
+        }
+        let mut registries = Vec::new();
+        let mut allows_post = false;
+        while let Some((rest, option)) = url.rsplit_once(',') {
+            match option.strip_prefix("registry=") {
+                Some(name) => registries.push(name.to_ascii_lowercase()),
+                None if option == "allow-post" => allows_post = true,
+                None => break,
+            }
+            url = rest;
+        }
+        if registries.iter().any(|name| host_and_port(name).is_none()) {
+            return Err("expected registry=HOST[:PORT]".into());
         }
         if url.contains(['?', '#']) {
             return Err("an origin's URL has no query and no fragment".into());
@@ -85,7 +101,7 @@ impl FromStr for OriginPort {
             .filter(|url| !target::climbs(url.path()))
             .ok_or("expected a URL that begins with http:// or https://, without credentials or `..`")?;
         url.target.truncate(url.target.trim_end_matches('/').len());
-        Ok(OriginPort { address: listen_address(address)?, url })
+        Ok(OriginPort { address: listen_address(address)?, url, registries, allows_post })
     }
 }
 

@@ -17,6 +17,8 @@ use crate::web::url::Url;
 use crate::web::{identity, range};
 
 pub struct Source {
+    /// The unread answer to the client's own request. It serves a read of the same range.
+    pub own: Mutex<Option<Answer>>,
     origins: Arc<Origins>,
     origin: Url,
     asked: Question,
@@ -41,6 +43,7 @@ impl Source {
         let etag = headers::strong_etag(&probe.headers).map(String::from);
         let named_digest = identity::named_digest(&probe.headers);
         Source {
+            own: Mutex::default(),
             origins,
             origin,
             asked,
@@ -58,8 +61,29 @@ impl Source {
         if part.given.start == part.wanted.start { Ok(part) } else { Err(Failure::Denied) }
     }
 
+    /// Returns whether the origin itself, not only the host that it has redirected to, serves this byte.
+    pub async fn is_served(&self, offset: u64) -> bool {
+        let Ok(mut answer) = self.ask(&self.asked, &(offset..offset + 1), false).await else { return false };
+        self.check(&answer, offset).is_ok() && answer.collect(1).await.is_ok()
+    }
+
+    /// Reads a few bytes into memory.
+    pub async fn read_all(self: &Arc<Self>, range: Range<u64>) -> Option<Bytes> {
+        let mut part = self.read(range).await.ok()?;
+        let mut bytes = Vec::new();
+        while let Some(chunk) = part.chunk().await.ok()? {
+            bytes.extend_from_slice(&chunk);
+        }
+        Some(bytes.into())
+    }
+
     /// Reads a range, which must not be empty, and skips whatever the origin sends before it.
     pub async fn read_skipping(self: &Arc<Self>, wanted: Range<u64>) -> Result<Part, Failure> {
+        if let Some(answer) =
+            self.own.lock().take_if(|own| own.extent().is_some_and(|(given, _)| given == wanted))
+        {
+            return Ok(Part { source: self.clone(), given: wanted.clone(), wanted, answer });
+        }
         let reached = self.reached.lock().clone();
         let mut answer = self.ask(&reached, &wanted, true).await?;
         if matches!(answer.status.as_u16(), 400..=404 | 410 | 412) {
@@ -80,16 +104,15 @@ impl Source {
         if let Some(etag) = self.etag.as_ref().filter(|etag| with_etag && etag.starts_with('"')) {
             headers::set(&mut headers, "if-match", etag);
         }
-        let question = Question { url: question.url.clone(), headers };
+        let question = Question::new(question.url.clone(), headers);
         self.origins.ask(&self.origin, Method::GET, question).await.map_err(|_| Failure::Broken)
     }
 
     /// Returns the range of the file that the answer holds, which must include the byte at `first`.
-    fn check(&self, answer: &Answer, first: u64) -> Result<Range<u64>, Failure> {
+    pub fn check(&self, answer: &Answer, first: u64) -> Result<Range<u64>, Failure> {
         let length = range::content_length(&answer.headers);
         let (given, size) = match answer.status.as_u16() {
-            206 => range::content_range(&answer.headers).ok_or(Failure::Broken)?,
-            200 => length.map(|size| (0..size, size)).ok_or(Failure::Broken)?,
+            200 | 206 => answer.extent().ok_or(Failure::Broken)?,
             404 | 410 | 412 | 416 => return Err(Failure::Changed),
             408 | 429 | 500.. => {
                 let retry_after_ms = headers::retry_after_ms(&answer.headers, SystemTime::now());

@@ -1,5 +1,6 @@
 //! What the mirror parses and decides about HTTP. Nothing here does I/O.
 
+pub mod bypass;
 pub mod fuzzing;
 pub mod headers;
 pub mod identity;

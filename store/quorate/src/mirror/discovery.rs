@@ -1,4 +1,4 @@
-//! How `quorate mirror status` finds the mirror of this machine.
+//! How `quorate mirror status` and `purge` find the mirror of this machine.
 //!
 //! A mirror writes the address of its first port to a file in its data directory, and locks that file while
 //! it runs. An unlocked file is ignored, so a stale address never leads to another program that now has the
@@ -21,7 +21,7 @@ pub(super) fn user_data_dir() -> Option<PathBuf> {
     Some(named.or_else(|| Some(std::env::home_dir()?.join(".cache")))?.join("quorate-mirror"))
 }
 
-pub(super) fn usual_data_dirs() -> Vec<PathBuf> {
+fn usual_data_dirs() -> Vec<PathBuf> {
     user_data_dir().into_iter().chain([SERVICE_DATA_DIR.into()]).collect()
 }
 
@@ -44,8 +44,18 @@ pub(super) fn publish(data_dir: &Path, mut address: SocketAddr) -> io::Result<Fi
 }
 
 /// Returns the address of the mirror that runs in this directory.
-pub(super) fn find(data_dir: &Path) -> Option<SocketAddr> {
+fn find(data_dir: &Path) -> Option<SocketAddr> {
     let file = File::open(data_dir.join(ADDRESS_FILE)).ok()?;
     let address = io::read_to_string(&file).ok()?.trim().parse().ok()?;
     matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)).then_some(address)
+}
+
+/// Returns the address of the mirror in `data_dir`, or else in one of the usual directories.
+pub(super) fn discover(data_dir: Option<PathBuf>) -> Result<String, String> {
+    let folders = data_dir.map_or_else(usual_data_dirs, |folder| vec![folder]);
+    if let Some(address) = folders.iter().find_map(|folder| find(folder)) {
+        return Ok(address.to_string());
+    }
+    let names: Vec<_> = folders.iter().map(|folder| folder.to_string_lossy()).collect();
+    Err(format!("no running mirror was found in {}: name its port or its --data-dir", names.join(" or ")))
 }

@@ -22,18 +22,9 @@ pub(super) struct Status {
 
 impl Status {
     pub(super) fn run(&self, output: Output) -> Result<(), String> {
-        let address = self.address.clone().map_or_else(|| self.discover(), Ok)?;
+        let address = self.address.clone().map_or_else(|| discovery::discover(self.data_dir.clone()), Ok)?;
         let status = super::runtime()?.block_on(quorate_proxy::fetch_status(&address))?;
         output.show_value(&status, &describe(&address, &status)).map_err(|error| error.to_string())
-    }
-
-    fn discover(&self) -> Result<String, String> {
-        let folders = self.data_dir.clone().map_or_else(discovery::usual_data_dirs, |folder| vec![folder]);
-        if let Some(address) = folders.iter().find_map(|folder| discovery::find(folder)) {
-            return Ok(address.to_string());
-        }
-        let names: Vec<_> = folders.iter().map(|folder| folder.to_string_lossy()).collect();
-        Err(format!("no running mirror was found in {}: name its port or its --data-dir", names.join(" or ")))
     }
 }
 
@@ -83,6 +74,7 @@ fn describe_troubles(status: &Value) -> Vec<(&'static str, String)> {
     let mut counts = vec![
         ("refused", &ring["refused_datagrams"], "datagrams of another secret or version"),
         ("failed", &ring["failed_pulls"], "connections to peers"),
+        ("failed", &status["cache"]["failed_writes"], "writes to the cache"),
     ];
     if ring["successors"][0].is_null() {
         let seeds = ring["seeds"].as_array().into_iter().flatten().filter_map(Value::as_str);

@@ -23,6 +23,11 @@ impl Head {
         self.0.split(' ').nth(1).unwrap_or("")
     }
 
+    /// Returns the body of a request to an origin.
+    pub fn body(&self) -> &str {
+        self.0.split_once("\r\n\r\n").unwrap_or_default().1
+    }
+
     pub fn header(&self, name: &str) -> Option<&str> {
         let mut fields = self.0.lines().filter_map(|line| line.split_once(": "));
         fields.find(|(field, _)| field.eq_ignore_ascii_case(name)).map(|(_, value)| value)
@@ -66,7 +71,7 @@ impl Download {
         if !text.contains("Host: ") {
             text += &format!("Host: {address}\r\n");
         }
-        if request.starts_with("PUT") && !text.contains("Transfer-Encoding: ") {
+        if request.starts_with('P') && !text.contains("Transfer-Encoding: ") {
             text += &format!("Content-Length: {}\r\n", body.len());
         }
         let mut socket = TcpStream::connect(address).expect("the mirror listens");

@@ -13,7 +13,7 @@ use super::origin::Origin;
 use super::{PIECE, content};
 
 /// Runs `quorate mirror`, asserts its exit code, and returns what it has printed.
-fn run(home: &Path, line: &str, code: i32) -> String {
+pub fn run(home: &Path, line: &str, code: i32) -> String {
     let output = output(&mut command(home, &Vec::from_iter(line.split_whitespace())));
     assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
     String::from_utf8(if code == 0 { output.stdout } else { output.stderr }).expect("text")

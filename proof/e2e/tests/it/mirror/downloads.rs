@@ -8,7 +8,7 @@ use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use super::client::Download;
 use super::node::Node;
 use super::origin::{ETAG, Origin, Reply, serving};
-use super::{PIECE, PROBE, SMALL, blob_path, content, sha256};
+use super::{HIT, PIECE, PROBE, SMALL, blob_path, content, sha256};
 use crate::common::setup;
 use crate::tls::office::Office;
 
@@ -25,7 +25,7 @@ fn a_cached_file_costs_the_origin_one_probe_also_after_a_crash() {
         assert_eq!(answer.head.header("etag"), Some(ETAG));
         assert_eq!(answer.head.header("content-type"), Some("application/x-test"));
         assert_eq!(answer.head.header("content-range"), None);
-        assert_eq!(origin.log().sent_bytes, PROBE);
+        assert_eq!(origin.log().sent_bytes, HIT);
         wait_until!(node.metric("bytes_from_disk_total") == file.len(), TIMEOUT, "{}", node.status());
         node.restart();
     }
@@ -93,12 +93,13 @@ fn a_throttled_or_cut_piece_is_asked_for_again() {
     let origin = Origin::start(move |request| {
         let reply = Reply::file(request, &content(1, SMALL), ETAG);
         match requests.fetch_add(1, Ordering::Relaxed) {
-            1 => Reply::new(429, b"").with("Retry-After", "1"),
-            2 => reply.cut(),
+            // The probe and two requests for permission come first.
+            3 => Reply::new(429, b"").with("Retry-After", "1"),
+            4 => reply.cut(),
             _ => reply,
         }
     });
-    Node::start(&[&origin.flag()]).get("/file").assert_is(200, &content(1, SMALL));
+    Node::start(&[&origin.flag()]).get(&blob_path(&content(1, SMALL))).assert_is(200, &content(1, SMALL));
 }
 
 #[test]

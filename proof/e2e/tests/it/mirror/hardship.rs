@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use quorate_harness::{TIMEOUT, process::output, wait_until};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 
+use super::commands::run;
 use super::node::{IN_RING, Node, await_ring, command};
 use super::{PIECE, SMALL, content};
 use crate::documents::isolated;
@@ -100,4 +101,19 @@ fn a_value_outlasts_a_writer_that_stops_at_once() {
     wait_until!(brief.metric("ring_successors") == 1, TIMEOUT, "{}", brief.status());
     brief.process.stop(Signal::TERM);
     lasting.get("/name").assert_is(200, b"value");
+}
+
+#[test]
+fn a_deleted_cache_is_created_again_and_a_broken_one_shows_in_the_status() {
+    let node = Node::start(&["--store=0"]);
+    let cache = node.data_dir().join("mirror-v1");
+    for folder in [node.data_dir(), cache.join("pieces"), cache.join("temporary")] {
+        std::fs::remove_dir_all(folder).expect("a folder");
+        assert_eq!(node.put("/name", b"value"), 201);
+        node.get("/name").assert_is(200, b"value");
+    }
+    assert!(run(node.home.path(), "--store=0", 1).contains("in use"));
+    std::fs::remove_dir_all(&cache).and_then(|()| std::fs::write(&cache, "")).expect("a file");
+    assert_eq!(node.put("/name", b"value"), 507);
+    assert!(run(node.home.path(), &format!("status {}", node.address()), 0).contains("writes to the cache"));
 }

@@ -8,6 +8,7 @@ use quorate_harness::{TIMEOUT, wait_until};
 use super::client::Head;
 use super::node::{Node, ring};
 use super::origin::{ETAG, NEW_ETAG, Origin, Reply, range};
+use super::quirks::{cache_first_piece, mirror_of};
 use super::{PIECE, SMALL, blob_path, content, other_content, sha256};
 
 const SIZE: usize = PIECE + SMALL;
@@ -17,7 +18,7 @@ fn versions_of_a_replaced_file_are_never_mixed() {
     for knows_if_match in [true, false] {
         let is_replaced = AtomicBool::new(false);
         let origin = Origin::start(move |request| {
-            if range(request, SIZE).is_some_and(|range| range.start >= PIECE) {
+            if range(request, SIZE).is_some_and(|range| range.start == PIECE) {
                 is_replaced.store(true, Ordering::Relaxed);
             }
             let without = Head(request.0.to_lowercase().replace("if-match", "ignored"));
@@ -28,11 +29,11 @@ fn versions_of_a_replaced_file_are_never_mixed() {
             }
         });
         let node = Node::start(&[&origin.flag()]);
-        node.ask("GET /file", &["Range: bytes=0-99999"]).assert_is(206, &content(1, SMALL));
+        cache_first_piece(&node, "/file");
         let cut = node.get("/file");
         assert!(!cut.is_complete());
         assert!(cut.status != 200 || content(1, SIZE).starts_with(&cut.body));
-        let rest = format!("Range: bytes={PIECE}-");
+        let rest = format!("Range: bytes={}-", cut.body.len());
         assert!(!node.ask("GET /file", &[&rest]).is_complete());
         node.ask("GET /file", &[&rest, &format!("If-Range: {ETAG}")]).assert_is(200, &other_content(SIZE));
         assert_eq!(node.ask("GET /file", &[&rest, &format!("If-Match: {ETAG}")]).status, 412);
@@ -93,6 +94,24 @@ fn wrong_bytes_for_a_digest_are_never_completed() {
             wait_until!(node.pieces().is_empty(), TIMEOUT, "{:?}", node.pieces());
             is_repaired.store(true, Ordering::Relaxed);
             node.get(&path).assert_is(200, &file);
+        }
+    }
+}
+
+#[test]
+fn every_header_that_names_a_sha_256_is_checked() {
+    for (name, value) in [
+        ("Repr-Digest", "sha-256=:ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=:".into()),
+        ("X-Amz-Checksum-Sha256", "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=".into()),
+        ("X-Checksum-Sha256", sha256(b"abc")),
+    ] {
+        let (node, _origin) = mirror_of(move |request| {
+            let bytes = request.target()[1..].parse().map_or(b"abc".into(), |size| content(1, size));
+            Reply::file(request, &bytes, ETAG).with(name, &value)
+        });
+        node.get("/right").assert_is(200, b"abc");
+        for size in [3, SMALL, SMALL] {
+            assert!(!node.get(&format!("/{size}")).is_complete(), "{name}, {size} bytes");
         }
     }
 }

@@ -26,9 +26,13 @@ impl Node {
     }
 
     pub fn with_secret(secret: &str, flags: &[&str]) -> Node {
+        Node::of(quorate(), secret, flags)
+    }
+
+    pub fn of(program: Command, secret: &str, flags: &[&str]) -> Node {
         let home = tempfile::tempdir().expect("a directory");
         fs::write(home.path().join("ring.key"), secret).expect("a file");
-        let mut command = command(home.path(), flags);
+        let mut command = command_of(program, home.path(), flags);
         let mut process = Process::start(&mut command);
         process.prints("ready\n");
         Node { process, home, command }
@@ -110,7 +114,10 @@ impl Drop for Node {
 
 /// Returns a `quorate mirror` command that uses `home` as its working directory and its cache directory.
 pub fn command(home: &Path, words: &[&str]) -> Command {
-    let mut command = quorate();
+    command_of(quorate(), home, words)
+}
+
+fn command_of(mut command: Command, home: &Path, words: &[&str]) -> Command {
     command
         .arg("mirror")
         .args(words)

@@ -8,7 +8,8 @@ use std::thread;
 
 use quorate_tls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::client::Head;
+use super::client::{Answer, Download, Head};
+use super::node::Node;
 
 pub struct Reply {
     status: u16,
@@ -131,6 +132,19 @@ impl Origin {
         self.log.lock().expect("a log")
     }
 
+    /// Sends a request to this origin and to its mirror, and compares status, headers and body.
+    #[track_caller]
+    pub fn assert_same_at(&self, mirror: &Node, request: &str, headers: &[&str]) -> Answer {
+        let direct = Download::begin(&self.address.to_string(), request, headers, b"").finish();
+        let answer = mirror.ask(request, headers);
+        assert_eq!(answer.status, direct.status, "{request} {headers:?}");
+        for (name, value) in direct.head.0.lines().filter_map(|line| line.split_once(": ")) {
+            assert_eq!(answer.head.header(name), Some(value), "{name} of {request} {headers:?}");
+        }
+        assert!(answer.body == direct.body, "other bytes for {request} {headers:?}");
+        answer
+    }
+
     pub fn flag(&self) -> String {
         format!("--origin=0={}", self.url)
     }
@@ -150,10 +164,13 @@ pub fn serving(bytes: &[u8]) -> Arc<Handler> {
 
 fn converse(stream: impl Read + Write, handler: &Handler, log: &Mutex<Log>) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
-    while let Some(request) = Head::read(&mut stream) {
+    while let Some(mut request) = Head::read(&mut stream) {
+        let length = request.header("content-length").map_or(0, |it| it.parse().expect("a length"));
+        stream.by_ref().take(length).read_to_string(&mut request.0)?;
         let Reply { status, headers, body, is_cut } = handler(&request);
         let head = format!("HTTP/1.1 {status} Test\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
         let body = if request.0.starts_with("HEAD") { &[] } else { body.as_slice() };
+        let is_last = request.header("connection") == Some("close");
         let mut log = log.lock().expect("a log");
         log.requests.push(request);
         log.sent_bytes += body.len();
@@ -164,6 +181,9 @@ fn converse(stream: impl Read + Write, handler: &Handler, log: &Mutex<Log>) -> i
         }
         stream.get_mut().write_all(body)?;
         stream.get_mut().flush()?;
+        if is_last {
+            break;
+        }
     }
     Ok(())
 }

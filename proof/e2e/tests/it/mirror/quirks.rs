@@ -10,27 +10,34 @@ use super::client::{Download, Head};
 use super::node::Node;
 use super::origin::{CHALLENGE, ETAG, NEW_ETAG, Origin, Reply, range};
 use super::security::TOKEN;
-use super::{PIECE, PROBE, SMALL, content, other_content, sha256};
+use super::{PIECE, PROBE, SMALL, blob_path, content, other_content, sha256};
 
 const SIZE: usize = PIECE + SMALL;
 
-fn mirror_of(handler: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> (Node, Origin) {
+pub fn mirror_of(handler: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> (Node, Origin) {
     let origin = Origin::start(handler);
     (Node::start(&[&origin.flag()]), origin)
 }
 
-fn is_probe(request: &Head) -> bool {
+pub fn is_probe(request: &Head) -> bool {
     range(request, SIZE) == Some(0..PROBE)
 }
 
-fn is_within_first_piece(request: &Head) -> bool {
-    range(request, SIZE).is_some_and(|range| range.end <= PIECE)
+/// Returns true for the requests by which the mirror asks for permission.
+pub fn is_validation(request: &Head) -> bool {
+    request.header("if-none-match").is_some()
+        || range(request, usize::MAX).is_some_and(|range| range.len() == 1)
+}
+
+/// Returns true for the requests that precede the fetch of a later piece.
+pub fn is_within_first_piece(request: &Head) -> bool {
+    is_validation(request) || range(request, SIZE).is_some_and(|range| range.end <= PIECE)
 }
 
 /// Makes the mirror cache a file's first piece. The mirror then begins to answer a request for the whole file
 /// before the fetch of a later piece can fail.
-fn cache_first_piece(node: &Node, target: &str) {
-    node.ask(&format!("GET {target}"), &["Range: bytes=0-99999"]).assert_is(206, &content(1, SMALL));
+pub fn cache_first_piece(node: &Node, target: &str) {
+    node.ask(&format!("GET {target}"), &["Range: bytes=0-1999999"]).assert_is(206, &content(1, 2_000_000));
 }
 
 #[test]
@@ -74,11 +81,11 @@ fn etags_may_differ_among_an_origins_servers() {
     assert_eq!(node.metric("relayed_total"), 0);
     cache_first_piece(&node, "/file");
     node.get("/file").assert_is(200, &file);
-    assert_eq!(node.ask("GET /file", &["Range: bytes=1-"]).status, 502);
+    node.ask("GET /file", &["Range: bytes=1-"]).assert_is(206, &file[1..]);
     // If the ETag changes after the answer to a range request has begun, the mirror cuts that answer off. The
     // client's retry must succeed.
     for (path, range, bytes) in
-        [("/part", format!("1-{PIECE}"), 1..PIECE + 1), ("/all", "0-".into(), 0..SIZE)]
+        [("/part", format!("1-{}", PIECE + 1), 1..PIECE + 2), ("/all", "0-".into(), 0..SIZE)]
     {
         cache_first_piece(&node, path);
         let ask = || node.ask(&format!("GET {path}"), &[&format!("Range: bytes={range}")]);
@@ -100,11 +107,11 @@ fn refused_pieces_are_replaced_by_the_clients_own_request() {
 
 #[test]
 fn a_token_that_expires_after_the_probe_gets_its_challenge() {
-    let (node, _origin) = mirror_of(|request| match is_probe(request) {
+    let (node, _origin) = mirror_of(|request| match is_probe(request) || is_validation(request) {
         true => Reply::file(request, &content(1, SMALL), ETAG),
         false => Reply::new(401, b"").with("WWW-Authenticate", CHALLENGE),
     });
-    let answer = refusal(&node, "/file");
+    let answer = refusal(&node, &blob_path(&content(1, SMALL)));
     assert_eq!((answer.target(), answer.header("www-authenticate")), ("401", Some(CHALLENGE)));
 }
 
@@ -116,30 +123,30 @@ fn refusal(node: &Node, path: &str) -> Head {
 
 #[test]
 fn a_distant_date_in_retry_after_goes_to_the_client() {
-    let (node, _origin) = mirror_of(|request| match is_probe(request) {
+    let (node, _origin) = mirror_of(|request| match is_probe(request) || is_validation(request) {
         true => Reply::file(request, &content(1, SMALL), ETAG),
         false => Reply::new(429, b"")
             .with("Date", "Thu, 01 Jan 1970 00:00:00 GMT")
             .with("Retry-After", "Thu, 01 Jan 1970 00:10:00 GMT"),
     });
-    assert_eq!(refusal(&node, "/file").header("retry-after"), Some("600"));
+    assert_eq!(refusal(&node, &blob_path(&content(1, SMALL))).header("retry-after"), Some("600"));
 }
 
 #[test]
 fn short_ranges_are_continued() {
     let (node, _origin) = mirror_of(|request| {
-        let range = range(request, SMALL).expect("a range");
+        let Some(range) = range(request, SMALL) else { return Reply::new(304, b"") };
         let short = format!("Range: bytes={}-{}", range.start, range.end.min(range.start + 30_000) - 1);
         Reply::file(&Head(short), &content(1, SMALL), ETAG)
     });
-    node.get("/file").assert_is(200, &content(1, SMALL));
+    node.get(&blob_path(&content(1, SMALL))).assert_is(200, &content(1, SMALL));
     assert_eq!(node.pieces().len(), 1);
 }
 
 #[test]
 fn an_origin_that_stops_serving_ranges_is_not_read_once_for_each_piece() {
     let size = 6 * PIECE;
-    let (node, _origin) = mirror_of(move |request| match is_probe(request) {
+    let (node, _origin) = mirror_of(move |request| match is_probe(request) || is_validation(request) {
         true => Reply::file(request, &content(1, size), ETAG),
         false => Reply::new(200, &content(1, size)).with("ETag", ETAG),
     });
@@ -154,7 +161,7 @@ fn hanging_downloads_delay_no_other() {
     let closed = gate.0.write().expect("a lock");
     let shared = gate.clone();
     let (node, _origin) = mirror_of(move |request| {
-        if request.target() != "/file" && !is_probe(request) {
+        if request.target() != "/file" && !is_probe(request) && !is_validation(request) {
             shared.1.fetch_add(1, Ordering::Relaxed);
             drop(shared.0.read());
         }
@@ -162,7 +169,8 @@ fn hanging_downloads_delay_no_other() {
     });
     let clients = Vec::from_iter((0..HANGING).map(|at| {
         let address = node.address();
-        std::thread::spawn(move || Download::begin(&address, &format!("GET /{at}"), &[], b"").finish())
+        let request = format!("GET /v2/{at}/blobs/sha256:{}", sha256(&content(1, SMALL)));
+        std::thread::spawn(move || Download::begin(&address, &request, &[], b"").finish())
     }));
     wait_until!(gate.1.load(Ordering::Relaxed) >= HANGING, TIMEOUT, "{}", node.status());
     node.get("/file").assert_is(200, &content(1, SMALL));
@@ -209,10 +217,12 @@ fn after_a_change_only_that_file_cannot_be_resumed_with_any_range_to_its_end() {
         }
     });
     cache_first_piece(&node, "/file?id=1");
-    assert!(!node.get("/file?id=1").is_complete());
-    for rest in [format!("Range: bytes={PIECE}-{}", SIZE - 1), format!("Range: bytes={PIECE}-")] {
+    let cut = node.get("/file?id=1");
+    assert!(!cut.is_complete());
+    let received = cut.body.len();
+    for rest in [format!("Range: bytes={received}-{}", SIZE - 1), format!("Range: bytes={received}-")] {
         assert_eq!(node.ask("GET /file?id=1&sig=new", &[&rest]).status, 502);
-        node.ask("GET /file?id=2", &[&rest]).assert_is(206, &other_content(SIZE)[PIECE..]);
+        node.ask("GET /file?id=2", &[&rest]).assert_is(206, &other_content(SIZE)[received..]);
     }
 }
 

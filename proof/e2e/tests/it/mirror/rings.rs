@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use super::client::Download;
 use super::node::{Node, await_ring, ring};
 use super::origin::{Origin, range, serving};
-use super::{PIECE, PROBE, SMALL, content};
+use super::{HIT, PIECE, SMALL, content, sha256};
 
 /// Reads a file at each node in turn, and checks that all nodes but the first get its pieces only from peers.
 /// Returns the file's path. On a busy machine a reader may give up on a holder, so this makes up to five
@@ -20,7 +20,7 @@ pub fn share(nodes: &[Node], origin: &Origin, file: &[u8], headers: &[&str]) -> 
         read(&nodes[0]);
         origin.log().sent_bytes = 0;
         nodes[1..].iter().for_each(read);
-        origin.log().sent_bytes == (nodes.len() - 1) * PROBE
+        origin.log().sent_bytes == (nodes.len() - 1) * HIT
     };
     (0..5).map(|attempt| format!("/file-{attempt}")).find(is_shared).expect("no file comes from peers")
 }
@@ -44,10 +44,12 @@ fn simultaneous_readers_share_one_fetch() {
         origin.log().sent_bytes = 0;
         std::thread::scope(|scope| {
             for node in nodes.iter().chain(&nodes) {
-                scope.spawn(|| node.get(&format!("/file-{attempt}")).assert_is(200, &file));
+                scope.spawn(|| {
+                    node.get(&format!("/v2/{attempt}/blobs/sha256:{}", sha256(&file))).assert_is(200, &file)
+                });
             }
         });
-        origin.log().sent_bytes == file.len() + 2 * nodes.len() * PROBE
+        origin.log().sent_bytes == file.len() + 2 * nodes.len() * HIT
     };
     // Allow several attempts: on a busy machine a claim may expire, and its piece is then fetched twice.
     assert!((0..5).any(is_fetched_once));
@@ -85,7 +87,7 @@ fn downloads_outlast_a_peer(signal: Signal) {
     let has_failed = Arc::new(AtomicBool::new(false));
     let may_answer = has_failed.clone();
     let origin = Origin::start(move |request| {
-        if range(request, usize::MAX).is_some_and(|range| range.start >= PIECE) {
+        if range(request, usize::MAX).is_some_and(|range| range.start == PIECE) {
             wait_until!(may_answer.load(Ordering::Relaxed), TIMEOUT, "the test does not go on");
         }
         serve(request)
@@ -111,4 +113,30 @@ fn downloads_outlast_a_killed_peer() {
 #[test]
 fn downloads_outlast_a_stopped_peer() {
     downloads_outlast_a_peer(Signal::STOP);
+}
+
+#[test]
+fn of_the_machines_that_ask_for_a_new_url_together_only_one_begins_a_whole_download() {
+    let file = content(1, SMALL);
+    let serve = serving(&file);
+    let origin = Origin::start(move |request| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        serve(request)
+    });
+    let nodes = ring(3, &[&origin.flag()]);
+    assert!((0..5).any(|attempt| {
+        origin.log().requests.clear();
+        std::thread::scope(|scope| {
+            for node in &nodes {
+                scope.spawn(|| node.get(&format!("/file-{attempt}")).assert_is(200, &file));
+            }
+        });
+        origin
+            .log()
+            .requests
+            .iter()
+            .filter(|it| it.header("range").or(it.header("if-none-match")).is_none())
+            .count()
+            <= 1
+    }));
 }

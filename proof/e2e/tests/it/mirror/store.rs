@@ -131,3 +131,12 @@ fn heads_conditions_and_ranges_need_no_room_for_the_whole_value() {
     assert_eq!(reader.metric("bytes_from_peers_total"), 9);
     assert_eq!((reader.get("/name").status, reader.metric("store_no_room_total")), (404, 1));
 }
+
+#[test]
+fn a_name_below_cas_may_be_a_blake3() {
+    let node = Node::start(&["--store=0"]);
+    let path = "/cas/6437b3ac38465133ffb63b75273a8db548c558465d79db03fd359c6cd5bd9d85";
+    assert_eq!(node.put(path, b"abd"), 400);
+    put(&node, path, b"abc");
+    node.get(path).assert_is(200, b"abc");
+}

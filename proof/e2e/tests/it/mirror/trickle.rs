@@ -12,8 +12,10 @@ const SIZE: usize = PIECE + SMALL;
 /// Starts an origin that answers probes with the bytes of `probed`. It holds back each piece for as long as
 /// the test holds the write lock on that piece's gate.
 fn gated_origin(gates: Arc<[RwLock<()>; 2]>, probed: Vec<u8>) -> Origin {
-    Origin::start(move |request| match range(request, SIZE).expect("a range") {
-        range if range == (0..PROBE) => Reply::file(request, &probed, ETAG),
+    Origin::start(move |request| match range(request, SIZE).unwrap_or(0..0) {
+        range if range.len() <= PROBE || ![0, PIECE].contains(&range.start) => {
+            Reply::file(request, &probed, ETAG)
+        }
         range => {
             drop(gates[range.start / PIECE].read());
             Reply::file(request, &content(1, SIZE), ETAG)
@@ -52,4 +54,17 @@ fn a_wrong_byte_of_the_probe_cuts_the_download() {
     drop(first);
     assert!(download.finish().body.len() < PROBE);
     assert_eq!(node.ask(&request, &["Range: bytes=1-"]).status, 502);
+}
+
+#[test]
+fn a_range_gets_bytes_before_its_first_piece() {
+    let gates = Arc::<[RwLock<()>; 2]>::default();
+    let origin = gated_origin(gates.clone(), content(1, SIZE));
+    let first = gates[0].write().expect("a lock");
+    let node = Node::start(&[&origin.flag()]);
+    let mut download = Download::begin(&node.address(), "GET /file", &["Range: bytes=100000-"], b"");
+    let mut body = download.take(1);
+    drop(first);
+    body.extend(download.finish().body);
+    assert!(body == content(1, SIZE)[100_000..]);
 }

@@ -1,25 +1,28 @@
 //! Accepts connections, speaks HTTP/1.1 on those of clients, and refuses what no port serves.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, Request, StatusCode, Version};
+use http::{HeaderMap, Method, Request, StatusCode, Version};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use quorate_budget::{Client, Connections, Paced, Standing};
-use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::download::Downloads;
 use super::reply::{Refusal, Reply, respond};
-use super::{status, store};
+use super::{purge, status, store};
 use crate::net::{Work, within};
 use crate::node::Node;
+use crate::origin::Dedicated;
 use crate::web::{headers, identity, target, url};
 
 /// How long a connection may go without delivering the complete head of a request.
@@ -27,15 +30,48 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const LINGER: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const BUFFER_BYTES: usize = 128 << 10;
+const MAX_POST_BYTES: usize = 1 << 20;
 
 pub struct Port {
     pub node: Arc<Node>,
     pub address: SocketAddr,
     pub role: Role,
+    /// All ports of this mirror that stand for origins.
+    pub downloads: Arc<Mutex<Vec<Arc<Downloads>>>>,
+}
+
+/// What lasts as long as a client's connection.
+pub(super) struct Visitor {
+    pub address: IpAddr,
+    /// Set once the client has logged its connection in.
+    pub dedicated: OnceLock<Dedicated>,
+    is_on_this_machine: bool,
+    client: Client,
+}
+
+impl Visitor {
+    /// Returns whether a program on this machine sends this request for itself: not for a web page, and not
+    /// as a proxy.
+    fn is_local(&self, request: &HeaderMap) -> bool {
+        self.is_on_this_machine
+            && !["origin", "via", "forwarded", "x-forwarded-for"]
+                .into_iter()
+                .any(|name| request.contains_key(name))
+    }
+}
+
+pub(super) async fn read_body(body: Incoming) -> Result<Bytes, Refusal> {
+    match tokio::time::timeout(HEAD_TIMEOUT, Limited::new(body, MAX_POST_BYTES).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "a POST has at most 1 MiB: upload to the origin"))
+        }
+        _ => Err(Refusal::new(StatusCode::BAD_REQUEST, "the body is incomplete")),
+    }
 }
 
 pub enum Role {
-    Origin(Downloads),
+    Origin(Arc<Downloads>),
     Store { is_read_only: bool },
 }
 
@@ -66,13 +102,22 @@ pub async fn accept(
 
 impl Port {
     pub async fn serve(self: Arc<Self>, mut socket: TcpStream, client: Client) {
+        let Ok(address) = socket.peer_addr().map(|peer| peer.ip()) else { return };
+        let is_on_this_machine =
+            address.to_canonical().is_loopback() || socket.local_addr().is_ok_and(|own| own.ip() == address);
+        let visitor = Arc::new(Visitor {
+            address,
+            dedicated: OnceLock::new(),
+            is_on_this_machine,
+            client: client.clone(),
+        });
         let stream = TokioIo::new(Paced::new(&mut socket, &client));
         let service = hyper::service::service_fn(move |request| {
             client.set_standing(Standing::Known);
             let port = self.clone();
-            let client = client.clone();
+            let visitor = visitor.clone();
             respond(self.node.counters.clone(), client.begin_request(), move |reply| {
-                Box::pin(port.answer(request, client, reply))
+                Box::pin(port.answer(request, visitor, reply))
             })
         });
         let mut builder = http1::Builder::new();
@@ -83,12 +128,12 @@ impl Port {
         _ = within(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
     }
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, client: Client, mut reply: Reply) {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>, visitor: Arc<Visitor>, mut reply: Reply) {
         let (head, body) = request.into_parts();
-        let result = self.route(&head, body, &client, &mut reply).await;
+        reply.path_hash = identity::short_hash(head.uri.path());
+        let result = self.route(&head, body, &visitor, &mut reply).await;
         if let Some(refusal) = result.as_ref().err().filter(|refusal| refusal.status.is_server_error()) {
-            // Log only a hash of the path, because some origins take tokens in it.
-            let hash = identity::to_hex(&Sha256::digest(head.uri.path())[..6]);
+            let hash = &reply.path_hash;
             tracing::warn!(
                 "{} of the path with hash {hash} on {}: {}",
                 head.method,
@@ -103,7 +148,7 @@ impl Port {
         &self,
         head: &Parts,
         body: Incoming,
-        client: &Client,
+        visitor: &Visitor,
         reply: &mut Reply,
     ) -> Result<(), Refusal> {
         let host = self.check(head)?;
@@ -112,11 +157,20 @@ impl Port {
         self.node.counters.requests.add(page.is_none().into());
         match (page, &self.role) {
             (None, Role::Store { is_read_only }) => {
-                store::serve(&self.node, *is_read_only, head, body, client, reply).await
+                store::serve(&self.node, *is_read_only, head, body, &visitor.client, reply).await
+            }
+            (None, Role::Origin(downloads)) => downloads.serve(head, body, &host, visitor, reply).await,
+            (Some("purge"), _) if head.method != Method::POST => Err(Refusal::of_method("POST")),
+            (Some("purge"), _) if !visitor.is_local(&head.headers) => {
+                Err(Refusal::new(StatusCode::FORBIDDEN, "only a program on the mirror's machine may purge"))
+            }
+            (Some("purge"), _) => {
+                let url = read_body(body).await?;
+                let ports = self.downloads.lock().clone();
+                purge::serve(&ports, &String::from_utf8_lossy(&url), &head.headers, reply).await
             }
             _ if !is_read => Err(Refusal::of_method("GET, HEAD")),
             (Some(page), _) => status::serve(&self.node, page, reply).await,
-            (None, Role::Origin(downloads)) => downloads.serve(head, &host, reply).await,
         }
     }
 

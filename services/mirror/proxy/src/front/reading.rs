@@ -9,9 +9,12 @@ use sha2::{Digest as _, Sha256};
 
 use super::reply::{Refusal, Reply};
 use super::suspects::Fault;
+use super::trickle::{HELD_BYTES, Trickle};
 use crate::node::{Node, Session};
 use crate::pieces::Checked;
 use crate::source::Source;
+use crate::web::bypass::Bypass;
+use crate::web::range;
 
 /// The longest that a client hears nothing while it waits for a piece.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
@@ -23,7 +26,6 @@ const MAX_RETRY_MS: u64 = 30_000;
 pub enum Stop {
     /// The origin does not serve the rest of the file in ranges.
     Failed(Failure),
-    WrongDigest,
     Refused(Refusal),
 }
 
@@ -41,24 +43,24 @@ pub struct Reading<'a> {
 impl<'a> Reading<'a> {
     pub fn new(
         node: &'a Arc<Node>,
-        source: Source,
+        source: Arc<Source>,
         file: File,
         range: Range<u64>,
         digest: Option<Digest>,
     ) -> Self {
-        let source = Arc::new(source);
         let session = node.begin(Some(source.clone()));
         Reading { node, session, source, file, unsent: range, digest, hash: digest.map(|_| Sha256::new()) }
     }
 
-    pub async fn run(mut self, reply: &mut Reply) -> Result<(), Stop> {
+    pub async fn run(mut self, piece_ms: u64, reply: &mut Reply) -> Result<(), Stop> {
         let request = self.session.id;
-        let pieces = (self.unsent.start / PIECE_BYTES) as u32..self.unsent.end.div_ceil(PIECE_BYTES) as u32;
+        let pieces = range::pieces(&self.unsent);
         self.node.step(Event::Read { request, file: self.file, pieces, verify: self.digest.is_some() });
+        self.node.step(Event::Probed { request, piece_ms });
         let mut verified = None;
-        loop {
+        let reason = loop {
             let Ok(effect) = tokio::time::timeout(MAX_SILENCE, self.session.effects.recv()).await else {
-                reply.keep_alive().await;
+                self.keep_alive(reply).await;
                 continue;
             };
             match effect {
@@ -81,14 +83,30 @@ impl<'a> Reading<'a> {
                     Outcome::Failed(failure @ Failure::Throttled { retry_after_ms: Some(_) }) => {
                         return Err(Stop::Failed(failure));
                     }
-                    Outcome::WrongDigest => return Err(Stop::Refused(Fault::WrongDigest.refusal())),
+                    Outcome::WrongDigest if reply.sent().is_some() => {
+                        return Err(Stop::Refused(Fault::WrongDigest.refusal()));
+                    }
                     // Relay: an origin that refuses concurrent requests may still serve a single one.
-                    Outcome::Failed(_) | Outcome::Relay | Outcome::NoRoom | Outcome::Missing => break,
+                    Outcome::Failed(_) => break Bypass::PiecesFailed,
+                    _ => break Bypass::CacheUnusable,
                 },
                 _ => return Err(Stop::Refused(Refusal::stopping())),
             }
-        }
+        };
+        self.node.counters.count_relay(reason, &reply.path_hash);
         self.relay(reply).await
+    }
+
+    async fn keep_alive(&self, reply: &mut Reply) {
+        // The probe has brought only the start of the file.
+        let Range { start, end } = reply.range;
+        if start > 0 && reply.pushed_bytes == 0 && self.unsent.start == start {
+            let first = self.source.read_all(start..end.min(start + HELD_BYTES as u64));
+            if let Ok(Some(bytes)) = tokio::time::timeout(MAX_SILENCE, first).await {
+                reply.trickle = Trickle::expecting(bytes);
+            }
+        }
+        reply.keep_alive().await;
     }
 
     /// Opens a cached piece and verifies its checksum. Returns it with the file's running hash, extended by
@@ -107,11 +125,10 @@ impl<'a> Reading<'a> {
         let Some((hash, digest)) = hash.clone().zip(self.digest) else { return Ok(()) };
         let matches = hash.finalize()[..] == digest.0;
         self.node.step(Event::Verified { request: self.session.id, matches });
-        if matches { Ok(()) } else { Err(Stop::WrongDigest) }
+        if matches { Ok(()) } else { Err(Stop::Refused(Fault::WrongDigest.refusal())) }
     }
 
     async fn relay(&mut self, reply: &mut Reply) -> Result<(), Stop> {
-        self.node.counters.relayed.add(1);
         let mut failures = 0;
         while !self.unsent.is_empty() {
             let start = self.unsent.start;

@@ -17,6 +17,7 @@ use quorate_budget::Busy;
 use quorate_mirror::PIECE_BYTES;
 use tokio::sync::{mpsc, oneshot};
 
+use super::suspects::Fault;
 use super::trickle::Trickle;
 use crate::counters::Counters;
 use crate::crc::Crc;
@@ -28,12 +29,14 @@ use crate::web::range::Selection;
 pub struct Refusal {
     pub status: StatusCode,
     pub why: String,
+    /// What is wrong with the bytes that were sent, if anything.
+    pub fault: Option<Fault>,
     header: Option<(&'static str, String)>,
 }
 
 impl Refusal {
     pub fn new(status: StatusCode, why: &str) -> Refusal {
-        Refusal { status, why: why.into(), header: None }
+        Refusal { status, why: why.into(), fault: None, header: None }
     }
 
     pub fn with(self, name: &'static str, value: &str) -> Refusal {
@@ -74,6 +77,12 @@ pub struct Reply {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub trickle: Trickle,
+    /// The range of the file that the body holds.
+    pub range: Range<u64>,
+    /// The bytes of the body that have gone to the connection.
+    pub pushed_bytes: u64,
+    /// How the log names the request's path.
+    pub path_hash: String,
     head: Option<oneshot::Sender<(StatusCode, HeaderMap)>>,
     /// Passes the body's chunks to the connection. `None` ends the body; if the channel closes without that,
     /// the connection is cut.
@@ -102,6 +111,9 @@ pub async fn respond(
         status: StatusCode::OK,
         headers: HeaderMap::new(),
         trickle: Trickle::default(),
+        range: 0..0,
+        pushed_bytes: 0,
+        path_hash: String::new(),
         head: Some(head_sender),
         chunks: sender,
         sent: Prefix::default(),
@@ -135,6 +147,7 @@ impl Reply {
         };
         set(&mut self.headers, "accept-ranges", "bytes");
         set(&mut self.headers, "content-length", &(range.end - range.start).to_string());
+        self.range = range.clone();
         Ok(range)
     }
 
@@ -213,7 +226,7 @@ impl Reply {
     }
 
     pub async fn finish(mut self, result: Result<(), Refusal>) {
-        if let Err(Refusal { status, why, header }) = result {
+        if let Err(Refusal { status, why, header, .. }) = result {
             if self.head.is_none() {
                 return;
             }
@@ -229,6 +242,7 @@ impl Reply {
 
     async fn push(&mut self, chunk: Option<Bytes>) {
         self.send_head();
+        self.pushed_bytes += chunk.as_ref().map_or(0, Bytes::len) as u64;
         // This fails only if the body was dropped, which also ends this task.
         _ = self.chunks.send(chunk).await;
     }

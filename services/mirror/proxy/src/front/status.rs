@@ -9,14 +9,16 @@ use quorate_mirror::Peer;
 use serde_json::{Value, json};
 
 use super::reply::{Refusal, Reply};
+use crate::counters::Counter;
 use crate::net::within;
 use crate::node::Node;
 use crate::origin::{Origins, Question};
 use crate::settings::listen_address;
+use crate::web::bypass::Bypass;
 use crate::web::url::Url;
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_STATUS_BYTES: u64 = 1 << 20;
+pub(super) const MAX_PAGE_BYTES: u64 = 1 << 20;
 
 pub(super) async fn serve(node: &Node, page: &str, reply: &mut Reply) -> Result<(), Refusal> {
     let (content_type, text) = match page {
@@ -49,6 +51,7 @@ fn status(node: &Node) -> Value {
             "pieces": status.cached_pieces,
             "records": status.records,
             "uncopied_values": status.uncopied_values,
+            "failed_writes": node.disk.failures.get(),
         },
         "bytes": {
             "from_origin": counters.from_origin.get(),
@@ -72,9 +75,14 @@ fn metrics(node: &Node) -> String {
         ("bytes_to_peers_total", counted.to_peers.get(), "Bytes sent to peers"),
         ("bytes_to_clients_total", counted.to_clients.get(), "Bytes sent to clients"),
         ("requests_total", counted.requests.get(), "Requests for files and values"),
-        ("relayed_total", counted.relayed.get(), "Files that were passed on without the cache"),
+        (
+            "relayed_total",
+            counted.relayed.iter().map(Counter::get).sum(),
+            "Files that were passed on without the cache",
+        ),
         ("wrong_digests_total", counted.wrong_digests.get(), "Downloads that did not match their digest"),
         ("damaged_pieces_total", counted.damaged_pieces.get(), "Cached pieces that could not be used"),
+        ("failed_writes_total", node.disk.failures.get(), "Writes to the cache that have failed"),
         ("failed_pulls_total", counted.failed_pulls.get(), "Connections to peers that have failed"),
         ("failed_transfers_total", counted.failed_transfers.get(), "Failed attempts to get a piece"),
         (
@@ -99,6 +107,11 @@ fn metrics(node: &Node) -> String {
         let name = format!("quorate_mirror_{name}");
         text += &format!("# HELP {name} {help}.\n# TYPE {name} {kind}\n{name} {value}\n");
     }
+    let name = "quorate_mirror_relay_reasons_total";
+    text += &format!("# HELP {name} Relayed files, by their reason.\n# TYPE {name} counter\n");
+    for (reason, label, _) in Bypass::ALL {
+        text += &format!("{name}{{reason=\"{label}\"}} {}\n", counted.relayed[reason as usize].get());
+    }
     text
 }
 
@@ -107,17 +120,22 @@ fn metrics(node: &Node) -> String {
 /// # Errors
 /// Fails if no mirror answers there within five seconds.
 pub async fn fetch_status(address: &str) -> Result<Value, String> {
-    let host = address.trim_start_matches("http://").trim_end_matches('/');
-    let host = listen_address(host).map_or(host.into(), |address| address.to_string());
-    let url = Url::parse(&format!("http://{host}/.quorate/status"))
-        .ok_or_else(|| format!("`{address}` is not [HOST:]PORT"))?;
+    let url = page_url(address, "status")?;
+    let host = url.server.authority();
     let fetch = async {
-        let question = Question { url: url.clone(), headers: HeaderMap::new() };
+        let question = Question::new(url.clone(), HeaderMap::new());
         let mut answer = Arc::new(Origins::new(Arc::default())).ask(&url, Method::GET, question).await?;
-        let status = String::from_utf8_lossy(&answer.collect(MAX_STATUS_BYTES).await?).parse::<Value>().ok();
+        let status = String::from_utf8_lossy(&answer.collect(MAX_PAGE_BYTES).await?).parse::<Value>().ok();
         status.filter(|status| status["ring"].is_object()).ok_or_else(|| {
             io::Error::other(format!("the answer ({}) is not a mirror's status", answer.status))
         })
     };
     within(FETCH_TIMEOUT, fetch).await.map_err(|error| format!("cannot get the status of {host}: {error}"))
+}
+
+pub(super) fn page_url(address: &str, page: &str) -> Result<Url, String> {
+    let host = address.trim_start_matches("http://").trim_end_matches('/');
+    let host = listen_address(host).map_or(host.into(), |address| address.to_string());
+    Url::parse(&format!("http://{host}/.quorate/{page}"))
+        .ok_or_else(|| format!("`{address}` is not [HOST:]PORT"))
 }

@@ -51,7 +51,7 @@ pub async fn serve(
         }
         "PUT" => {
             check_put(head)?;
-            // Bazel names the values below `cas/` by their hashes.
+            // Bazel names the values below `cas/` by their hashes, and does not say which function it uses.
             let promised =
                 String::from_utf8_lossy(&path).rsplit_once("/cas/").and_then(|(_, hash)| from_hex(hash));
             put(node, name, promised.map(Digest), body, client).await?;
@@ -76,7 +76,7 @@ async fn get(node: &Arc<Node>, name: Name, head: &Parts, reply: &mut Reply) -> R
             return Ok(());
         };
         let range = prepare_head(record, head, reply)?;
-        let needed = (range.start / PIECE_BYTES) as u32..range.end.div_ceil(PIECE_BYTES) as u32;
+        let needed = range::pieces(&range);
         if asked != needed && asked != ALL_PIECES {
             // Retry with the needed pieces. If the value is replaced meanwhile, a third pass may ask for all.
             asked = if asked.is_empty() { needed } else { ALL_PIECES };
@@ -185,6 +185,7 @@ async fn put(
     let mut pace = Pace::new(client, Direction::FromClient);
     let mut pieces = Vec::new();
     let mut hash = Sha256::new();
+    let mut blake3 = promised.map(|_| blake3::Hasher::new());
     let mut size = 0;
     while let Some(chunk) = next_chunk(&mut body, &mut pace).await? {
         size += chunk.len() as u64;
@@ -193,11 +194,20 @@ async fn put(
         node.step(Event::Reserve { request, bytes: chunk.len() as u64 });
         granted(&mut session).await?;
         hash.update(&chunk);
+        if let Some(blake3) = &mut blake3 {
+            blake3.update(&chunk);
+        }
         append(node, &mut pieces, chunk).await.map_err(unwritable)?;
     }
     let digest = Digest(hash.finalize().into());
-    if promised.is_some_and(|promised| promised != digest) {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, "a value below cas/ must be named by its SHA-256"));
+    if promised
+        .zip(blake3)
+        .is_some_and(|(promised, blake3)| promised != digest && blake3.finalize() != promised.0)
+    {
+        return Err(Refusal::new(
+            StatusCode::BAD_REQUEST,
+            "a value below cas/ must be named by its SHA-256 or BLAKE3",
+        ));
     }
     let file = File::of_value(digest, size);
     let mut sealed = Vec::new();

@@ -1,22 +1,24 @@
-//! The paths whose downloads were cut off because the file had changed, or had a wrong digest.
+//! The downloads that were cut because the file had changed, or had a wrong digest.
 //!
-//! A client that resumes such a download would append the rest and keep a wrong file, so its range request is
-//! refused. The node's quarantine does that for cached files. This list also covers relayed files, and files
-//! whose identity has changed since.
+//! A client that resumes such a download would append the rest and keep a wrong file, so it is refused. Any
+//! client can cause an entry, and an entry proves nothing about the file. So it refuses only requests from
+//! the same address and program that begin within the bytes that were sent, and ask for all the rest.
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
-use super::reply::Refusal;
-use crate::web::url::Url;
-use crate::web::{range, target};
+use super::reply::{Refusal, Reply};
+use crate::origin::Question;
+use crate::web::{headers, range, target};
 
 const MEMORY: Duration = Duration::from_secs(600);
-const MAX_PATHS: usize = 4096;
+const MAX_CUTS: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -25,54 +27,105 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Returns the key under which this fault is remembered. The query counts for `Changed`, because it may
-    /// select another file. That is unlikely for a file with a digest, so `WrongDigest` uses only the path.
-    fn key(self, url: &Url) -> [u8; 32] {
-        match self {
-            Fault::WrongDigest => Sha256::digest(url.path()).into(),
-            Fault::Changed => Sha256::digest(target::unsigned(&url.target)).into(),
-        }
-    }
-
     pub fn refusal(self) -> Refusal {
         let why = match self {
             Fault::WrongDigest => "the file did not match its digest: download it from its start",
             Fault::Changed => "the file has changed during a download: download it from its start",
         };
-        Refusal::new(StatusCode::BAD_GATEWAY, why)
+        let mut refusal = Refusal::new(StatusCode::BAD_GATEWAY, why);
+        refusal.fault = Some(self);
+        refusal
     }
 }
 
-/// The paths whose downloads were cut off because the file had changed or had a wrong digest, oldest first.
+/// A client and a URL. Credentials are left out, because a client may renew them before it resumes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Key {
+    path: [u8; 32],
+    target: [u8; 32],
+}
+
+impl Key {
+    pub fn new(address: IpAddr, asked: &Question) -> Key {
+        let program = headers::text(&asked.headers, "user-agent").unwrap_or_default();
+        let hash = |text: &str| Sha256::digest(format!("{address} {text} {program}")).into();
+        Key { path: hash(asked.url.path()), target: hash(&target::unsigned(&asked.url.target)) }
+    }
+}
+
+struct Cut {
+    key: Key,
+    fault: Fault,
+    /// The bytes of the file that the client may have got.
+    sent: Range<u64>,
+    /// Where the answer would have ended.
+    end: u64,
+    /// The furthest end, within `sent`, of a range that the client has asked for since. A request that begins
+    /// there, or names its end, is then the last part of a new download.
+    part_end: u64,
+    at: Instant,
+}
+
+impl Cut {
+    /// A query may select another file. That is unlikely for one with a digest, so only its path counts.
+    fn concerns(&self, key: Key) -> bool {
+        self.key.path == key.path
+            && (self.key == key || self.fault == Fault::WrongDigest)
+            && self.at.elapsed() < MEMORY
+    }
+}
+
+/// The oldest comes first.
 #[derive(Default)]
-pub struct Suspects(Mutex<VecDeque<([u8; 32], Fault, Instant)>>);
+pub struct Suspects(Mutex<VecDeque<Cut>>);
 
 impl Suspects {
-    pub fn add(&self, url: &Url, fault: Fault) -> Refusal {
-        let key = fault.key(url);
-        let mut suspects = self.0.lock();
-        suspects.retain(|known| (known.0, known.1) != (key, fault));
-        if suspects.len() == MAX_PATHS {
-            suspects.pop_front();
+    /// Returns a mark for [`Suspects::withdraw`].
+    pub fn add(&self, key: Key, fault: Fault, reply: &Reply) -> Instant {
+        let mut cuts = self.0.lock();
+        if cuts.len() == MAX_CUTS {
+            cuts.pop_front();
         }
-        suspects.push_back((key, fault, Instant::now()));
-        fault.refusal()
+        let at = Instant::now();
+        let Range { start, end } = reply.range;
+        cuts.push_back(Cut {
+            key,
+            fault,
+            sent: start..start.saturating_add(reply.pushed_bytes),
+            end,
+            part_end: 0,
+            at,
+        });
+        at
     }
 
-    pub fn has(&self, url: &Url, fault: Fault) -> bool {
-        let key = fault.key(url);
-        self.0.lock().iter().any(|known| (known.0, known.1) == (key, fault) && known.2.elapsed() < MEMORY)
+    /// Notes that the bytes of a download have turned out to be right.
+    pub fn withdraw(&self, key: Key, mark: Instant) {
+        self.0
+            .lock()
+            .iter_mut()
+            .filter(|cut| cut.key == key && cut.at == mark)
+            .for_each(|cut| cut.sent = 0..0);
     }
 
-    /// Refuses a range request that may resume a download which was cut off for a wrong digest or a changed
-    /// file, since the client would end up with a wrong file.
-    pub fn allow_part(&self, url: &Url, request: &HeaderMap, size: u64) -> Result<(), Refusal> {
-        if self.has(url, Fault::WrongDigest) {
-            Err(Fault::WrongDigest.refusal())
-        } else if range::resumes_blindly(request, size) && self.has(url, Fault::Changed) {
-            Err(Fault::Changed.refusal())
-        } else {
-            Ok(())
+    pub fn has_changed(&self, key: Key) -> bool {
+        self.0.lock().iter().any(|cut| cut.concerns(key) && cut.fault == Fault::Changed)
+    }
+
+    /// Refuses a request that resumes a download which was cut.
+    pub fn admit(&self, key: Key, request: &HeaderMap) -> Result<(), Refusal> {
+        let Some(range) = range::requested(request) else { return Ok(()) };
+        let names_version = request.contains_key("if-range") || request.contains_key("if-match");
+        for cut in self.0.lock().iter_mut().filter(|cut| cut.concerns(key)) {
+            let resumes = cut.sent.start < range.start && range.start <= cut.sent.end && range.end >= cut.end;
+            let is_part = range.start == cut.part_end || cut.part_end > 0 && range.end < u64::MAX;
+            if resumes && !is_part && (cut.fault == Fault::WrongDigest || !names_version) {
+                return Err(cut.fault.refusal());
+            }
+            if range.end <= cut.sent.end {
+                cut.part_end = cut.part_end.max(range.end);
+            }
         }
+        Ok(())
     }
 }

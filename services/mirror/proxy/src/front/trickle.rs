@@ -2,12 +2,12 @@
 //!
 //! A ring fetches many pieces at once, so behind a slow link the next piece can take a minute. Clients give
 //! up after 10 or 15 s of silence, so a waiting client is sent single bytes. Before the first piece, these
-//! bytes come from the probe's answer. Later they come from the end of the previous piece, which was held
-//! back.
+//! bytes come from the probe's answer, or from a short request for the start of the client's range. Later
+//! they come from the end of the previous piece, which was held back.
 
 use bytes::Bytes;
 
-const HELD_BYTES: usize = 512;
+pub const HELD_BYTES: usize = 512;
 
 #[derive(Default)]
 pub struct Trickle {

@@ -2,7 +2,8 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::identity::{Probe, identify};
+use super::bypass::Bypass;
+use super::identity::{Probe, digest, identify};
 use super::range::{self, Selection};
 use super::url::{Redirect, Url, judge_redirect};
 use super::{headers, target};
@@ -26,7 +27,10 @@ pub fn run(input: &[u8]) {
     let origin = &Url::parse("https://origin/base").expect("the URL is valid");
     let asked = &Url { target: format!("/base{}", target::for_origin(asked)), ..origin.clone() };
     let request = &headers::for_origin(&map);
-    identify(Probe { origin, asked, reached: asked, request, answer: &map, first_bytes: input, size });
+    Bypass::of_request(request);
+    digest(asked.path(), &map);
+    headers::add_cookies(&mut request.clone(), &map);
+    _ = identify(Probe { origin, asked, reached: asked, request, answer: &map, first_bytes: input, size });
     if let Some(to) = headers::text(&map, "location").and_then(|location| asked.resolve(location))
         && judge_redirect(origin, &[], asked, &to) == Redirect::Follow
     {

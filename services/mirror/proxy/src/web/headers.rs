@@ -12,10 +12,14 @@ pub const CONDITIONS: [&str; 5] =
 const HOP_BY_HOP: &str = "connection keep-alive proxy-connection proxy-authenticate proxy-authorization te \
     trailer transfer-encoding upgrade alt-svc";
 
-/// Request headers that are not forwarded to an origin. They describe a body, which is not sent, or could
+/// Request headers that are not forwarded to an origin. They describe how a body is sent, or could
 /// make the origin assume another host, path or method.
 const NOT_FOR_ORIGINS: &str = "host content-length expect forwarded x-real-ip x-original-url x-rewrite-url \
     x-http-method x-http-method-override x-method-override";
+
+/// Request headers that authenticate nobody, but are not needed by another host either.
+const NO_CREDENTIALS: &str = "cache-control pragma referer traceparent tracestate x-request-id x-amzn-trace-id \
+    amz-sdk-invocation-id amz-sdk-request accept-language x-amz-checksum-mode";
 
 pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
@@ -83,9 +87,51 @@ pub fn for_origin(request: &HeaderMap) -> HeaderMap {
 /// Returns the request headers to send when a redirect leads to another host. Only those known to be harmless
 /// are kept, since any other may carry a token.
 pub fn for_other_host(request: &HeaderMap) -> HeaderMap {
-    filtered(request, &|name| {
-        CONDITIONS.contains(&name) || ["accept", "accept-encoding", "range", "user-agent"].contains(&name)
+    filtered(request, &is_public)
+}
+
+fn is_public(name: &str) -> bool {
+    CONDITIONS.contains(&name) || ["accept", "accept-encoding", "range", "user-agent", "via"].contains(&name)
+}
+
+/// Returns the headers of a request that may carry credentials, sorted by name.
+pub fn credentials(request: &HeaderMap) -> Vec<(&str, &[u8])> {
+    let mut lines = Vec::from_iter(request.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
+    lines.retain(|(name, _)| !is_public(name) && !NO_CREDENTIALS.split(' ').any(|known| known == *name));
+    lines.sort_by_key(|(name, _)| *name);
+    lines
+}
+
+/// Returns the headers of a request that the origin answers with 304 if it would serve the client's `request`
+/// from the version in `probe`. The probe has passed the conditions that are left out.
+pub fn for_validation(request: &HeaderMap, probe: &HeaderMap, is_whole: bool) -> HeaderMap {
+    let mut headers = filtered(request, &|name| {
+        name != "if-modified-since" && !(is_whole && ["range", "if-range"].contains(&name))
+    });
+    set(&mut headers, "if-none-match", text(probe, "etag").unwrap_or("*"));
+    headers
+}
+
+/// Returns the headers of a probe's answer that also hold for other ranges of the file.
+pub fn of_file(probe: &HeaderMap) -> HeaderMap {
+    filtered(probe, &|name| !["content-range", "content-md5", "content-digest"].contains(&name))
+}
+
+/// Returns whether a request authenticates its whole connection (RFC 4559, section 6).
+pub fn logs_connection_in(request: &HeaderMap) -> bool {
+    items(request, "authorization").iter().any(|value| {
+        matches!(value.split_whitespace().next(), Some("negotiate" | "nego2" | "ntlm" | "kerberos"))
     })
+}
+
+/// Adds the cookies that a redirect sets to the request that follows it.
+pub fn add_cookies(request: &mut HeaderMap, redirect: &HeaderMap) {
+    for cookie in redirect.get_all("set-cookie").iter().filter_map(|it| it.to_str().ok()?.split(';').next()) {
+        let known = request.get_all("cookie").iter().flat_map(|it| it.to_str().unwrap_or("").split(';'));
+        let others = known.map(str::trim).filter(|other| other.split('=').next() != cookie.split('=').next());
+        let all = Vec::from_iter(others.chain([cookie])).join("; ");
+        set(request, "cookie", &all);
+    }
 }
 
 /// Returns whether this header describes the file, even if it comes with a redirect. Such headers are trusted

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use http::HeaderMap;
+use quorate_mirror::PIECE_BYTES;
 
 use super::headers::{strong_etag, text};
 
@@ -52,12 +53,15 @@ pub fn content_length(answer: &HeaderMap) -> Option<u64> {
     text(answer, "content-length").and_then(number)
 }
 
-/// Returns whether a request asks for the rest of a file without saying of which version.
-pub fn resumes_blindly(request: &HeaderMap, size: u64) -> bool {
-    let from_offset = text(request, "range").filter(|range| !range.contains("=-"));
-    from_offset.and_then(|range| parse(range, size)).is_some_and(|range| range.end == size)
-        && !request.contains_key("if-range")
-        && !request.contains_key("if-match")
+/// Returns the single range of a request while the file's size is unknown, as if that were `u64::MAX`.
+pub fn requested(request: &HeaderMap) -> Option<Range<u64>> {
+    parse(text(request, "range")?, u64::MAX).filter(|_| request.get_all("range").iter().count() == 1)
+}
+
+/// Returns the indices of the pieces that hold a range.
+pub fn pieces(range: &Range<u64>) -> Range<u32> {
+    let index = |index| u32::try_from(index).unwrap_or(u32::MAX);
+    index(range.start / PIECE_BYTES)..index(range.end.div_ceil(PIECE_BYTES))
 }
 
 /// Parses digits. A number that is too large counts as the largest.

@@ -46,6 +46,34 @@ pub fn for_origin(target: &str) -> String {
     without_parameters(target, &|name| name == "ns" && target.starts_with("/v2/"))
 }
 
+/// Returns whether this is the one call with which Hugging Face's library reads by POST.
+pub fn reads_by_post(target: &str) -> bool {
+    let segments = Vec::from_iter(target.split('/'));
+    let ["", "api", "models" | "datasets" | "spaces", name @ .., "paths-info", _] = &segments[..] else {
+        return false;
+    };
+    name.len() <= 2 && !target.contains(['?', ';']) && !name.concat().contains('%')
+}
+
+/// Returns the registry that containerd names.
+pub fn registry(target: &str) -> Option<String> {
+    let name = parameters(target.strip_prefix("/v2/")?).find_map(|pair| pair.strip_prefix("ns="))?;
+    Some(percent_decode(name.as_bytes()).decode_utf8_lossy().to_ascii_lowercase())
+}
+
+/// Returns whether a URL is signed for S3, Google, CloudFront or Azure, none of which count its uses.
+pub fn is_presigned(target: &str) -> bool {
+    let has = |name: &str| parameters(target).any(|pair| pair.starts_with(name));
+    ["X-Amz-Signature=", "X-Goog-Signature=", "AWSAccessKeyId=", "GoogleAccessId=", "Key-Pair-Id="]
+        .into_iter()
+        .any(has)
+        || has("sv=") && has("sig=")
+}
+
+fn parameters(target: &str) -> impl Iterator<Item = &str> {
+    target.split_once('?').unwrap_or_default().1.split('&')
+}
+
 /// Removes the signature parameters from a presigned URL, so that two such URLs of one file are equal.
 pub fn unsigned(target: &str) -> String {
     let is_among = |names: &str, name: &str| {

@@ -3,8 +3,9 @@
 use quorate_mirror::File;
 use quorate_protocol::Random;
 
+use super::bypass::Bypass;
 use super::fuzzing::{self, header_map};
-use super::identity::{Probe, identify};
+use super::identity::{Probe, digest, identify, sha256};
 use super::range::Selection::{Part, Unsatisfiable, Whole};
 use super::url::{HostPattern, Redirect, Url, judge_redirect};
 use super::{headers, range, target};
@@ -24,6 +25,7 @@ fn file(target: &str, request: &str, answer: &str) -> Option<File> {
         first_bytes: b"",
         size: 1 << 20,
     })
+    .ok()
 }
 
 #[test]
@@ -187,4 +189,26 @@ fn mutated_inputs_pass_the_checks_of_the_fuzzer() {
         }
         fuzzing::run(&input);
     }
+}
+
+#[test]
+fn each_reason_to_relay_has_its_row() {
+    assert!(Bypass::ALL.iter().enumerate().all(|(at, (reason, ..))| *reason as usize == at));
+}
+
+#[test]
+fn only_a_checksum_of_the_whole_file_is_its_digest() {
+    for (lines, is_digest) in [
+        ("repr-digest: sha-512=:AA==:, sha-256=:HASH:\ncontent-range: bytes 0-1/3", true),
+        ("x-amz-checksum-sha256: HASH", true),
+        ("x-amz-checksum-sha256: HASH-2", false),
+        ("x-amz-checksum-sha256: HASH\nx-amz-checksum-type: COMPOSITE", false),
+        ("x-amz-checksum-sha256: HASH\ncontent-range: bytes 0-1/3", false),
+        ("x-amz-checksum-sha256: HASH\ncontent-encoding: gzip", false),
+    ] {
+        let answer = header_map(&lines.replace("HASH", "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0="));
+        assert_eq!(digest("/a", &answer), is_digest.then(|| sha256(b"abc")), "{lines}");
+    }
+    let checksum = format!("etag: \"a\"\nx-checksum-sha256: {}", "ab".repeat(32));
+    assert_eq!(file("/a", "", &checksum), file("/a", "", "etag: \"a\""));
 }
