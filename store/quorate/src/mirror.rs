@@ -53,8 +53,8 @@ pub(crate) struct Mirror {
     #[command(subcommand)]
     command: Option<Command>,
     /// Serve the files of this URL on this port; on 127.0.0.1 unless an address is given. Repeat the flag for
-    /// each origin. After the URL, `,allow-post` passes on every POST, and `,registry=NAME` refuses
-    /// containerd's requests for other registries
+    /// each origin. After the URL, `,allow-post` passes on every POST, `,path-tokens` says that a path may
+    /// work only once, and `,registry=NAME` refuses containerd's requests for other registries
     #[arg(long, group = "ports", value_name = "[ADDRESS:]PORT=URL")]
     origin: Vec<OriginPort>,
     /// Serve PUT and GET by name on this port, for ccache, sccache, Bazel and Gradle

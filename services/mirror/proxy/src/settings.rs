@@ -45,7 +45,7 @@ impl Settings {
     }
 }
 
-/// `[ADDRESS:]PORT=URL[,allow-post][,registry=NAME]…`: a port that stands for an origin.
+/// `[ADDRESS:]PORT=URL[,allow-post][,path-tokens][,registry=NAME]…`: a port that stands for an origin.
 #[derive(Clone, Debug)]
 pub struct OriginPort {
     pub(crate) address: SocketAddr,
@@ -54,6 +54,8 @@ pub struct OriginPort {
     /// The registries that containerd may ask this port for; any if there are none.
     pub(crate) registries: Vec<String>,
     pub(crate) allows_post: bool,
+    /// A path may hold a token, which may work only once.
+    pub(crate) has_path_tokens: bool,
 }
 
 /// `[ADDRESS:]PORT[,read-only]`: the port of the mirror's store, where clients put and get values by name.
@@ -83,10 +85,12 @@ impl FromStr for OriginPort {
         }
         let mut registries = Vec::new();
         let mut allows_post = false;
+        let mut has_path_tokens = false;
         while let Some((rest, option)) = url.rsplit_once(',') {
             match option.strip_prefix("registry=") {
                 Some(name) => registries.push(name.to_ascii_lowercase()),
                 None if option == "allow-post" => allows_post = true,
+                None if option == "path-tokens" => has_path_tokens = true,
                 None => break,
             }
             url = rest;
@@ -101,7 +105,7 @@ impl FromStr for OriginPort {
             .filter(|url| !target::climbs(url.path()))
             .ok_or("expected a URL that begins with http:// or https://, without credentials or `..`")?;
         url.target.truncate(url.target.trim_end_matches('/').len());
-        Ok(OriginPort { address: listen_address(address)?, url, registries, allows_post })
+        Ok(OriginPort { address: listen_address(address)?, url, registries, allows_post, has_path_tokens })
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate_harness::{TIMEOUT, wait_until};
 
-use super::client::Download;
+use super::client::{Download, Head};
 use super::node::Node;
 use super::origin::{ETAG, Origin, Reply};
 use super::quirks::{is_within_first_piece, mirror_of};
-use super::{PIECE, SMALL, content};
+use super::{HIT, PIECE, SMALL, content};
 
 const SIZE: usize = PIECE + SMALL;
 
@@ -18,7 +18,7 @@ const SIZE: usize = PIECE + SMALL;
 fn a_url_or_a_token_may_work_only_once() {
     let file = content(1, SIZE);
     let spent = Mutex::new(BTreeSet::new());
-    let (node, _origin) = mirror_of(move |request| {
+    let (node, origin) = mirror_of(move |request| {
         let token = format!("{} {:?}", request.target(), request.header("x-token"));
         match spent.lock().expect("a lock").insert(token) || request.0.contains("lasting") {
             true => Reply::file(request, &content(1, SIZE), ETAG),
@@ -33,6 +33,7 @@ fn a_url_or_a_token_may_work_only_once() {
         ask().assert_is(200, &file);
         assert_eq!(ask().status, 410);
     }
+    let node = Node::start(&[&format!("{},path-tokens", origin.flag())]);
     node.ask("GET /once/b", &["Range: bytes=7-"]).assert_is(206, &file[7..]);
 }
 
@@ -99,9 +100,10 @@ fn a_file_that_is_read_through_in_short_ranges_is_cached_even_if_a_probe_once_go
         Some(_) => Reply::new(200, &content(1, SIZE)).with("ETag", ETAG),
         None => Reply::file(request, &content(1, SIZE), ETAG),
     });
-    node.ask("GET /file", &["User-Agent: without ranges"]).assert_is(200, &file);
+    node.ask("GET /file?v=1", &["User-Agent: without ranges"]).assert_is(200, &file);
     for (part, start) in file.chunks(600_000).zip((0..).step_by(600_000)) {
-        node.ask("GET /file", &[&format!("Range: bytes={start}-{}", start + 599_999)]).assert_is(206, part);
+        node.ask("GET /file?v=1", &[&format!("Range: bytes={start}-{}", start + 599_999)])
+            .assert_is(206, part);
     }
     assert_eq!((node.pieces().len(), node.metric("relayed_total")), (2, 2));
 }
@@ -109,7 +111,7 @@ fn a_file_that_is_read_through_in_short_ranges_is_cached_even_if_a_probe_once_go
 #[test]
 fn short_ranges_and_uncached_files_cost_the_origin_no_more_than_directly() {
     let (mut node, origin) = mirror_of(|request| match request.target() {
-        "/private" => Reply::file(request, &content(1, SMALL), ETAG).with("Cache-Control", "private"),
+        "/private?v=1" => Reply::file(request, &content(1, SMALL), ETAG).with("Cache-Control", "private"),
         _ if request.header("range") == Some("bytes=0-9,20-29") => Reply::new(206, b"two parts"),
         _ => Reply::file(request, &content(1, SIZE), ETAG),
     });
@@ -119,8 +121,8 @@ fn short_ranges_and_uncached_files_cost_the_origin_no_more_than_directly() {
         ("/cached", "Range: bytes=0-9,20-29"),
         ("/cold", "Range: bytes=-1000"),
         ("/cold", "Range: bytes=100000-199999"),
-        ("/cold", "Range: bytes=4200000-"),
-        ("/private", "Accept: */*"),
+        ("/cold?v=1", "Range: bytes=4200000-"),
+        ("/private?v=1", "Accept: */*"),
     ] {
         origin.log().sent_bytes = 0;
         let answer = origin.assert_same_at(&node, &format!("GET {path}"), &[header]);
@@ -161,8 +163,17 @@ fn a_file_is_cached_later_if_the_origin_allows_no_probe_beside_a_download() {
             false => Reply::file(request, &content(1, SMALL), ETAG),
         }
     });
-    node.get("/file").assert_is(200, &content(1, SMALL));
+    node.get("/file?v=1").assert_is(200, &content(1, SMALL));
     wait_until!(node.metric("cache_records") == 1, TIMEOUT, "the URL is not noted");
-    node.get("/file").assert_is(200, &content(1, SMALL));
+    node.get("/file?v=1").assert_is(200, &content(1, SMALL));
     assert_eq!(node.pieces().len(), 1);
+}
+
+#[test]
+fn a_cached_public_file_costs_no_body_at_an_origin_that_ignores_conditions() {
+    let (node, origin) = mirror_of(|request| {
+        Reply::file(&Head(request.0.replace("if-none-match", "ignored")), &content(1, SMALL), ETAG)
+    });
+    (0..3).for_each(|_| node.get("/file").assert_is(200, &content(1, SMALL)));
+    assert_eq!(origin.log().sent_bytes, SMALL + 3 * HIT);
 }

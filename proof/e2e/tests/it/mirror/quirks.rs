@@ -25,7 +25,8 @@ pub fn is_probe(request: &Head) -> bool {
 
 /// Returns true for the requests by which the mirror asks for permission.
 pub fn is_validation(request: &Head) -> bool {
-    request.header("if-none-match").is_some()
+    request.0.starts_with("HEAD")
+        || request.header("if-none-match").is_some()
         || range(request, usize::MAX).is_some_and(|range| range.len() == 1)
 }
 

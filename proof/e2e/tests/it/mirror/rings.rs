@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use super::client::Download;
 use super::node::{Node, await_ring, ring};
 use super::origin::{Origin, range, serving};
-use super::{HIT, PIECE, SMALL, content, sha256};
+use super::{HIT, PIECE, SMALL, content};
 
 /// Reads a file at each node in turn, and checks that all nodes but the first get its pieces only from peers.
 /// Returns the file's path. On a busy machine a reader may give up on a holder, so this makes up to five
@@ -44,9 +44,7 @@ fn simultaneous_readers_share_one_fetch() {
         origin.log().sent_bytes = 0;
         std::thread::scope(|scope| {
             for node in nodes.iter().chain(&nodes) {
-                scope.spawn(|| {
-                    node.get(&format!("/v2/{attempt}/blobs/sha256:{}", sha256(&file))).assert_is(200, &file)
-                });
+                scope.spawn(|| node.get(&format!("/file-{attempt}")).assert_is(200, &file));
             }
         });
         origin.log().sent_bytes == file.len() + 2 * nodes.len() * HIT
@@ -128,7 +126,7 @@ fn of_the_machines_that_ask_for_a_new_url_together_only_one_begins_a_whole_downl
         origin.log().requests.clear();
         std::thread::scope(|scope| {
             for node in &nodes {
-                scope.spawn(|| node.get(&format!("/file-{attempt}")).assert_is(200, &file));
+                scope.spawn(|| node.get(&format!("/file?v={attempt}")).assert_is(200, &file));
             }
         });
         origin

@@ -14,8 +14,10 @@ use crate::{PIECE_BYTES, Piece};
 
 /// The speed of a fetch is judged after this time.
 pub const MEASURE_MS: u64 = 2000;
+/// Another's fetch is watched for longer: on a busy link, one connection may get nothing for seconds.
+const WATCH_MS: u64 = 4000;
 /// A fetch that will end within this time is not hedged.
-const MIN_REMAINING_MS: u64 = 4000;
+const MIN_REMAINING_MS: u64 = 10_000;
 const SPEEDUP: u64 = 4;
 const MAX_HEDGES: u32 = 2;
 
@@ -35,7 +37,7 @@ impl Hedging {
             return None;
         }
         let (since, first) = *self.first_seen.get_or_insert((now, fetched));
-        (now - since >= MEASURE_MS)
+        (now - since >= WATCH_MS)
             .then(|| extrapolate(now - since, fetched - first, size.saturating_sub(fetched)))
     }
 }

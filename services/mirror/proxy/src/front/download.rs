@@ -6,7 +6,7 @@
 //! | the URL | first | then |
 //! |---|---|---|
 //! | may work only once | the client's request, whose body stays unread | the probe, if the answer can be cached |
-//! | is known to be repeatable | the probe | the client's request with `If-None-Match`, and its last byte |
+//! | has no token, or is repeatable | the probe | the client's request with `If-None-Match`, and its last byte |
 //!
 //! The cache answers only if both agree. Always sending the client's request first would be simpler, but an
 //! unread body costs the origin a connection and a TCP window, which is more than most cached files save.
@@ -56,6 +56,7 @@ pub struct Downloads {
     /// This port's entry in `Via`.
     via: String,
     allows_post: bool,
+    has_path_tokens: bool,
     density: Density,
     suspects: Suspects,
 }
@@ -98,7 +99,7 @@ impl From<Bypass> for Attempt {
 
 impl Downloads {
     pub fn new(node: Arc<Node>, origins: Arc<Origins>, port: OriginPort) -> Downloads {
-        let OriginPort { address, url: origin, registries, allows_post } = port;
+        let OriginPort { address, url: origin, registries, allows_post, has_path_tokens } = port;
         let via =
             format!("1.1 quorate-{}", identity::short_hash(&format!("{} {address}", node.config.own.id.0)));
         Downloads {
@@ -109,6 +110,7 @@ impl Downloads {
             registries,
             via,
             allows_post,
+            has_path_tokens,
             density: Density::default(),
             suspects: Suspects::default(),
         }
@@ -229,7 +231,7 @@ impl Download<'_> {
             }
         }
         let mut limit = Duration::MAX;
-        if known.is_none() && !identity::is_blob(&self.asked.url) {
+        if known.is_none() && self.has_token() && !identity::is_blob(&self.asked.url) {
             let began = Instant::now();
             let own = self.ask(Method::GET, Question { may_stay_unread: true, ..self.asked.clone() }).await?;
             limit = 2 * began.elapsed() + PROBE_GRACE;
@@ -256,6 +258,13 @@ impl Download<'_> {
             Some(probed) => self.serve_probed(probed, known).await,
             None => Ok(Bypass::ProbeFailed.into()),
         }
+    }
+
+    /// Returns whether the request may hold a token, which may be spent or expire.
+    fn has_token(&self) -> bool {
+        self.port.has_path_tokens
+            || self.asked.url.target.contains('?')
+            || !headers::credentials(&self.asked.headers).is_empty()
     }
 
     fn bypass(&self) -> Option<Bypass> {
@@ -371,6 +380,15 @@ impl Download<'_> {
         };
         if self.own.is_none() {
             let is_whole = status == StatusCode::OK;
+            // For a public file a HEAD will do, which costs no body even if the origin ignores conditions.
+            if is_whole
+                && !self.has_token()
+                && !self.asked.headers.contains_key("range")
+                && let Ok(head) = self.ask(Method::HEAD, self.asked.clone()).await
+                && source.check(&head, 0) == Ok(0..size)
+            {
+                return Ok(source.is_served(size - 1).await);
+            }
             let headers = headers::for_validation(&self.asked.headers, &probe.headers, is_whole);
             let answer = self
                 .ask(Method::GET, Question { headers, may_stay_unread: true, ..self.asked.clone() })
@@ -413,8 +431,7 @@ impl Download<'_> {
         self.reply.trickle = Trickle::expecting(first);
         // The unread answer occupies the origin. It is worth that as the only piece, or if a token may
         // expire.
-        let has_token =
-            self.asked.url.target.contains('?') || !headers::credentials(&self.asked.headers).is_empty();
+        let has_token = self.has_token();
         *source.own.lock() = self.own.take().filter(|_| has_token || range::pieces(&range).len() == 1);
         let reading = Reading::new(node, source.clone(), file, range, digest.filter(|_| is_whole));
         let result = reading.run(probed.piece_ms, self.reply).await;
