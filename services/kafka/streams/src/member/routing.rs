@@ -149,11 +149,16 @@ impl Shard {
         self.streams.volumes.host().directory().get(&self.name).filter(|entry| entry.id == self.id).cloned()
     }
 
-    /// Returns true if this member reaches a majority of the shard's replicas. A mere suspicion does not
-    /// count, since clients would be told that the shard has no leader.
+    /// Returns true if this member reaches a majority of the shard's replicas. During a move, that may be the
+    /// old ones or the new ones. A mere suspicion does not count, since clients would be told that the shard
+    /// has no leader.
     pub fn has_majority(&self) -> bool {
-        let replicas: Vec<u64> = self.entry().iter().flat_map(DirectoryEntry::serving).collect();
-        replicas.iter().filter(|member| self.streams.volumes.is_up(**member)).count() > replicas.len() / 2
+        let is_up = |member: &u64| self.streams.volumes.is_up(*member);
+        self.entry().is_some_and(|entry| {
+            let sources = entry.sources().filter(is_up).count();
+            let replicas = entry.replicas.iter().copied().filter(is_up).count();
+            sources > entry.sources().count() / 2 || sources > 0 && replicas > entry.replicas.len() / 2
+        })
     }
 
     fn is_served_by(&self, member: u64) -> bool {

@@ -245,6 +245,25 @@ fn a_deletion_whose_answers_are_lost_is_finished_in_the_background() {
 }
 
 #[test]
+fn a_shard_that_is_moving_keeps_its_leader_without_one_of_its_staying_replicas() {
+    let mut runner = Runner::new(1, None);
+    let cluster = runner.cluster.clone();
+    let (number, _) = create(&mut runner).unwrap().partition(0).unwrap();
+    let mut directory = Directory::clone(&cluster.world().directory);
+    let name = GroupKind::Shard.name(&number.to_string());
+    for replicas in [vec![1, 2, 3], vec![1, 2, 4]] {
+        let entry = directory.get(&name).unwrap().clone();
+        directory.change(&DirectoryChange::SettleMoves(vec![entry.last_move()]), &MEMBERS).unwrap();
+        let moved = Placement { id: entry.id, replicas };
+        directory.change(&DirectoryChange::Place(vec![moved]), &MEMBERS).unwrap();
+    }
+    cluster.world().directory = Arc::new(directory);
+    cluster.world().down.insert(1);
+    let (_, leader) = runner.run(cluster.member(2).placements()).swap_remove(number.into());
+    assert!(leader.is_some());
+}
+
+#[test]
 fn a_member_that_reaches_no_replica_refuses_appends_and_reads_at_once() {
     let mut runner = Runner::new(1, None);
     let cluster = runner.cluster.clone();
