@@ -38,6 +38,15 @@ fn a_url_or_a_token_may_work_only_once() {
 }
 
 #[test]
+fn a_password_or_a_bearer_token_costs_the_origin_no_unread_answer() {
+    for login in ["Authorization: Basic secret", "Authorization: Bearer secret"] {
+        let (node, origin) = mirror_of(|request| Reply::file(request, &content(1, SIZE), ETAG));
+        node.ask("GET /file", &[login]).assert_is(200, &content(1, SIZE));
+        assert_eq!(origin.log().sent_bytes, SIZE + super::HIT, "{login}");
+    }
+}
+
+#[test]
 fn a_token_may_expire_during_the_download() {
     let later = AtomicUsize::new(0);
     let (node, _origin) = mirror_of(move |request| {

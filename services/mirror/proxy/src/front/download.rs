@@ -231,7 +231,7 @@ impl Download<'_> {
             }
         }
         let mut limit = Duration::MAX;
-        if known.is_none() && self.has_token() && !identity::is_blob(&self.asked.url) {
+        if known.is_none() && self.may_work_only_once() {
             let began = Instant::now();
             let own = self.ask(Method::GET, Question { may_stay_unread: true, ..self.asked.clone() }).await?;
             limit = 2 * began.elapsed() + PROBE_GRACE;
@@ -262,9 +262,20 @@ impl Download<'_> {
 
     /// Returns whether the request may hold a token, which may be spent or expire.
     fn has_token(&self) -> bool {
-        self.port.has_path_tokens
-            || self.asked.url.target.contains('?')
-            || !headers::credentials(&self.asked.headers).is_empty()
+        self.has_token_in_url() || !headers::credentials(&self.asked.headers).is_empty()
+    }
+
+    fn has_token_in_url(&self) -> bool {
+        self.port.has_path_tokens || self.asked.url.target.contains('?')
+    }
+
+    /// Clients send the same password or bearer token with every request, so a probe cannot spend those.
+    fn may_work_only_once(&self) -> bool {
+        let is_reusable = |(name, value): &(&str, &[u8])| {
+            *name == "authorization" && (value.starts_with(b"Basic ") || value.starts_with(b"Bearer "))
+        };
+        !identity::is_blob(&self.asked.url)
+            && (self.has_token_in_url() || !headers::credentials(&self.asked.headers).iter().all(is_reusable))
     }
 
     fn bypass(&self) -> Option<Bypass> {
