@@ -437,6 +437,18 @@ fn a_replica_that_stays_withdrawn_is_replaced_if_another_member_has_room() {
 }
 
 #[test]
+fn a_group_on_all_members_keeps_a_dropout_but_not_a_dead_member() {
+    let mut cluster = Cluster::new(5, 7);
+    let groups = vec![(".keys".into(), vec![1, 2, 3, 4, 5])];
+    cluster.change(DirectoryChange::CreateAll { kind: GroupKind::Bucket, write_quorum: 0, groups });
+    cluster.balancer.set_withdrawn([(5, 1)], cluster.now);
+    cluster.kill(5);
+    assert_eq!(cluster.balance().replicas, []);
+    cluster.balancer.set_withdrawn([], cluster.now);
+    assert_eq!(cluster.balance().replicas[0].replicas, [1, 2, 3, 4]);
+}
+
+#[test]
 fn a_withdrawn_replica_is_replaced_before_a_drained_one() {
     for [withdrawn, drained] in [[1, 2], [2, 1]] {
         let mut cluster = Cluster::new(4, 7);

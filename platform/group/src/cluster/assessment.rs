@@ -103,8 +103,9 @@ impl Survey {
     /// Assesses the first group and all entries of the directory. The members in `gone` are treated as
     /// stopped, like those that did not answer.
     pub fn assess(&self, gone: &[u64]) -> Vec<Health> {
-        let left_out =
-            self.answers.values().flatten().flat_map(|report| report.blocks.left_out.iter().copied());
+        // A dropout, like a dead member, never notifies those it left out. They find their gaps themselves.
+        let active = self.reports().filter(|(member, _)| self.is_active(*member));
+        let left_out = active.flat_map(|(_, report)| report.blocks.left_out.iter().copied());
         let assessor = Assessor { survey: self, gone, links: self.links(), left_out: left_out.collect() };
         let voters: Vec<u64> = self.members.voters().collect();
         let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };

@@ -11,6 +11,9 @@ use quorate_kv::{Directory, DirectoryEntry, GroupKind};
 use super::assessment::Survey;
 use super::report::{BlocksReport, DiskSpace};
 
+/// The space that a member keeps free for the growth of each shard, even on a disk that is full of blocks.
+const SHARD_BYTES: u64 = 12 << 20;
+
 /// The bytes that new replicas may take on one disk. The default is a full disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Room {
@@ -47,6 +50,8 @@ pub struct Space {
     pub for_groups: BTreeMap<u64, Room>,
     /// Each member's room for volumes.
     pub for_volumes: BTreeMap<u64, Room>,
+    /// The bytes that each member keeps free for the shards that it has.
+    pub withheld_bytes: BTreeMap<u64, u64>,
     /// The bytes of the blocks on each member.
     pub block_bytes: BTreeMap<u64, u64>,
     /// Members with the id of a replica that has recently not fit there. The balancer fills this in.
@@ -81,7 +86,10 @@ impl Space {
                 Some(None) => [Room::UNLIMITED; 2],
                 None => [Room::UNKNOWN; 2],
             };
-            for_volumes.take(survey.report(member).map_or(0, |report| report.withheld_bytes));
+            if let Some(bytes @ 1..) = survey.report(member).map(|report| report.withheld_bytes) {
+                for_volumes.take(bytes);
+                space.withheld_bytes.insert(member, bytes);
+            }
             space.for_groups.insert(member, for_groups);
             space.for_volumes.insert(member, for_volumes);
         }
@@ -98,9 +106,10 @@ impl Space {
 
     /// Estimates the size of a replica. Uploads are spread evenly over the volumes, so a volume has the mean
     /// size. Members do not report the sizes of groups, which therefore fit on any disk that is not full.
+    /// Only a shard needs room to grow, or its new member would withdraw all its shards.
     pub(super) fn replica_bytes(&self, kind: GroupKind) -> u64 {
         if kind.has_consensus() {
-            return 0;
+            return if kind == GroupKind::Shard && !self.withheld_bytes.is_empty() { SHARD_BYTES } else { 0 };
         }
         // Leaving members may have only a part of a volume. They are left out, so the estimate errs high.
         let has_reported = |member: &u64| self.block_bytes.contains_key(member);
@@ -124,6 +133,27 @@ impl Space {
     /// Returns the room that each member has left once the moves in `directory` have ended.
     pub(super) fn left(&self, kind: GroupKind, directory: &Directory) -> BTreeMap<u64, Room> {
         let mut left = self.measured(kind).clone();
+        for (member, bytes) in self.withheld_bytes.iter().filter(|_| kind == GroupKind::Shard) {
+            left.entry(*member).or_default().take(*bytes);
+        }
+        self.subtract_arrivals(kind, directory, &mut left, |_| true);
+        // A member withholds space only if its shards and its blocks share a disk.
+        let is_shared = |member| self.withheld_bytes.contains_key(&member);
+        match kind {
+            GroupKind::Shard => self.subtract_arrivals(GroupKind::Volume, directory, &mut left, is_shared),
+            GroupKind::Volume => self.subtract_arrivals(GroupKind::Shard, directory, &mut left, is_shared),
+            _ => {}
+        }
+        left
+    }
+
+    fn subtract_arrivals(
+        &self,
+        kind: GroupKind,
+        directory: &Directory,
+        left: &mut BTreeMap<u64, Room>,
+        counts: impl Fn(u64) -> bool,
+    ) {
         let bytes = self.replica_bytes(kind);
         let earlier = BTreeMap::from_iter(self.directory.of_kind(kind).map(|(_, entry)| (entry.id, entry)));
         for (_, entry) in directory.of_kind(kind) {
@@ -135,11 +165,15 @@ impl Space {
             let was_leaving =
                 |member: &u64| earlier.get(&entry.id).is_some_and(|it| it.leaving.contains(member));
             let leaving = entry.leaving.iter().filter(|member| !was_leaving(member));
-            for member in entry.replicas.iter().chain(leaving).filter(|member| !was_complete(member)) {
+            for member in entry
+                .replicas
+                .iter()
+                .chain(leaving)
+                .filter(|member| !was_complete(member) && counts(**member))
+            {
                 left.entry(*member).or_default().take(bytes);
             }
         }
-        left
     }
 }
 

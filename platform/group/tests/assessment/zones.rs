@@ -103,5 +103,7 @@ fn a_drain_needs_room_for_all_replicas_together() {
     cluster.change(&DirectoryChange::Place(vec![Placement { id: volumes[0], replicas: vec![1, 2, 4] }]));
     assert_eq!(stranded(&mut cluster, [11, 210], &[]), "1", "a move in progress takes room");
     cluster.report(4).withheld_bytes = 1;
-    assert_eq!(stranded(&mut cluster, [11, 211], &[]), "1", "topics take room");
+    assert_eq!(stranded(&mut cluster, [13 << 20, 211], &[]), "1", "topics take room");
+    cluster.report(4).withheld_bytes = 1 << 20;
+    assert_eq!(stranded(&mut cluster, [13 << 20, 2 << 20], &[]), "s", "an arriving shard needs room to grow");
 }

@@ -32,6 +32,8 @@ pub struct Planner<'a> {
 struct Item<'a> {
     entry: &'a DirectoryEntry,
     wanted: usize,
+    /// The group has a replica on every member.
+    is_everywhere: bool,
     can_plan: bool,
     /// The replicas that need not be replaced.
     staying: Vec<NodeId>,
@@ -78,15 +80,16 @@ impl<'a> Planner<'a> {
     fn items(&self, kind: GroupKind, eligible: usize) -> Vec<Item<'a>> {
         let situation = self.situation;
         let item = |(name, entry): (&str, &'a DirectoryEntry)| {
-            let wanted =
-                situation.directory.wanted_replicas(name, &entry.settings).unwrap_or(eligible).min(eligible);
+            let fixed = situation.directory.wanted_replicas(name, &entry.settings);
+            let wanted = fixed.unwrap_or(eligible).min(eligible);
             let stays = |member: &NodeId| {
                 self.ring.node(*member).is_some_and(|node| node.weight > 0)
                     && !situation.is_failed_target(kind, entry, member.0)
                     && !situation.is_lastingly_withdrawn(entry, member.0)
             };
             let staying = entry.replicas.iter().copied().map(NodeId).filter(stays).collect();
-            Item { entry, wanted, can_plan: situation.can_plan(kind, entry, wanted), staying, position: None }
+            let can_plan = situation.can_plan(kind, entry, wanted);
+            Item { entry, wanted, is_everywhere: fixed.is_none(), can_plan, staying, position: None }
         };
         let mut items: Vec<Item<'a>> = situation.directory.of_kind(kind).map(item).collect();
         items.sort_by_cached_key(|item| {
@@ -107,8 +110,12 @@ impl<'a> Planner<'a> {
         let mut replicas: Vec<u64> = group.replicas.iter().map(|node| node.0).collect();
         let mut dropped = Vec::from_iter(entry.replicas.iter().copied().filter(|id| !replicas.contains(id)));
         dropped.sort_by_key(|member| Reverse(self.situation.value(entry, *member)));
-        dropped.truncate(item.wanted.saturating_sub(replicas.len()));
+        let surplus = dropped.split_off(item.wanted.saturating_sub(replicas.len()).min(dropped.len()));
         replicas.extend(dropped);
+        // No other member can take the place of such a replica.
+        replicas.extend(
+            surplus.into_iter().filter(|id| item.is_everywhere && self.situation.is_standby(entry, *id)),
+        );
         replicas.sort_unstable();
         (replicas != entry.replicas && !replicas.is_empty()).then_some(Placement { id: entry.id, replicas })
     }

@@ -83,6 +83,13 @@ impl Situation<'_> {
         self.withdrawals.lasting.contains(&(member, entry.id))
     }
 
+    /// Returns true if a member takes no part because of its disk, but would if the group needed its vote.
+    pub fn is_standby(&self, entry: &DirectoryEntry, member: u64) -> bool {
+        self.withdrawals.from_groups.contains(&member)
+            && !self.directory.is_drained(member)
+            && !entry.joining.contains(&member)
+    }
+
     /// Returns why a member cannot take data now.
     pub fn obstacle_at(&self, kind: GroupKind, member: u64) -> Option<Obstacle> {
         match (self.is_up)(member) {
