@@ -187,7 +187,7 @@ impl Survey<'_> {
         if led(cluster, entry.id).is_some() {
             return serve(cluster, request).await.ok();
         }
-        let mut others = Vec::from_iter(entry.serving());
+        let mut others = entry.contacts(|_| false);
         others.retain(|member| *member != cluster.member() && self.streams.is_alive(*member));
         for member in others {
             let call = cluster.rpc.call::<UsageCalls>(member, &request);

@@ -110,7 +110,9 @@ impl Caller<'_> {
     /// Returns the status of a keyspace. It looks up the replicas in the directory, because this member's
     /// routing table lags behind the directory while the disk is slow.
     async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
-        let serving: Vec<NodeId> = keyspace.serving().map(NodeId).collect();
+        let node = &self.as_node().node;
+        let is_up = |member| member == node.identity.member || node.peers.is_responsive(NodeId(member));
+        let serving = Vec::from_iter(keyspace.contacts(is_up).into_iter().map(NodeId));
         let is_here = serving.contains(&NodeId(self.as_node().replica.member()));
         match self.keyspaces().get(name).filter(|group| is_here && group.replica.id == keyspace.id) {
             Some(group) => Some(Condition::of(&group)),

@@ -65,7 +65,8 @@ pub struct AccessSurvey {
 impl AccessSurvey {
     /// Returns who may use a keyspace, according to the replica that has applied the most entries.
     pub fn of(&self, keyspace: &DirectoryEntry) -> Access {
-        let replicas = keyspace.serving().filter_map(|member| self.members.get(&member)?.get(&keyspace.id));
+        let contacts = keyspace.contacts(|member| self.members.contains_key(&member));
+        let replicas = contacts.into_iter().filter_map(|member| self.members.get(&member)?.get(&keyspace.id));
         match replicas.max_by_key(|replica| replica.applied) {
             None => Access::Unknown,
             Some(replica) if replica.has_users => Access::OwnUsers,

@@ -95,7 +95,8 @@ impl ObjectStore {
         let mut questions: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
         for (_, bucket) in buckets.iter().filter(|(_, bucket)| !dates.contains_key(&bucket.id)) {
             unknown.insert(bucket.id);
-            for member in bucket.entry().iter().flat_map(|group| group.serving()) {
+            for member in bucket.entry().iter().flat_map(|group| group.contacts(|it| self.volumes.is_up(it)))
+            {
                 questions.entry(member).or_default().push(bucket.id);
             }
         }

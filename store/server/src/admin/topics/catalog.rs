@@ -64,7 +64,7 @@ impl Call<'_> {
             let known = bounds.get(&id).copied().unwrap_or_default();
             pb::TopicPartition {
                 shard: shard.into(),
-                replicas: entry.iter().flat_map(|entry| entry.serving()).collect(),
+                replicas: entry.iter().flat_map(|entry| entry.contacts(|_| false)).collect(),
                 answers: bounds.contains_key(&id),
                 start_offset: known.start_offset,
                 end_offset: known.end_offset,
