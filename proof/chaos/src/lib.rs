@@ -15,12 +15,14 @@
 //! | `history` | what clients and the operator have observed |
 //! | `checks` | the four properties, as pure functions of the history |
 //! | `episode` | the steps of one episode |
+//! | [`careless`] | a run with careless clients instead of faults |
 //! | `report` | the timeline, and the table of pauses |
 //!
 //! A failure of the machinery, such as a missing program, is a panic. What the cluster does wrong is a
 //! [`Violation`].
 #![forbid(unsafe_code)]
 
+pub mod careless;
 mod checks;
 mod episode;
 mod faults;
@@ -33,15 +35,18 @@ mod services;
 mod testbed;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_checker::Violation;
 
 use self::episode::Runner;
 pub use self::faults::{FAULTS, Fault};
+use self::history::History;
 use self::load::Load;
 pub use self::machines::{Isolation, isolate};
 pub use self::plan::{Plan, Role};
+use self::services::Service;
 use self::testbed::Testbed;
 
 const MEMBERS: usize = 5;
@@ -70,7 +75,7 @@ pub struct Options {
 
 /// Runs the plan, and gives each part of the report to `print` once it is known.
 pub fn run(options: &Options, mut print: impl FnMut(&str)) -> Vec<Violation> {
-    let mut testbed = Testbed::start(options);
+    let mut testbed = Testbed::start(options, MEMBERS, &[]);
     let services = services::create(&testbed).expect("the services are created");
     let load = Load::start(&testbed, &services);
     let mut runner = Runner { testbed: &mut testbed, services: &services, load: &load };
@@ -107,20 +112,32 @@ pub fn run(options: &Options, mut print: impl FnMut(&str)) -> Vec<Violation> {
     }
     let history = load.finish();
     testbed.save("clients.log", &report::errors(&history));
+    violations.extend(check_contents(&testbed, &services, &history, &mut print));
+    print(&report::summary(&history, &episodes));
+    violations
+}
+
+/// Reads all data, and checks its durability.
+fn check_contents(
+    testbed: &Testbed,
+    services: &[Arc<dyn Service>],
+    history: &History,
+    print: &mut dyn FnMut(&str),
+) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for (number, service) in services.iter().enumerate() {
         let mut member = 0;
         let read = || {
-            member = (member + 1) % MEMBERS;
+            member = (member + 1) % testbed.cluster.len();
             service.connect(member)?.contents()
         };
         let found = match retry(quorate_harness::TIMEOUT, read) {
-            Ok(contents) => checks::durability(&history, number, &contents),
-            Err(error) => vec![checks::unreadable(&history, number, &error.to_string())],
+            Ok(contents) => checks::durability(history, number, &contents),
+            Err(error) => vec![checks::unreadable(history, number, &error.to_string())],
         };
         print(&report::violations(&found));
         violations.extend(found);
     }
-    print(&report::summary(&history, &episodes));
     violations
 }
 

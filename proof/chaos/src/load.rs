@@ -59,7 +59,7 @@ impl Load {
         }
         for (number, service) in services.iter().enumerate() {
             let latest = Arc::new(Mutex::new(None));
-            for member in 0..MEMBERS {
+            for member in 0..testbed.cluster.len() {
                 let worker = Worker {
                     shared: shared.clone(),
                     service: service.clone(),

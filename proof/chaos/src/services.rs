@@ -14,6 +14,7 @@ use self::keyspace::Keyspace;
 use self::objects::Objects;
 use self::topic::{Routing, Topic};
 use crate::Result;
+use crate::careless::Habit;
 use crate::history::{Description, Entry, WriteId};
 use crate::testbed::{Testbed, list};
 
@@ -33,6 +34,17 @@ pub trait Service: Send + Sync {
     fn placement(&self, _: &Testbed) -> Result<Option<Placement>> {
         Ok(None)
     }
+
+    /// Like `connect`, but the connection is certainly open.
+    fn connect_idle(&self, member: usize) -> Result<Box<dyn Client>> {
+        self.connect(member)
+    }
+
+    /// Stores the large data that careless clients ask for, and gives them their rights.
+    fn store_bulk(&self, testbed: &Testbed) -> Result<()>;
+
+    /// Acts as a careless client for a few seconds. `round` differs from call to call.
+    fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()>;
 }
 
 /// A connection. It sends no request twice, and each within the testbed's timeout.

@@ -1,11 +1,13 @@
 //! The cluster under test, with TLS on all ports and authentication, and the commands of its operator.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_harness::cluster::Host;
 use quorate_harness::dial::Dialer;
 use quorate_harness::{Cluster, Setup, TIMEOUT};
 use quorate_tls::issue::{Authority, Subject};
@@ -39,13 +41,14 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    pub fn start(options: &Options) -> Testbed {
+    /// Starts at most [`MEMBERS`] members, with these further environment variables.
+    pub fn start(options: &Options, members: usize, environment: &[&str]) -> Testbed {
         let mut setup = Setup {
             client_scheme: "https",
             peer_scheme: "https",
             s3_scheme: Some("https"),
             kafka_scheme: Some("https"),
-            ..Setup::new(&options.binary, MEMBERS)
+            ..Setup::new(&options.binary, members)
                 .with_caches()
                 .flag("--bcrypt-cost=4")
                 .flag("--client-cert-auth")
@@ -64,17 +67,19 @@ impl Testbed {
             ids: [0; MEMBERS],
             logs: options.logs.clone(),
         };
-        if let Some(isolation) = &options.isolation {
-            let has_own_clocks = options.plan.faults.iter().any(|fault| fault.part == Part::Clock);
-            for at in 0..MEMBERS {
-                let machine = Machine::create(isolation, testbed.cluster.home(), at);
-                testbed.cluster.set_host(at, machine.host(has_own_clocks));
-                testbed.machines.push(machine);
-            }
+        let has_own_clocks = options.plan.faults.iter().any(|fault| fault.part == Part::Clock);
+        for at in 0..members {
+            let machine =
+                options.isolation.as_ref().map(|it| Machine::create(it, testbed.cluster.home(), at));
+            let local = || Host { address: Ipv4Addr::LOCALHOST, launcher: Vec::new() };
+            let mut host = machine.as_ref().map_or_else(local, |machine| machine.host(has_own_clocks));
+            host.launcher.extend(["env"].iter().chain(environment).map(|word| word.to_string()));
+            testbed.cluster.set_host(at, host);
+            testbed.machines.extend(machine);
         }
         testbed.issue_certificates().expect("certificates");
-        (0..MEMBERS).for_each(|at| testbed.launch(at, &[]));
-        (0..MEMBERS).for_each(|at| testbed.cluster.await_ready(at));
+        (0..members).for_each(|at| testbed.launch(at, &[]));
+        (0..members).for_each(|at| testbed.cluster.await_ready(at));
         testbed.read_ids().and_then(|()| testbed.create_users()).expect("the cluster is set up");
         testbed
     }
@@ -94,7 +99,7 @@ impl Testbed {
         for name in ["root", "client"] {
             authority.issue(&Subject::new(name, &[]))?.write(&self.key_pair(name))?;
         }
-        for at in 0..MEMBERS {
+        for at in 0..self.cluster.len() {
             let name = format!("m{at}");
             let subject = Subject::new(&name, &[&self.cluster.address(at).to_string()]);
             authority.issue(&subject)?.write(&self.key_pair(&name))?;
@@ -133,12 +138,12 @@ impl Testbed {
     }
 
     /// Returns the way to one port of each member.
-    pub fn dialers(&self, port: fn(&Cluster, usize) -> u16) -> [Dialer; MEMBERS] {
-        std::array::from_fn(|at| Dialer {
+    pub fn dialers(&self, port: fn(&Cluster, usize) -> u16) -> Vec<Dialer> {
+        Vec::from_iter((0..self.cluster.len()).map(|at| Dialer {
             address: (self.cluster.address(at), port(&self.cluster, at)).into(),
             tls: Some(self.tls(&[]).config()),
             timeout: self.timeout,
-        })
+        }))
     }
 
     fn data_dir(&self, at: usize) -> PathBuf {
@@ -190,7 +195,7 @@ impl Testbed {
     /// Drains and removes a member, and lets a new one join at its address.
     pub fn replace(&mut self, at: usize) -> Result<()> {
         self.drain(at)?;
-        let other = (at + 1) % MEMBERS;
+        let other = (at + 1) % self.cluster.len();
         retry(TIMEOUT, || answer(&self.run(other, &format!("member remove m{at}"))))?;
         self.await_end(at)?;
         std::fs::remove_dir_all(self.data_dir(at))?;
@@ -223,7 +228,7 @@ impl Testbed {
         let flags = files.map(|(flag, file)| format!("--{flag}={}", file.display()));
         let mut words = Vec::from_iter(line.split(' ').chain(["-w", "json", "--command-timeout=20s"]));
         words.extend(flags.iter().map(String::as_str));
-        self.cluster.run(&Vec::from_iter((first..MEMBERS).chain(0..first)), &words)
+        self.cluster.run(&Vec::from_iter((first..self.cluster.len()).chain(0..first)), &words)
     }
 
     /// Runs a command once, and returns its output.
@@ -241,7 +246,7 @@ impl Testbed {
 
     fn read_ids(&mut self) -> Result<()> {
         let members = self.operate("member list")?;
-        for at in 0..MEMBERS {
+        for at in 0..self.cluster.len() {
             let row = list(&members["members"]).find(|row| row["peerURLs"][0] == self.cluster.peer_url(at));
             self.ids[at] = row.and_then(|row| row["ID"].as_u64()).ok_or("a member is not listed")?;
         }
@@ -282,7 +287,7 @@ impl Testbed {
     }
 
     pub fn save_logs(&self) {
-        (0..MEMBERS).for_each(|at| self.save(&format!("m{at}.log"), &self.cluster.log(at)));
+        (0..self.cluster.len()).for_each(|at| self.save(&format!("m{at}.log"), &self.cluster.log(at)));
     }
 }
 

@@ -58,13 +58,17 @@ impl Connection {
 
     /// Sends a request and waits for its response. Panics if the response cannot be decoded.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
-        self.correlation_id += 1;
-        let frame = Writer::request(version, self.correlation_id, "tests", request);
-        stream(&mut self.socket, &mut self.tls).write_all(&frame.pieces.concat())?;
+        self.send(version, request)?;
         let (correlation_id, response) = Reader::response::<R>(self.read_frame()?, version)
             .unwrap_or_else(|error| panic!("{} in version {version}: {error}", R::API.name));
         assert_eq!(correlation_id, self.correlation_id);
         Ok(response)
+    }
+
+    pub fn send<R: Request>(&mut self, version: i16, request: &R) -> io::Result<()> {
+        self.correlation_id += 1;
+        let frame = Writer::request(version, self.correlation_id, "tests", request);
+        stream(&mut self.socket, &mut self.tls).write_all(&frame.pieces.concat())
     }
 
     /// Reads one message, and returns it without its length prefix.

@@ -228,6 +228,13 @@ impl Client {
         self.begin(request)?.1.map_err(Failure::Lost)
     }
 
+    /// Sends a request `count` times without reading. The connection is open until the result is dropped.
+    pub fn send_unread(&mut self, request: &Request, count: usize) -> io::Result<impl Sized + use<>> {
+        let mut connection = Connection::open(&self.dialer)?;
+        let headers = self.signer.sign(request, &self.dialer.address.to_string(), SystemTime::now());
+        (0..count).try_for_each(|_| connection.send(request, &headers)).map(|()| connection)
+    }
+
     /// Returns the path and query of a presigned URL for GET, which is valid for this many seconds.
     pub fn presign(&mut self, path: &str, seconds: u32) -> String {
         self.signer.presign(path, &self.dialer.address.to_string(), seconds, SystemTime::now())

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, value_parser};
+use quorate_chaos::careless::{self, Careless, Habit, TARGETS};
 use quorate_chaos::{FAULTS, Fault, Options, Plan, Role};
 
 use crate::beside;
@@ -29,7 +30,7 @@ pub(crate) struct Chaos {
     /// Decides the order of the faults, and their targets
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// For how long faults are drawn
+    /// For how long faults are drawn, or all careless clients run together
     #[arg(long, default_value_t = 600, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
     /// Inject each fault once on a leader and once on a follower, instead of drawing faults
@@ -38,6 +39,13 @@ pub(crate) struct Chaos {
     /// Inject only these faults
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = fault_names())]
     faults: Vec<String>,
+    /// Instead of faults, run careless clients against three members: all, or those whose names contain one
+    /// of these words, such as redis or not-reading
+    #[arg(long, value_name = "WORD,…", value_delimiter = ',', num_args = 0..=1, conflicts_with_all = ["sweep", "faults", "target"])]
+    careless: Option<Vec<String>>,
+    /// For how long each careless client runs alone
+    #[arg(long, default_value_t = 20, requires = "careless")]
+    alone_seconds: u64,
     /// Hit only members in this role
     #[arg(long, value_name = "ROLE", value_parser = Role::ALL.map(Role::name))]
     target: Option<String>,
@@ -73,8 +81,9 @@ impl Chaos {
 
     fn try_run(&self) -> Result<u8, Box<dyn Error>> {
         let plan = self.plan()?;
+        let careless = self.careless.as_deref().map(|words| self.careless_clients(words)).transpose()?;
         let binary = self.binary()?;
-        let isolation = (!self.no_namespaces).then(quorate_chaos::isolate).transpose();
+        let isolation = (!self.no_namespaces && careless.is_none()).then(quorate_chaos::isolate).transpose();
         let isolation = isolation
             .map_err(|error| format!("no namespaces ({error}): run as root, or with --no-namespaces"))?;
         let protocol = self.protocol.iter().map(|name| format!("--protocol={name}"));
@@ -100,17 +109,33 @@ impl Chaos {
             }
         };
         print(&format!(
-            "seed {}, five members of {} {}\n",
+            "seed {}, members of {} {}\n",
             self.seed,
             options.binary.display(),
             options.flags.join(" ")
         ));
-        let violations = quorate_chaos::run(&options, &mut print);
+        let violations = match &careless {
+            Some(careless) => careless::run(&options, careless, &mut print),
+            None => quorate_chaos::run(&options, &mut print),
+        };
         match violations.len() {
             0 => print("every promise was kept\n"),
             count => print(&format!("violations: {count}\n")),
         }
         Ok(u8::from(!violations.is_empty()))
+    }
+
+    fn careless_clients(&self, words: &[String]) -> Result<Careless, String> {
+        let mut clients =
+            Vec::from_iter(TARGETS.into_iter().flat_map(|it| Habit::ALL.map(|habit| (it, habit))));
+        let name = |(service, habit): &(&str, Habit)| format!("{service}:{}", habit.name());
+        let names = Vec::from_iter(clients.iter().map(name));
+        if let Some(word) = words.iter().find(|word| !names.iter().any(|name| name.contains(*word))) {
+            return Err(format!("no careless client has {word} in its name: {}", names.join(", ")));
+        }
+        clients.retain(|client| words.is_empty() || words.iter().any(|word| name(client).contains(word)));
+        let [alone, together] = [self.alone_seconds, self.seconds].map(Duration::from_secs);
+        Ok(Careless { clients, alone, together })
     }
 
     fn plan(&self) -> Result<Plan, String> {

@@ -1,5 +1,7 @@
 //! Redis's protocol: a transaction that increments a new field and publishes its name, and a subscription.
 
+mod careless;
+
 use std::io::ErrorKind;
 
 use quorate_harness::Cluster;
@@ -8,15 +10,16 @@ use quorate_harness::redis::{Redis, text};
 use quorate_resp::Frame;
 
 use super::{Client, Placement, Position, Service, Stream, parse_entry};
+use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
 use crate::testbed::Testbed;
-use crate::{MEMBERS, POLL_INTERVAL, Result};
+use crate::{POLL_INTERVAL, Result};
 
 /// The writes are spread over this many hashes, so that none grows large.
 const HASHES: u64 = 61;
 
 pub struct Cache {
-    dialers: [Dialer; MEMBERS],
+    dialers: Vec<Dialer>,
     password: String,
 }
 
@@ -28,6 +31,12 @@ impl Cache {
         let answer = testbed.operate("cache set chaos --new-password")?;
         let password = answer["password"].as_str().ok_or("the cache has no password")?.to_owned();
         Ok(Cache { dialers: testbed.dialers(Cluster::cache_port), password })
+    }
+
+    fn log_in(&self, member: usize) -> Result<Redis> {
+        let mut redis = Redis::dial(&self.dialers[member])?;
+        call(&mut redis, &format!("AUTH {}", self.password))?;
+        Ok(redis)
     }
 }
 
@@ -41,10 +50,16 @@ impl Service for Cache {
         }
     }
 
+    fn store_bulk(&self, _: &Testbed) -> Result<()> {
+        careless::store_bulk(self)
+    }
+
+    fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()> {
+        careless::misbehave(self, habit, member, round)
+    }
+
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
-        let mut redis = Redis::dial(&self.dialers[member])?;
-        call(&mut redis, &format!("AUTH {}", self.password))?;
-        Ok(Box::new(redis))
+        Ok(Box::new(self.log_in(member)?))
     }
 
     fn placement(&self, testbed: &Testbed) -> Result<Option<Placement>> {

@@ -1,5 +1,7 @@
 //! etcd's API: a put of a new key, a linearizable read, and a watch. A key's version counts its puts.
 
+mod careless;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +15,10 @@ use tonic::Status;
 use tonic::transport::{Endpoint, Uri};
 
 use super::{Client, Placement, Position, Service, Stream, parse_entry};
+use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
 use crate::testbed::{PASSWORD, Testbed, USER};
-use crate::{MEMBERS, POLL_INTERVAL, Result, retry};
+use crate::{POLL_INTERVAL, Result, retry};
 
 pub const DEFAULT: &str = "default";
 
@@ -27,7 +30,7 @@ const MAX_KEYSPACES: usize = 16;
 
 pub struct Keyspace {
     name: String,
-    dialers: [Dialer; MEMBERS],
+    dialers: Vec<Dialer>,
     tls: Arc<quorate_tls::Client>,
     runtime: Arc<Runtime>,
 }
@@ -58,6 +61,22 @@ impl Keyspace {
         }
         Keyspace::open(testbed, &name)
     }
+
+    fn log_in(&self, member: usize, runtime: &Arc<Runtime>) -> Result<Connection> {
+        let Dialer { address, timeout, .. } = self.dialers[member];
+        let tls = self.tls.clone();
+        let dial = tower::service_fn(move |_: Uri| {
+            let tls = tls.clone();
+            async move { quorate_client::tls::dial(&address.to_string(), &tls).await.map(TokioIo::new) }
+        });
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(timeout);
+        let channel = runtime.block_on(async { endpoint.connect_with_connector_lazy(dial) });
+        let raw = Raw::new(channel).with_keyspace(&self.name);
+        let mut client = Connection { raw, runtime: runtime.clone(), timeout };
+        let login = pb::AuthenticateRequest { name: USER.into(), password: PASSWORD.into() };
+        client.raw = client.raw.with_token(&client.wait(client.raw.call(login))?.token);
+        Ok(client)
+    }
 }
 
 impl Service for Keyspace {
@@ -70,20 +89,16 @@ impl Service for Keyspace {
         }
     }
 
+    fn store_bulk(&self, testbed: &Testbed) -> Result<()> {
+        careless::store_bulk(self, testbed)
+    }
+
+    fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()> {
+        careless::misbehave(self, habit, member, round)
+    }
+
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
-        let Dialer { address, timeout, .. } = self.dialers[member];
-        let tls = self.tls.clone();
-        let dial = tower::service_fn(move |_: Uri| {
-            let tls = tls.clone();
-            async move { quorate_client::tls::dial(&address.to_string(), &tls).await.map(TokioIo::new) }
-        });
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(timeout);
-        let channel = self.runtime.block_on(async { endpoint.connect_with_connector_lazy(dial) });
-        let raw = Raw::new(channel).with_keyspace(&self.name);
-        let mut client = Connection { raw, runtime: self.runtime.clone(), timeout };
-        let login = pb::AuthenticateRequest { name: USER.into(), password: PASSWORD.into() };
-        client.raw = client.raw.with_token(&client.wait(client.raw.call(login))?.token);
-        Ok(Box::new(client))
+        Ok(Box::new(self.log_in(member, &self.runtime)?))
     }
 
     fn placement(&self, testbed: &Testbed) -> Result<Option<Placement>> {

@@ -3,6 +3,8 @@
 //! No command shows the leader of a bucket. So the clients use several buckets in turn, and most members
 //! lead one.
 
+mod careless;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,6 +13,7 @@ use quorate_harness::s3::{self, KEY_ID, Request, SECRET};
 use quorate_harness::{Cluster, TIMEOUT};
 
 use super::{Client, Position, Service, parse_entry};
+use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
 use crate::testbed::Testbed;
 use crate::{MEMBERS, Result, retry};
@@ -24,7 +27,7 @@ const SIZES: [(&str, usize); 2] = [("s3-inline", 128), ("s3-blocks", 10 << 10)];
 pub struct Objects {
     name: &'static str,
     object_bytes: usize,
-    dialers: [Dialer; MEMBERS],
+    dialers: Vec<Dialer>,
     /// For each member, the number of its client's successful puts. So a client that fails stays with that
     /// bucket, and its pause is that of the bucket.
     puts: Arc<[AtomicUsize; MEMBERS]>,
@@ -49,6 +52,10 @@ impl Objects {
         }))
     }
 
+    fn client(&self, member: usize) -> s3::Client {
+        s3::Client::dialing(self.dialers[member].clone(), KEY_ID, SECRET)
+    }
+
     fn key(&self, id: WriteId) -> String {
         format!("{}/{id}", self.name)
     }
@@ -64,8 +71,21 @@ impl Service for Objects {
         Description { name: self.name, groups, partitions: 1, streaming: Streaming::None }
     }
 
+    fn store_bulk(&self, _: &Testbed) -> Result<()> {
+        careless::store_bulk(self)
+    }
+
+    fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()> {
+        careless::misbehave(self, habit, member, round)
+    }
+
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
-        let client = s3::Client::dialing(self.dialers[member].clone(), KEY_ID, SECRET);
+        Ok(Box::new(Connection { objects: self.clone(), member, client: self.client(member) }))
+    }
+
+    fn connect_idle(&self, member: usize) -> Result<Box<dyn Client>> {
+        let mut client = self.client(member);
+        client.get(BUCKETS[0], "absent")?;
         Ok(Box::new(Connection { objects: self.clone(), member, client }))
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The producer is not idempotent, so a batch that the cluster passes on twice appears twice.
 
+mod careless;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,9 +14,10 @@ use quorate_kafka::Code;
 use quorate_kafka::messages::{Request, fetch, list_offsets, metadata, produce};
 
 use super::{Client, Placement, Position, Service, Stream, parse_entry};
+use crate::Result;
+use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
 use crate::testbed::{PASSWORD, Testbed, USER, list};
-use crate::{MEMBERS, Result};
 
 const PARTITIONS: usize = 4;
 
@@ -32,7 +35,7 @@ pub struct Topic {
     routing: Routing,
     shards: Vec<String>,
     fetch_interval: Duration,
-    dialers: [Dialer; MEMBERS],
+    dialers: Vec<Dialer>,
 }
 
 impl Topic {
@@ -81,6 +84,14 @@ impl Service for Topic {
             partitions: PARTITIONS,
             streaming: Streaming::Resuming,
         }
+    }
+
+    fn store_bulk(&self, testbed: &Testbed) -> Result<()> {
+        careless::store_bulk(self, testbed)
+    }
+
+    fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()> {
+        careless::misbehave(self, habit, member, round)
     }
 
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
