@@ -143,9 +143,11 @@ impl Connection {
         self.has_removals && self.pushed_bytes <= self.output_memory() / 2
     }
 
-    fn note_removals(&mut self, reply_bytes: usize) {
+    /// Looks for removals in the first `request_bytes` of the requests.
+    fn note_removals(&mut self, request_bytes: usize, reply_bytes: usize) {
+        let requests = &self.requests[..request_bytes.min(self.requests.len())];
         self.has_removals = self.has_removals
-            || self.memory() + reply_bytes >= LARGE_BYTES && may_remove(&self.session, &self.requests);
+            || self.memory() + reply_bytes >= LARGE_BYTES && may_remove(&self.session, requests);
     }
 
     pub fn is_authenticated(&self) -> bool {
@@ -335,7 +337,7 @@ impl Connection {
             Err(error) => self.fail(&format!("ERR {error}")),
         }
         self.has_removals &= !self.output.is_empty();
-        self.note_removals(0);
+        self.note_removals(self.requests.len(), 0);
         if self.requests.is_empty() && self.last.is_some() && !self.wants_input() {
             self.fail("NOAUTH Authentication required.");
         }
@@ -358,8 +360,8 @@ impl Connection {
     }
 
     fn on_answer(&mut self, mut answer: Answer) {
-        if self.output_bytes + answer.replies.len() >= LARGE_BYTES {
-            self.note_removals(answer.replies.len());
+        if self.output_bytes + answer.replies.len() >= LARGE_BYTES && !answer.is_large_read {
+            self.note_removals(answer.consumed as usize, answer.replies.len());
         }
         match answer.consumed as usize {
             consumed if consumed < self.requests.len() => self.requests.advance(consumed),

@@ -64,6 +64,8 @@ pub struct Limits {
     /// Calls wait while the responses that the host has not taken yet have this size.
     pub response_bytes: usize,
     pub is_disk_full: bool,
+    /// See [`Conditions::is_congested`](quorate_commands::Conditions::is_congested).
+    pub is_congested: bool,
     /// A batch of mutations larger than this is cut into pieces.
     pub entry_bytes: usize,
     /// A journal smaller than this is not rewritten.
@@ -79,6 +81,7 @@ impl Default for Limits {
             window_bytes: 2 << 20,
             response_bytes: 64 << 20,
             is_disk_full: false,
+            is_congested: false,
             entry_bytes: 256 << 10,
             min_rewrite_bytes: 16 << 20,
             rewrite_bytes_per_ms: 10_000,

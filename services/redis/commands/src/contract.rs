@@ -30,6 +30,8 @@ pub struct Conditions {
     pub is_throttled: bool,
     /// Writes that add data are refused.
     pub is_disk_full: bool,
+    /// Clients have left much removed data unread, so writes with large replies are refused.
+    pub is_congested: bool,
     /// The thread serves no other cache, so a command may take longer than about a millisecond.
     pub may_take_long: bool,
 }
@@ -68,10 +70,13 @@ pub struct Answer {
     pub closes: bool,
     /// A follower may answer the client's reads.
     pub reads_locally: bool,
+    /// The replies are large, and their call has written nothing. Only level 7 has this flag.
+    pub is_large_read: bool,
 }
 
 layout!(struct Answer {
-    consumed, replies, session; flags is_authenticated, is_subscribed, is_tracking, closes, reads_locally
+    consumed, replies, session;
+    flags is_authenticated, is_subscribed, is_tracking, closes, reads_locally, is_large_read
 });
 
 /// A change of the encoded session, which a connection keeps in order to present it to the next leader.

@@ -35,6 +35,9 @@ pub(crate) use commits::Fate;
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
 
+/// See [`Answer::is_large_read`].
+const LARGE_READ_BYTES: usize = 32 << 10;
+
 /// A write that leaves the table's log longer than this waits for its commit under any durability, because a
 /// leader that steps down hands over only a few megabytes.
 const MAX_UNAWAITED_BYTES: usize = 2 << 20;
@@ -348,6 +351,7 @@ impl Engine {
             is_tracking: client.tracking.is_some() || self.db.trackers.is_target(client.id),
             closes: client.closes,
             reads_locally: self.reads_of(client) != Reads::Linearizable,
+            is_large_read: false,
         })
     }
 
@@ -367,7 +371,12 @@ impl Engine {
             Durability::Sync => self.db.needs.max(self.db.system_changed_at),
             Durability::Async | Durability::None => 0,
         };
-        let outgoing = |(client, response)| Outgoing { client, needs, has_written, response };
+        let outgoing = |(client, mut response)| {
+            if let Response::Answer(answer) = &mut response {
+                answer.is_large_read = !has_written && answer.replies.len() >= LARGE_READ_BYTES;
+            }
+            Outgoing { client, needs, has_written, response }
+        };
         self.responses.extend(self.pending.drain(..).map(outgoing));
     }
 }

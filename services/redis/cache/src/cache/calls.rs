@@ -136,6 +136,7 @@ impl<R: Rules> Cache<R> {
             memory_limit: self.limits.memory_bytes,
             is_throttled: self.is_throttled(),
             is_disk_full: self.limits.is_disk_full,
+            is_congested: self.limits.is_congested,
             may_take_long,
         })
     }

@@ -180,3 +180,12 @@ fn a_reply_counts_until_its_last_byte_is_written_and_a_popped_one_is_marked() {
         assert_eq!((connection.memory(), connection.has_removals()), (0, false));
     }
 }
+
+#[test]
+fn a_reply_is_not_marked_for_a_removal_that_has_not_been_executed() {
+    let mut connection = with_input(b"GET a\r\nDEL b\r\n");
+    let consumed = call(&mut connection, 1, 0).requests.len() as u32 / 2;
+    let answer = Answer { consumed, replies: vec![0; 1 << 20].into(), ..Answer::default() };
+    connection.on_response(1, Response::Answer(answer), 0);
+    assert!(!connection.has_removals());
+}

@@ -41,6 +41,7 @@ fn responses_keep_their_encoding() {
         Response::Answer(Answer {
             is_tracking: true,
             reads_locally: true,
+            is_large_read: false,
             session: SessionUpdate::Replace("r".into()),
             ..plain()
         }),

@@ -20,6 +20,13 @@ pub(crate) const TOO_MANY_WRITES: Error = Error::limit(
     "OOM the script or transaction was rolled back: it writes too much; split it, or raise --memory",
 );
 
+/// While the cache is congested, a write may reply with at most this much.
+const CONGESTED_REPLY_BYTES: usize = 64 << 10;
+
+const CONGESTED: Error = Error::limit(
+    "OOM nothing was changed, because clients have not read earlier large replies; try again, or raise --memory",
+);
+
 /// What a running transaction with all its scripts, or a script by itself, may take.
 pub(crate) struct Allowance {
     /// If the cache had no room at the beginning, the error for commands that add data.
@@ -38,6 +45,12 @@ impl Database {
 
     pub fn reply_limit(&self) -> usize {
         self.request_room().min(2 * MAX_BULK_BYTES)
+    }
+
+    /// Checks that a reply of this size, which may hold the only copy of some data, can be kept until its
+    /// client reads it.
+    pub fn check_deliverable(&self, bytes: usize) -> Result {
+        if self.conditions.is_congested && bytes > CONGESTED_REPLY_BYTES { Err(CONGESTED) } else { Ok(()) }
     }
 
     fn footprint(&self) -> usize {

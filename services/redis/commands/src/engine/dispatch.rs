@@ -50,6 +50,7 @@ fn may_overflow(db: &Database, command: &Command, args: Args) -> bool {
     match command.name {
         // A transaction or script is rolled back as a whole.
         _ if db.allowance.is_some() => false,
+        _ if db.conditions.is_congested => true,
         "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" if args.len() > 2 => true,
         "lmpop" | "blmpop" | "zmpop" | "bzmpop" | "xreadgroup" | "xclaim" | "xautoclaim" => true,
         // One value is too large only in a cache that is far beyond its memory.
@@ -59,8 +60,13 @@ fn may_overflow(db: &Database, command: &Command, args: Args) -> bool {
 
 fn run_or_roll_back(db: &mut Database, run: DataFunction, args: Args, reply: &mut Reply) -> Result {
     let savepoint = db.savepoint();
+    let mark = reply.mark();
     let outcome = run(db, args, reply);
-    let outcome = outcome.and(if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) });
+    let outcome = outcome.and(if reply.is_full() {
+        Err(REPLY_TOO_LARGE)
+    } else {
+        db.check_deliverable(reply.mark() - mark)
+    });
     if matches!(outcome, Err(Error::Reply(_) | Error::Limit(_) | Error::Slow)) {
         db.roll_back(savepoint);
     }

@@ -168,6 +168,7 @@ impl Engine {
             // Nothing has been written when the script gets this error, so it may catch it, as in Redis.
             text => text.map(Error::Reply),
         };
+        let position = self.db.table.position();
         let began_us = self.environment.stopwatch_us();
         let deadline_us = self.script_deadline_us()?.into();
         let choices = (client.profile.db, client.profile.is_resp3, client.profile.is_read_only);
@@ -184,6 +185,7 @@ impl Engine {
             deadline_us,
             abort: None,
         };
+        let mark = reply.mark();
         let mut caller = script(Box::new(caller), reply);
         let abort = caller.abort;
         swap(self, &mut caller.engine);
@@ -198,7 +200,8 @@ impl Engine {
         match abort {
             Some(abort) => Err(caller.exceeded.unwrap_or_else(|| self.error_of(abort))),
             None if reply.is_full() => Err(REPLY_TOO_LARGE),
-            None => Ok(()),
+            None if self.db.table.position() == position => Ok(()),
+            None => self.db.check_deliverable(reply.mark() - mark),
         }
     }
 }

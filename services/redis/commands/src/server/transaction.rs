@@ -114,6 +114,7 @@ impl Engine {
 
     fn run_queued(&mut self, client: &mut Client, mut requests: &[u8], reply: &mut Reply) -> Result {
         let start = reply.mark();
+        let position = self.db.table.position();
         let mut args = Vec::new();
         let mut count = 0;
         while !reply.is_full()
@@ -132,7 +133,11 @@ impl Engine {
             count += 1;
         }
         reply.array_at(start, count);
-        if reply.is_full() { Err(REPLY_TOO_LARGE) } else { Ok(()) }
+        match self.db.table.position() {
+            _ if reply.is_full() => Err(REPLY_TOO_LARGE),
+            unchanged if unchanged == position => Ok(()),
+            _ => self.db.check_deliverable(reply.mark() - start),
+        }
     }
 }
 

@@ -27,6 +27,25 @@ fn assert_absent(driver: &mut Driver, error: &str, act: impl FnOnce(&mut Driver)
 }
 
 #[test]
+fn a_congested_cache_removes_only_what_has_a_small_reply() {
+    let job = "x".repeat(100_000);
+    let mut driver = cache(8, &format!("RPUSH jobs {job} small;SET value {job}"));
+    driver.conditions.is_congested = true;
+    for line in [
+        "LPOP jobs",
+        "BLPOP jobs 0",
+        "GETDEL value",
+        "SET value 1 GET",
+        "EVAL return(redis.call(ARGV[1],KEYS[1])) 1 jobs lpop",
+    ] {
+        assert_absent(&mut driver, "have not read", |driver| driver.ask(OPERATOR, line));
+    }
+    assert_absent(&mut driver, "have not read", |driver| transact(driver, "GET value;DEL value"));
+    assert!(driver.ask(OPERATOR, "RPOP jobs").contains("small"));
+    assert!(transact(&mut driver, "GET value").contains(&job));
+}
+
+#[test]
 fn a_result_needs_no_room_for_the_value_that_it_replaces() {
     let members = |from| String::from_iter((from..from + 160).map(|at| format!(" 1 {at:01000}")));
     let mut driver = cache(1, &format!("ZADD total{};ZADD today{}", members(0), members(100)));
