@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | [`Connections`] | the connections of a port | an idle connection or a stranger's connection is closed |
 //! | [`Budget`] | bytes in memory | a request queues until a timeout; clients that hold memory but have stalled are evicted |
+//! | [`Account`] | bytes in memory, for each tenant and connection | those that hold most get no more |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
 //!
 //! A port gets a [`Client`] when it admits a connection. The port then marks each request as in progress,
@@ -17,13 +18,17 @@
 //! 2. An authenticated client's request is ended only if that client is too slow to send or to read.
 #![forbid(unsafe_code)]
 
+mod account;
 mod client;
 mod connections;
+mod limit;
 mod memory;
 mod pace;
 
+pub use account::{Account, Charge};
 pub use client::{Busy, Client, Standing, Timeouts};
 pub use connections::{Connections, Slot};
+pub use limit::{MemoryLimit, Share};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};
 

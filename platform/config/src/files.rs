@@ -51,7 +51,7 @@ impl Default for RequestLimits {
         RequestLimits {
             s3_stop_timeout: Duration::from_secs(30),
             s3_stall_timeout: quorate_budget::Timeouts::default().stall,
-            request_memory_bytes: quorate_budget::Memory::DEFAULT_BYTES,
+            request_memory_bytes: 0,
         }
     }
 }

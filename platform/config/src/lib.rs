@@ -46,6 +46,7 @@ pub use files::{FileSettings, RequestLimits};
 pub use kafka::KafkaSettings;
 pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
+pub use quorate_budget::MemoryLimit;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
 pub use tls::Tls;
 pub use url::{Scheme, Url, UrlError, lead_to_same_places, same_urls};
@@ -120,8 +121,10 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
     pub kafka: KafkaSettings,
-    /// The bytes of memory that all caches on this member may use together. `None` selects a quarter of the
-    /// member's memory.
+    /// The bytes of memory that the member divides among its services. `None` derives them from the machine.
+    pub memory_limit: Option<u64>,
+    /// The bytes of memory that all caches on this member may use together. `None` selects a third of the
+    /// memory limit.
     pub cache_memory: Option<u64>,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
@@ -245,6 +248,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     wal_dir: None,
     files: FileSettings::default(),
     kafka: KafkaSettings::default(),
+    memory_limit: None,
     cache_memory: None,
     listen_client_urls: local(2379),
     advertise_client_urls: local(2379),
@@ -309,6 +313,22 @@ impl Default for Config {
 }
 
 impl Config {
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.memory_limit.map_or_else(MemoryLimit::of_system, MemoryLimit)
+    }
+
+    pub fn cache_memory_bytes(&self) -> u64 {
+        self.cache_memory.unwrap_or_else(|| self.memory_limit().cache_bytes())
+    }
+
+    /// Returns the memory for the requests of S3 and Kafka.
+    pub fn request_memory_bytes(&self) -> usize {
+        match self.files.limits.request_memory_bytes {
+            0 => self.memory_limit().request_bytes(!self.kafka.listen_urls.is_empty()),
+            given => given,
+        }
+    }
+
     /// Returns the URL at which a member serves a keyspace. `client` is the member's client URL, and `port`
     /// is the keyspace's configured port.
     pub fn keyspace_url(&self, port: u16, client: &Url) -> Url {

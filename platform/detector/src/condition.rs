@@ -15,7 +15,8 @@ pub struct Condition {
     pub reached: BTreeSet<NodeId>,
     pub handicap: Handicap,
     pub dropout: Option<Dropout>,
-    /// The groups from which the member has withdrawn for lack of space. A dropout implies all groups.
+    /// The groups from which the member has withdrawn for lack of space, or because its replica has failed.
+    /// A dropout implies all groups.
     pub withdrawn: BTreeSet<GroupId>,
     /// The groups in which the member's data differ from the majority's.
     pub diverged: BTreeSet<GroupId>,
@@ -27,6 +28,11 @@ impl Condition {
 
     pub fn has_withdrawn(&self, group: GroupId) -> bool {
         self.dropout.is_some() || self.withdrawn.contains(&group)
+    }
+
+    /// Returns true if the member's replica takes no part in a group, and is unusable even with more space.
+    pub fn has_failed(&self, group: GroupId) -> bool {
+        self.withdrawn.contains(&group) && self.diverged.contains(&group)
     }
 
     pub fn is_fit_to_lead(&self, group: GroupId) -> bool {

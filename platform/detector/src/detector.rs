@@ -52,6 +52,7 @@ pub struct Detector {
     broken_link: Debounced,
     lastingly_broken_link: Debounced,
     diverged: BTreeSet<GroupId>,
+    failed: BTreeSet<GroupId>,
     is_starting: bool,
     hears_nobody: bool,
     condition: Condition,
@@ -71,6 +72,7 @@ impl Detector {
             broken_link: Debounced::default(),
             lastingly_broken_link: Debounced::default(),
             diverged: BTreeSet::new(),
+            failed: BTreeSet::new(),
             is_starting: false,
             hears_nobody: false,
             condition: Condition::default(),
@@ -136,6 +138,15 @@ impl Detector {
         match is_diverged {
             true => self.diverged.insert(group),
             false => self.diverged.remove(&group),
+        };
+    }
+
+    /// Records whether the state machine of a local replica has failed. Such a replica is withdrawn even if
+    /// its group needs it.
+    pub fn set_failed(&mut self, group: GroupId, has_failed: bool) {
+        match has_failed {
+            true => self.failed.insert(group),
+            false => self.failed.remove(&group),
         };
     }
 
@@ -241,8 +252,13 @@ impl Detector {
                 is_low_on_space: self.disk.low.is_set,
             },
             dropout: self.disk.failure().filter(may_drop_out),
-            withdrawn: replicas.iter().filter(must_withdraw).map(|replica| replica.group).collect(),
-            diverged: self.diverged.clone(),
+            withdrawn: replicas
+                .iter()
+                .filter(must_withdraw)
+                .map(|replica| replica.group)
+                .chain(self.failed.iter().copied())
+                .collect(),
+            diverged: &self.diverged | &self.failed,
         }
     }
 
@@ -250,7 +266,8 @@ impl Detector {
     /// voters reaches a quorum of them.
     fn is_dispensable(&self, replica: &LocalReplica, needs_space: bool) -> bool {
         let is_healthy = |it: Handicap| !(it.has_slow_disk || needs_space && it.is_low_on_space);
-        let counts = |id| id != self.own && self.handicap_of(id).is_some_and(is_healthy);
+        let has_failed = |id| self.condition_of(id).is_some_and(|it| it.has_failed(replica.group));
+        let counts = |id| id != self.own && !has_failed(id) && self.handicap_of(id).is_some_and(is_healthy);
         let could_lead = |leader: NodeId, condition: &Condition| {
             let follows = |id| id == leader || counts(id) && condition.reached.contains(&id);
             !condition.diverged.contains(&replica.group) && replica.membership.tolerance(follows).is_some()

@@ -42,6 +42,7 @@ mod load;
 mod maintenance;
 mod members;
 mod memory;
+mod meter;
 mod outcome;
 mod record;
 mod span;
@@ -65,6 +66,7 @@ pub use load::{Load, Loaded};
 pub use maintenance::{Alarm, AlarmChange, AlarmKind, Maintenance};
 pub use members::{Member, Members};
 pub use memory::MemoryStorage;
+pub use meter::{Meter, unmetered};
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
 pub use quorate_directory::{
     CacheSettings, Caches, DEFAULT_KEYSPACE, Directory, DirectoryChange, DirectoryEntry, GroupKind,

@@ -123,6 +123,11 @@ impl Hub {
         !self.queue.is_empty()
     }
 
+    /// Changes [`HubOptions::batch_bytes`].
+    pub fn set_batch_bytes(&mut self, bytes: usize) {
+        self.options.batch_bytes = bytes;
+    }
+
     /// Opens a watch stream. Its watchers start to lag when `capacity` messages await delivery to the client.
     pub fn open(&mut self, stream: StreamId, capacity: usize) {
         self.close(stream);

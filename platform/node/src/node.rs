@@ -14,6 +14,7 @@ pub mod identity;
 pub mod level;
 pub mod log;
 pub mod log_input;
+pub mod memory;
 pub mod metrics;
 pub mod peers;
 pub mod pools;
@@ -36,7 +37,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
-pub use quorate_pool::{combiner, mailbox};
+pub use quorate_pool::{combiner, mailbox, panics};
 
 use descriptors::Descriptors;
 use disk_limits::DiskLimits;
@@ -48,6 +49,7 @@ use quorate_config::Config;
 use level::Level;
 use log_input::LogInput;
 use mailbox::Sender;
+use memory::Accounts;
 use metrics::Metrics;
 use peers::registry::Peers;
 use pools::Pools;
@@ -84,7 +86,7 @@ impl fmt::Display for Shortage {
 
 /// An input for the thread that starts and stops the replicas of all groups except the first.
 pub enum ManagerInput {
-    /// The first group has applied a change of the directory.
+    /// The first group has applied a change of the directory, or a replica has failed.
     Directory,
     /// A linearizable read of the first group has completed or failed.
     Read {
@@ -119,8 +121,9 @@ pub struct NodeContext {
     pub disk_limits: Arc<DiskLimits>,
     pub disk_watch: DiskWatch,
     pub pools: Pools,
-    /// The memory budgets for the requests of all ports.
+    /// The memory budgets for the requests of S3 and Kafka.
     pub memory: Memory,
+    pub accounts: Accounts,
     /// The number of replicas that cannot start because of a [`Shortage`].
     pub waiting_replicas: AtomicUsize,
     /// The number of replicas, other than caches, whose large states are still being read after a start.

@@ -35,7 +35,6 @@ mod snapshots;
 pub mod ticks;
 mod unsaved;
 mod unsaved_log;
-pub mod waiters;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -46,6 +45,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_group::Replicated;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_kv::{Meta, State};
+pub use quorate_pool::waiters;
 use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
 use tokio::sync::Notify;
@@ -159,7 +159,7 @@ impl Replica {
             reads: Waiters::new(1, MAX_REQUESTS),
             files,
             files_lock: Mutex::new(()),
-            unsaved: Unsaved::default(),
+            unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
             checkpointed: Mutex::new(Progress::of_meta(meta)),
             checkpointer: node.pools.checkpoint.task(),
@@ -203,10 +203,10 @@ impl Replica {
     /// Returns this replica's part of the member's status report, or `None` until the replica has received
     /// its group's state.
     pub fn report(&self) -> Option<ReplicaReport> {
-        let mut report = self.view.report(self.leadership.is_leader())?;
+        let mut report = self.view.report(self.leadership.is_leader() && !self.has_failed())?;
         report.lagging.extend((self.is_withdrawn() || self.is_diverged()).then_some(NodeId(self.member())));
         // It acknowledges no entries, so it must not count towards a quorum.
-        report.is_repairing |= self.node.peers.lacks_room_for_snapshot(self.id);
+        report.is_repairing |= self.has_failed() || self.node.peers.lacks_room_for_snapshot(self.id);
         Some(report)
     }
 

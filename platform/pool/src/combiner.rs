@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::panics::uncontained;
 use crate::{Pool, Task};
 
 /// How many batches a caller processes before it leaves the rest to the combiner's task.
@@ -113,7 +114,7 @@ impl<W: Work> Combiner<W> {
         let Value { work, has_ended, taken } = &mut *value;
         std::mem::swap(&mut *self.inputs.lock(), taken);
         if !*has_ended && !taken.is_empty() {
-            *has_ended = !work.work(taken);
+            *has_ended = !uncontained(|| work.work(taken));
         }
         taken.clear();
         drop(value);

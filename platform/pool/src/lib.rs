@@ -6,6 +6,8 @@
 //! | [`Task`] | a function that runs when it is woken or its timer expires, and otherwise takes only memory |
 //! | [`mailbox`] | a queue to a thread or a task, which takes all items at once |
 //! | [`combiner`] | a value that is run by the threads that have inputs for it, and under load by a task |
+//! | [`waiters`] | the requests that wait for an outcome from another thread |
+//! | [`panics`] | marks the work whose panic the process survives |
 //!
 //! Tasks may block on locks and on the disk. That rules out the workers of tokio and rayon, where a few
 //! blocked tasks stall all others. Tokio's blocking pool has no timers, and starts a thread for each task of
@@ -14,10 +16,12 @@
 
 pub mod combiner;
 pub mod mailbox;
+pub mod panics;
 mod pool;
 mod task;
 #[cfg(test)]
 mod tests;
+pub mod waiters;
 
 pub use pool::Pool;
 pub use task::Task;

@@ -16,6 +16,7 @@
 //! split into *slices*: transactions that fit the cache. Only the last slice is committed durably, so a crash
 //! keeps all slices or none.
 
+use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -72,28 +73,44 @@ impl Checkpoint {
     /// Fails on a disk error. The file then still holds the last durable checkpoint, but this process must
     /// exit.
     pub fn commit(self, durable: bool) -> Result<Committed, StorageError> {
+        self.commit_with_progress(durable, &|_| {})
+    }
+
+    /// Like [`commit`](Self::commit). Tells `report` repeatedly which part of the records is done, up to 1.
+    ///
+    /// # Errors
+    /// Fails if `commit` fails.
+    pub fn commit_with_progress(
+        self,
+        durable: bool,
+        report: &dyn Fn(f64),
+    ) -> Result<Committed, StorageError> {
         let db = self.file.db()?;
-        let is_copied = db.atomically(|| self.write(&db, durable))?;
+        let is_copied = db.atomically(|| self.write(&db, durable, report))?;
         Ok(Committed { saved: Saved::of(&db, is_copied)?, layer: self.layer, meta: self.meta, durable })
     }
 
     /// Writes the checkpoint's slices. Returns true if the new state is durable and small enough to be copied
     /// into memory, so that redb need not stay open.
-    fn write(&self, db: &Db, durable: bool) -> Result<bool, redb::Error> {
+    fn write(&self, db: &Db, durable: bool, report: &dyn Fn(f64)) -> Result<bool, redb::Error> {
         db.file.adapt(self.layer.bytes);
         // Keep a slice far smaller than redb's cache: its pages may be half empty, and redb evicts pages only
         // roughly in order.
         let slice_bytes = (self.file.options.cache_bytes as u64 / 16).max(128 << 10);
         let mut tally = self.tally;
-        let mut removed = self.layer.removed.iter().copied();
-        let mut added = self.layer.range(layout::FIRST);
+        let records = self.layer.removed.len() + self.layer.range(layout::FIRST).count();
+        let done = Cell::new(0_usize);
+        let mut removed = self.layer.removed.iter().copied().inspect(|_| done.set(done.get() + 1));
+        let mut added = self.layer.range(layout::FIRST).inspect(|_| done.set(done.get() + 1));
         let mut txn = db.engine.begin_write()?;
         while write_slice(&txn, slice_bytes, &mut removed, &mut added, &mut tally)? {
             txn.set_durability(Durability::None)?;
             txn.commit()?;
             db.file.flush()?;
+            report(done.get() as f64 / records as f64);
             txn = db.engine.begin_write()?;
         }
+        report(1.0);
         txn.set_durability(if durable { Durability::Immediate } else { Durability::None })?;
         // redb's two-phase commit costs one more fsync. Without it, redb could mistake a damaged commit for
         // one interrupted by a crash and roll back to the previous one, although the log may no longer have

@@ -38,6 +38,7 @@ mod failover;
 pub mod memory;
 mod options;
 pub mod password;
+pub mod progress;
 mod raw;
 pub mod side;
 mod stream;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::duration::parse_duration;
-use quorate_client::{Client, ClientError, Options};
+use quorate_client::{Client, ClientError, Options, progress};
 
 use crate::restore::RestoreFn;
 
@@ -36,7 +36,6 @@ mod member;
 mod names;
 mod node;
 mod output;
-mod progress;
 mod put;
 mod role;
 mod session;

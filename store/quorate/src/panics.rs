@@ -1,4 +1,4 @@
-//! A thread or a task that panics ends the process.
+//! A panic ends the process, unless it is contained in a request or a replica.
 //!
 //! Otherwise a member would keep running without the part that has failed, and answer as if it were healthy.
 //! After a panic, the process ends as it does after a disk failure: at once, and without writing more data.
@@ -8,7 +8,7 @@ use std::{panic, process, thread};
 
 use crate::logging;
 
-/// Makes a panic end the process, except in the storage engine, in a cache or in the parser of an S3 request,
+/// Makes a panic end the process, except in the storage engine, in a request or in a state machine,
 /// where it is caught. Call this in a process that runs members, once logging is set up.
 pub(crate) fn end_process() {
     let print = panic::take_hook();
@@ -25,6 +25,11 @@ pub(crate) fn end_process() {
         }
         if quorate_server::is_running_cache() {
             return tracing::error!("a cache is loaded anew because of a bug, please report it: {panic}");
+        }
+        if quorate_server::panics::is_contained() {
+            return tracing::error!(
+                "a request or a replica ends because of a bug, please report it: {panic}"
+            );
         }
         let thread = thread::current();
         let name = thread.name().unwrap_or("without a name");
@@ -54,6 +59,7 @@ mod tests {
         if let Ok(place) = std::env::var(PLACE) {
             end_process();
             let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+            assert!(quorate_server::panics::contain(|| panic!("contained")).is_err());
             match place.as_str() {
                 "thread" => drop(thread::spawn(|| panic!("planted")).join()),
                 _ => drop(runtime.block_on(runtime.spawn(async { panic!("planted") }))),

@@ -4,7 +4,6 @@
 //! for a cache. The member that receives the first such request records its own memory. The other members
 //! record theirs when they see that record.
 
-pub mod memory;
 mod port;
 
 use std::any::Any;
@@ -58,7 +57,7 @@ async fn propose(cluster: &Cluster, change: DirectoryChange) -> Result<(), Statu
 
 async fn record_memory(cluster: &Cluster) -> Result<(), Status> {
     let member = cluster.member();
-    let own = DirectoryChange::CacheMemory { member, bytes: memory::given(&cluster.node.config) };
+    let own = DirectoryChange::CacheMemory { member, bytes: cluster.node.config.cache_memory_bytes() };
     if !cluster.wait_for_level(&Command::Keyspace(own.clone())).await {
         return Err(ApiError::NeedsLevel6.into());
     }
@@ -203,7 +202,7 @@ impl Node {
         let runtime = &cluster.node.runtime;
         let find = || cluster.directory().get(&GroupKind::Cache.name(name)).cloned();
         if find().is_none() {
-            let quota_bytes = memory_bytes.min(memory::given(&cluster.node.config));
+            let quota_bytes = memory_bytes.min(cluster.node.config.cache_memory_bytes());
             let settings = GroupSettings { port, quota_bytes, ..GroupSettings::default() };
             let change = runtime.block_on(creation(cluster, name, settings, CacheSettings::default()))?;
             runtime.block_on(propose(cluster, change))?;

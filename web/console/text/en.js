@@ -71,6 +71,8 @@ export const en = {
     dropout: (name, why) => `${name} has dropped out: ${why}.`,
     /** @param {string} groups @param {string} why */
     refusing: (groups, why) => `Refusing requests, because ${why}: ${groups}.`,
+    /** @param {string} groups @param {string} why */
+    impaired: (groups, why) => `Impaired, because ${why}: ${groups}.`,
     /** @param {number} count */
     refusingCount: (count) => `Refusing requests: ${number.format(count)} of the keyspaces, buckets, shards and caches. The user root sees which.`,
     /** @type {Record<string, string>} */
@@ -84,6 +86,9 @@ export const en = {
       "port-closed": "no member has the port",
       moved: "the clients have moved",
       importing: "an import is open",
+      "replica-failed": "a bug has stopped a replica",
+      "short-of-memory": "clients have used up their memory",
+      withdrawn: "a replica lacks disk space",
       "at-limit": "the size limit is nearly reached",
     },
     /** @param {string} kind @param {string} name */

@@ -65,6 +65,7 @@ export const zh = {
     link: (names) => `这些成员之间无法互通：${names}。`,
     dropout: (name, why) => `${name} 已暂时退出：${why}。`,
     refusing: (groups, why) => `因${why}而拒绝请求：${groups}。`,
+    impaired: (groups, why) => `因${why}而受到影响：${groups}。`,
     refusingCount: (count) => `拒绝请求：${number.format(count)} 个键空间、存储桶、分片或缓存。root 用户可以看到是哪些。`,
     causes: {
       "alarm-corrupt": "出现 CORRUPT 告警",
@@ -76,6 +77,9 @@ export const zh = {
       "port-closed": "没有成员监听端口",
       moved: "客户端已迁移",
       importing: "导入尚未结束",
+      "replica-failed": "程序错误使副本停止",
+      "short-of-memory": "客户端已用尽其内存份额",
+      withdrawn: "副本缺少磁盘空间",
       "at-limit": "接近容量上限",
     },
     group: (kind, name) => `${{ keyspace: "键空间", bucket: "存储桶", cache: "缓存" }[kind] ?? kind} ${name}`,

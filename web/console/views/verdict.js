@@ -85,6 +85,9 @@ function ofGroups(text, groups, members) {
   return lines;
 }
 
+/** The causes that concern one member, while the others may serve the group. */
+const AT_ONE_MEMBER = new Set(["replica-failed", "short-of-memory", "withdrawn"]);
+
 /**
  * Refusals, broken links, and members that have dropped out.
  *
@@ -95,13 +98,16 @@ function ofGroups(text, groups, members) {
 function ofFaults(text, groups, { members, links }) {
   const names = (/** @type {string[]} */ ids) => members.filter(({ id }) => ids.includes(id)).map(({ name }) => name).join(", ");
   // The alarms of the default keyspace have a line of their own.
-  const refusals = groups.flatMap((group) => (isDefault(group) ? [] : (group.refusals ?? [])).map((refusal) => ({ group, ...refusal })));
+  const refusals = groups
+    .flatMap((group) => (group.refusals ?? []).map((refusal) => ({ group, ...refusal })))
+    .filter(({ group, cause }) => !isDefault(group) || AT_ONE_MEMBER.has(cause));
   /** @type {Line[]} */
   const lines = [...new Set(refusals.map(({ cause }) => cause))].map((cause) => {
     const own = refusals.filter((refusal) => refusal.cause === cause);
     const at = names(own.flatMap((refusal) => refusal.members ?? []));
     const why = (text.causes[cause] ?? cause) + (at === "" ? "" : ` (${at})`);
-    return { tone: own[0]?.failure ? "alarm" : "warn", text: text.refusing(list(text, own.map(({ group }) => group), NAMED), why) };
+    const say = AT_ONE_MEMBER.has(cause) ? text.impaired : text.refusing;
+    return { tone: own[0]?.failure ? "alarm" : "warn", text: say(list(text, own.map(({ group }) => group), NAMED), why) };
   });
   for (const ends of links.slice(0, NAMED)) lines.push({ tone: "warn", text: text.link(names(ends)) });
   for (const { name, dropout } of members) {

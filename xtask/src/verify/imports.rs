@@ -25,7 +25,7 @@ const LARGEST_CYCLE: usize = 4;
 /// The layers of a crate: its folders, from the highest to the lowest. A folder may not import a higher one.
 const LAYERS: [(&str, &[&str]); 2] = [
     ("node", &["readings", "volumes", "cluster", "ports", "replica", "node"]),
-    ("etcd-host", &["service", "edge", "grpc", "keyspace", "jwt", "metrics"]),
+    ("etcd-host", &["service", "edge", "grpc", "keyspace", "metrics"]),
 ];
 
 /// Maps each file to the files that it imports, each with the line of the first import.

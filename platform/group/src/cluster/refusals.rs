@@ -32,10 +32,16 @@ pub enum Cause {
     AtLimit,
     /// A keyspace is closed because its clients have moved to another cluster.
     Moved,
+    /// The state machine of a replica has panicked. The group's state shows whether the others suffice.
+    ReplicaFailed,
+    /// The group's clients have recently used up their share of a member's memory.
+    ShortOfMemory,
+    /// A replica takes no part in its group, because its member is low on space.
+    Withdrawn,
 }
 
 impl Cause {
-    pub const ALL: [Cause; 9] = [
+    pub const ALL: [Cause; 12] = [
         Cause::Corrupt,
         Cause::NoSpace,
         Cause::DiskFull,
@@ -45,12 +51,20 @@ impl Cause {
         Cause::Importing,
         Cause::AtLimit,
         Cause::Moved,
+        Cause::ReplicaFailed,
+        Cause::ShortOfMemory,
+        Cause::Withdrawn,
     ];
 
     /// Returns true if health checks fail for this cause. With the others a group works as it was told to.
     /// `NOSPACE` is a failure as in etcd, since it stops even the writes that would fit.
     pub fn is_failure(self) -> bool {
-        !matches!(self, Cause::Importing | Cause::AtLimit | Cause::Moved)
+        !matches!(self, Cause::Importing | Cause::AtLimit | Cause::Moved) && !self.is_local()
+    }
+
+    /// Returns true if the cause concerns one member, which reports it whether or not it leads.
+    fn is_local(self) -> bool {
+        matches!(self, Cause::ReplicaFailed | Cause::ShortOfMemory | Cause::Withdrawn)
     }
 
     /// Returns the name in metrics and in JSON.
@@ -65,6 +79,9 @@ impl Cause {
             Cause::Importing => "importing",
             Cause::AtLimit => "at-limit",
             Cause::Moved => "moved",
+            Cause::ReplicaFailed => "replica-failed",
+            Cause::ShortOfMemory => "short-of-memory",
+            Cause::Withdrawn => "withdrawn",
         }
     }
 }
@@ -89,10 +106,12 @@ impl Survey {
     /// Returns the groups that refuse some or all requests.
     pub fn refusals(&self) -> BTreeMap<GroupId, Causes> {
         let mut found: BTreeMap<GroupId, Causes> = BTreeMap::new();
-        for (_, report) in self.reports().filter(|(_, report)| report.dropout.is_none()) {
+        for (member, report) in self.reports().filter(|(_, report)| report.dropout.is_none()) {
             let leads = |group: &GroupId| report.replicas.get(group).is_some_and(|it| it.is_leader);
-            for (group, cause) in report.refusals.groups.iter().filter(|(group, _)| leads(group)) {
-                found.entry(*group).or_default().insert(*cause, Vec::new());
+            for (group, cause) in report.refusals.groups.iter().filter(|(id, it)| it.is_local() || leads(id))
+            {
+                let members = found.entry(*group).or_default().entry(*cause).or_default();
+                members.extend(cause.is_local().then_some(member));
             }
             for (group, key) in report.refusals.needed_keys.iter().filter(|(group, _)| leads(group)) {
                 let lacks = |it: &Refusals| it.master_keys.as_ref().is_some_and(|keys| !keys.contains(key));
@@ -116,5 +135,5 @@ impl Survey {
 layout!(struct Refusals { groups, needed_keys, master_keys, closed_ports });
 layout!(enum Cause "cause of a refusal: unknown" {
     1 => Corrupt, 2 => NoSpace, 3 => DiskFull, 4 => NoMasterKey, 5 => NotLoaded, 6 => PortClosed,
-    7 => Importing, 8 => AtLimit, 9 => Moved,
+    7 => Importing, 8 => AtLimit, 9 => Moved, 10 => ReplicaFailed, 11 => ShortOfMemory, 12 => Withdrawn,
 });

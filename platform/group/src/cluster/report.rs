@@ -4,6 +4,7 @@
 //! building a report does not wake a quiescent group.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use quorate_detector::Dropout;
@@ -37,6 +38,15 @@ pub struct MemberReport {
     pub is_outdated: bool,
     /// The bytes of `files_disk` that blocks must leave free for topics, in addition to the reserve.
     pub withheld_bytes: u64,
+    /// The resident memory with the memory limit, and then each budget.
+    pub memory: Vec<MemoryUsage>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemoryUsage {
+    pub name: String,
+    pub used_bytes: u64,
+    pub limit_bytes: u64,
 }
 
 /// A report in the encoding of level 7.
@@ -163,6 +173,7 @@ impl Encode for FullReport {
         self.0.refusals.encode(out);
         out.flags([self.0.is_outdated]);
         out.u64(self.0.withheld_bytes);
+        self.0.memory.encode(out);
     }
 }
 
@@ -174,6 +185,7 @@ impl Decode for FullReport {
         report.refusals = Decode::decode(input)?;
         [report.is_outdated] = input.flags()?;
         report.withheld_bytes = input.u64()?;
+        report.memory = Decode::decode(input)?;
         Ok(FullReport(report))
     }
 }
@@ -181,3 +193,4 @@ impl Decode for FullReport {
 layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
 layout!(struct DiskSpace { used_bytes, free_bytes });
+layout!(struct MemoryUsage { name, used_bytes, limit_bytes });

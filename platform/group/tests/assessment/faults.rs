@@ -2,7 +2,7 @@
 
 use quorate_golden::encodings::{Form, check, variant};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{Dropout, FullReport};
+use quorate_group::cluster::report::{Dropout, FullReport, MemoryUsage};
 
 use super::*;
 
@@ -103,6 +103,7 @@ fn a_member_that_has_dropped_out_neither_votes_nor_is_lost() {
         let mut cluster = Cluster::of(5);
         let id = cluster.create(kind, "a", &[1, 2, 3]);
         cluster.report(1).dropout = Some(Dropout::DiskFull);
+        cluster.report(1).blocks.left_out = vec![2];
         assert_eq!(cluster.health(id), (State::UnderReplicated, Some(0)));
         assert_eq!(cluster.stoppable(), [1, 4, 5]);
         for member in [2, 3] {
@@ -166,6 +167,7 @@ fn the_encodings_are_those_of_level_7() {
         },
         is_outdated: true,
         withheld_bytes: 5,
+        memory: vec![MemoryUsage { name: "a".into(), used_bytes: 6, limit_bytes: 7 }],
         ..MemberReport::default()
     };
     assert_eq!(Writer::whole(&report), Writer::whole(&MemberReport::default()), "level 6 has none of it");

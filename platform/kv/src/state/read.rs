@@ -15,12 +15,19 @@ use core::cmp::Ordering;
 use super::State;
 use crate::Error;
 use crate::command::{KeyRange, Range, SortOrder, SortTarget};
+use crate::meter::{Meter, unmetered};
 use crate::outcome::RangeOutcome;
 use crate::record::{KeyValue, Record, Revision};
 use crate::span::{End, Span};
 use crate::storage::Storage;
 use crate::tree::{Only, Visit, Weigh};
 use crate::versions::{Head, LATEST, Versions};
+
+/// The memory that a read takes for each key that it finds, beside the bytes of the key and the value.
+const HIT_BYTES: usize = size_of::<RangeHit>() + 2 * size_of::<KeyValue>();
+
+/// The approximate bytes that are read from the storage at a time. A read that is refused memory ends then.
+const FETCH_BYTES: usize = 256 << 10;
 
 /// A record that a range query has found: its revision, and the fields known so far.
 struct RangeHit {
@@ -40,8 +47,16 @@ impl<S: Storage> State<S> {
     /// Returns [`Error::FutureRevision`] if the revision does not exist yet, and [`Error::Compacted`] if it
     /// has been compacted.
     pub fn range(&self, query: &Range) -> Result<RangeOutcome, Error> {
+        unmetered(|meter| self.range_within(query, meter).transpose())
+    }
+
+    /// Like [`State::range`], but returns `None` if `meter` refuses the memory.
+    ///
+    /// # Errors
+    /// Fails if [`State::range`] fails.
+    pub fn range_within(&self, query: &Range, meter: &mut dyn Meter) -> Result<Option<RangeOutcome>, Error> {
         let at = self.readable(query.revision)?;
-        Ok(self.read(query, at))
+        Ok(self.read(query, at, meter))
     }
 
     /// Checks that a requested `revision` is neither compacted nor in the future, and returns it. Returns
@@ -81,25 +96,26 @@ impl<S: Storage> State<S> {
 
     /// Executes `query` at revision `at`, which must be [`LATEST`], or neither compacted nor in the future.
     /// [`LATEST`] includes changes of the running transaction.
-    pub(super) fn read(&self, query: &Range, at: i64) -> RangeOutcome {
+    pub(super) fn read(&self, query: &Range, at: i64, meter: &mut dyn Meter) -> Option<RangeOutcome> {
         let span = Span::from(&query.range);
         if span.end == End::Single {
-            return self.read_one(query, at);
+            let outcome = self.read_one(query, at);
+            return outcome.kvs.iter().all(|kv| meter.take(HIT_BYTES + bytes_of(kv), 0)).then_some(outcome);
         }
         let count = self.count_at(span, at) as i64;
         if query.count_only || count == 0 {
-            return RangeOutcome { kvs: Vec::new(), more: false, count };
+            return Some(RangeOutcome { kvs: Vec::new(), more: false, count });
         }
-        let mut found = self.find(query, span, at);
-        self.sort(query, &mut found);
+        let mut found = self.find(query, at, count as usize, meter)?;
+        self.sort(query, &mut found, meter)?;
         let limit = usize::try_from(query.limit).unwrap_or(0);
         let more = limit > 0 && found.len() > limit;
         if more {
             found.truncate(limit);
         }
-        self.fetch_all(&mut found, |hit| hit.key.is_none());
+        self.fetch_all(&mut found, |hit| hit.key.is_none(), meter)?;
         let kvs = found.into_iter().map(|found| self.materialise(found, query.keys_only)).collect();
-        RangeOutcome { kvs, more, count }
+        Some(RangeOutcome { kvs, more, count })
     }
 
     /// Executes a query for a single key, with one lookup in the index.
@@ -123,8 +139,8 @@ impl<S: Storage> State<S> {
 
     /// Collects the records that match a query, in key order. That order is descending only if the query
     /// sorts by descending key. If the limit applies before sorting, this stops at one record more than the
-    /// limit, so that the caller can tell that there are more.
-    fn find(&self, query: &Range, span: Span<'_>, at: i64) -> Vec<RangeHit> {
+    /// limit, so that the caller can tell that there are more. The range has `count` keys.
+    fn find(&self, query: &Range, at: i64, count: usize, meter: &mut dyn Meter) -> Option<Vec<RangeHit>> {
         let by_key = query.sort_target == SortTarget::Key;
         let filters = Filters::of(query);
         // With a sort target other than the key but no sort order, etcd applies the limit before it sorts.
@@ -137,34 +153,42 @@ impl<S: Storage> State<S> {
         };
         let descend = by_key && query.sort_order == SortOrder::Descend;
         let mut found = Vec::new();
-        self.each_key(span, Only::MaybeLiveAt(at), descend, &mut |key, versions| {
+        let mut has_room = true;
+        self.each_key(Span::from(&query.range), Only::MaybeLiveAt(at), descend, &mut |key, versions| {
             if let Some(mut hit) = RangeHit::of(query, key, versions, at)
                 && filters.admit(self, &mut hit)
             {
+                let bytes = HIT_BYTES
+                    + hit.key.as_ref().map_or(0, Bytes::len)
+                    + hit.record.as_ref().map_or(0, bytes_of);
                 found.push(hit);
+                has_room = meter.take(bytes, HIT_BYTES * most.min(count).saturating_sub(found.len()));
             }
-            found.len() < most
+            has_room && found.len() < most
         });
-        found
+        has_room.then_some(found)
     }
 
-    fn sort(&self, query: &Range, found: &mut [RangeHit]) {
+    fn sort(&self, query: &Range, found: &mut [RangeHit], meter: &mut dyn Meter) -> Option<()> {
         let target: fn(&RangeHit, &RangeHit) -> Ordering = match query.sort_target {
-            SortTarget::Key => return,
+            SortTarget::Key => return Some(()),
             SortTarget::Version => |a, b| a.version().cmp(&b.version()),
             SortTarget::Create => |a, b| a.create().cmp(&b.create()),
             SortTarget::Mod => |a, b| a.revision.main.cmp(&b.revision.main),
             SortTarget::Value => |a, b| a.value().cmp(b.value()),
         };
         match query.sort_target {
-            SortTarget::Value => self.fetch_all(found, |_| true),
-            SortTarget::Version | SortTarget::Create => self.fetch_all(found, |hit| hit.head.is_none()),
+            SortTarget::Value => self.fetch_all(found, |_| true, meter)?,
+            SortTarget::Version | SortTarget::Create => {
+                self.fetch_all(found, |hit| hit.head.is_none(), meter)?
+            }
             SortTarget::Key | SortTarget::Mod => {}
         }
         match query.sort_order {
             SortOrder::Descend => found.sort_by(|a, b| target(b, a)),
             SortOrder::None | SortOrder::Ascend => found.sort_by(target),
         }
+        Some(())
     }
 
     fn fetch(&self, found: &mut RangeHit) {
@@ -175,18 +199,40 @@ impl<S: Storage> State<S> {
 
     /// Loads `record` for each element of `found` that lacks it and for which `needs` returns true. The
     /// records are read in the order in which they are stored.
-    fn fetch_all(&self, found: &mut [RangeHit], needs: fn(&RangeHit) -> bool) {
+    fn fetch_all(
+        &self,
+        found: &mut [RangeHit],
+        needs: fn(&RangeHit) -> bool,
+        meter: &mut dyn Meter,
+    ) -> Option<()> {
         let mut hits: Vec<_> = found.iter_mut().filter(|hit| hit.record.is_none() && needs(hit)).collect();
         hits.sort_unstable_by_key(|hit| hit.revision);
         let revisions: Vec<_> = hits.iter().map(|hit| hit.revision).collect();
-        self.storage.get_many(&revisions, &mut |at, record| {
-            if let Record::Put(kv) = record {
-                hits[at].record = Some(kv);
+        let mut records = 0;
+        let mut bytes = 0_usize;
+        let mut has_room = true;
+        let mut done = 0;
+        while done < revisions.len() {
+            let count = 1 + bytes.checked_div(records).map_or(0, |mean| FETCH_BYTES / (HIT_BYTES + mean));
+            let end = revisions.len().min(done + count);
+            self.storage.get_many(&revisions[done..end], &mut |at, record| {
+                if has_room && let Record::Put(kv) = record {
+                    records += 1;
+                    bytes += bytes_of(&kv);
+                    has_room = meter
+                        .take(bytes_of(&kv), (bytes / records).saturating_mul(revisions.len() - records));
+                    hits[done + at].record = Some(kv);
+                }
+            });
+            if !has_room {
+                return None;
             }
-        });
+            done = end;
+        }
         if let Some(lost) = hits.iter().find(|hit| hit.record.is_none()) {
             panic!("the storage holds no put at {:?}, where a put was stored", lost.revision);
         }
+        Some(())
     }
 
     fn materialise(&self, mut found: RangeHit, keys_only: bool) -> KeyValue {
@@ -245,6 +291,10 @@ impl<S: Storage> State<S> {
             versions.head().is_none_or(|head| visit(key, head))
         });
     }
+}
+
+fn bytes_of(kv: &KeyValue) -> usize {
+    kv.key.len() + kv.value.len()
 }
 
 impl RangeHit {

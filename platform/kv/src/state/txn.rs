@@ -22,6 +22,7 @@ use super::State;
 use super::write::Change;
 use crate::Error;
 use crate::command::{Compare, CompareResult, CompareTarget, Op, Put, Range, Txn};
+use crate::meter::{Meter, unmetered};
 use crate::outcome::{OpOutcome, OpResult, RangeOutcome, TxnOutcome};
 use crate::record::Revision;
 use crate::span::Span;
@@ -47,6 +48,14 @@ impl<S: Storage> State<S> {
     /// Fails if a range read in the chosen branch fails. Returns [`Error::KeyNotFound`] if that branch has
     /// any other kind of operation.
     pub fn txn_read(&self, txn: &Txn) -> Result<TxnOutcome, Error> {
+        unmetered(|meter| self.txn_read_within(txn, meter).transpose())
+    }
+
+    /// Like [`State::txn_read`], but returns `None` if `meter` refuses the memory.
+    ///
+    /// # Errors
+    /// Fails if [`State::txn_read`] fails.
+    pub fn txn_read_within(&self, txn: &Txn, meter: &mut dyn Meter) -> Result<Option<TxnOutcome>, Error> {
         let succeeded = self.holds(txn);
         let mut ranges = Vec::new();
         for op in branch(txn, succeeded) {
@@ -55,11 +64,12 @@ impl<S: Storage> State<S> {
             ranges.push(range);
         }
         let untouched = Change::after(self.meta.revision);
-        let answer = |range: &Range| OpOutcome {
-            revision: self.meta.revision,
-            outcome: OpResult::Range(self.txn_range(range, &untouched)),
+        let answer = |range: &Range| {
+            let outcome = OpResult::Range(self.txn_range(range, &untouched, meter)?);
+            Some(OpOutcome { revision: self.meta.revision, outcome })
         };
-        Ok(TxnOutcome { succeeded, responses: ranges.into_iter().map(answer).collect() })
+        let responses: Option<_> = ranges.into_iter().map(answer).collect();
+        Ok(responses.map(|responses| TxnOutcome { succeeded, responses }))
     }
 
     pub(super) fn txn(&mut self, txn: &Txn, change: &mut Change) -> Result<TxnOutcome, Error> {
@@ -113,7 +123,7 @@ impl<S: Storage> State<S> {
         let mut responses = Vec::with_capacity(branch(txn, succeeded).len());
         for op in branch(txn, succeeded) {
             let outcome = match op {
-                Op::Range(range) => OpResult::Range(self.txn_range(range, change)),
+                Op::Range(range) => OpResult::Range(unmetered(|meter| self.txn_range(range, change, meter))),
                 Op::Put(put) => OpResult::Put(self.put(put, change)),
                 Op::DeleteRange(delete) => {
                     let (deleted, prev_kvs) = self.delete_range(delete, change);
@@ -128,10 +138,10 @@ impl<S: Storage> State<S> {
         TxnOutcome { succeeded, responses }
     }
 
-    fn txn_range(&self, range: &Range, change: &Change) -> RangeOutcome {
+    fn txn_range(&self, range: &Range, change: &Change, meter: &mut dyn Meter) -> Option<RangeOutcome> {
         let newest =
             range.revision <= 0 || (range.revision == self.meta.revision && change.events.is_empty());
-        self.read(range, if newest { LATEST } else { range.revision })
+        self.read(range, if newest { LATEST } else { range.revision }, meter)
     }
 
     /// Checks the revision of a read in a transaction. Outside a transaction, any negative revision means the

@@ -144,7 +144,7 @@ pub(crate) fn faults(condition: &Condition) -> [(&'static str, &'static str, boo
         (
             "withdrawn",
             "replicas of topics and caches have dropped out for lack of space",
-            !withdrawn.is_empty(),
+            withdrawn.iter().any(|group| !condition.has_failed(*group)),
         ),
         (
             "stalled_disk",

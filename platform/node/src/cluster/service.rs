@@ -69,7 +69,7 @@ pub trait Service: Any + Send + Sync {
     fn before_replica_stops(&self, _group: GroupId) {}
 
     /// Called after the replicas have changed. `is_waiting` returns true for a group whose replica cannot
-    /// start yet, because it lacks a file descriptor or its state is being read.
+    /// start yet, because it lacks a file descriptor or its state is being read, or that has failed.
     fn after_replicas_change(&self, _directory: &Directory, _is_waiting: &dyn Fn(GroupId) -> bool) {}
 
     /// Returns the number of listening sockets that the service has open for groups with a port of their own.

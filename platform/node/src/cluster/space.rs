@@ -22,7 +22,11 @@ impl Cluster {
         let mut withdrawn = Vec::new();
         for member in self.members().voters() {
             if let Some(condition) = self.node.peers.detector().condition_of(NodeId(member)) {
-                withdrawn.extend(condition.withdrawn.iter().map(|group| (member, *group)));
+                let for_space = condition.withdrawn.iter().filter(|group| !condition.has_failed(**group));
+                withdrawn.extend(for_space.map(|group| (member, *group)));
+                // The first group stands for the member as a whole, which may have nothing else to withdraw.
+                let is_sick = condition.dropout.is_some() || condition.handicap.is_low_on_space;
+                withdrawn.extend(is_sick.then_some((member, self.first.id)));
             }
             // The blocks may have a disk of their own, which the detector does not watch.
             if self.volumes().is_some_and(|access| !access.volumes.free_space_of(member).for_blocks) {

@@ -15,13 +15,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
-use quorate_group::cluster::refusals::{Causes, Refusals};
-use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport};
+use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport, MemoryUsage};
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
 use super::Cluster;
 use crate::node::groups::GroupId;
+use crate::node::process;
 use crate::node::rpc::Interface;
 use probe::Probe;
 
@@ -235,7 +236,18 @@ impl Cluster {
             refusals: refusals.last(),
             is_outdated: !is_recent,
             withheld_bytes: self.node.disk_limits.withheld_bytes(),
+            memory: self.memory_usage(),
         })
+    }
+
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
+        let resident =
+            ("resident_bytes", process::resident_bytes_and_cpu_ms().0, self.node.config.memory_limit().0);
+        let budgets = self.node.memory_budgets().into_iter();
+        let all =
+            [resident].into_iter().chain(budgets.map(|(name, it)| (name, it.used as u64, it.limit as u64)));
+        all.map(|(name, used_bytes, limit_bytes)| MemoryUsage { name: name.into(), used_bytes, limit_bytes })
+            .collect()
     }
 
     fn deferred<T>(self: &Arc<Self>, measure: fn(&Self) -> T) -> impl FnOnce() -> T + use<T> {
@@ -249,9 +261,12 @@ impl Cluster {
     }
 
     fn find_refusals(&self) -> Refusals {
-        let replicas = self.replicas().into_iter();
-        let led = BTreeSet::from_iter(replicas.filter(|it| it.leadership.is_leader()).map(|it| it.id));
-        let mut refusals = Refusals::default();
+        let replicas = self.replicas();
+        let led = BTreeSet::from_iter(replicas.iter().filter(|it| it.leadership.is_leader()).map(|it| it.id));
+        let absent = replicas.iter().filter(|it| it.is_withdrawn());
+        let absent =
+            absent.map(|it| (it.id, if it.has_failed() { Cause::ReplicaFailed } else { Cause::Withdrawn }));
+        let mut refusals = Refusals { groups: absent.collect(), ..Refusals::default() };
         for service in self.services() {
             service.report_refusals(&|group| led.contains(&group), &mut refusals);
         }
@@ -260,7 +275,7 @@ impl Cluster {
 
     fn inspect_states(&self) -> States {
         let all = self.replicas();
-        let machines = all.iter().filter_map(|replica| replica.machine());
+        let machines = all.iter().filter(|it| !it.has_failed()).filter_map(|replica| replica.machine());
         States {
             unloaded: self.services().iter().flat_map(|service| service.unloaded_groups()).collect(),
             undecided: machines.flat_map(|machine| machine.undecided_groups()).collect(),

@@ -17,6 +17,7 @@ use super::port::Port;
 use super::socket::Socket;
 use super::tls::Acceptor;
 use crate::node::NodeContext;
+use crate::node::panics::contain_future;
 use crate::node::peers::tunnel::Purpose;
 
 /// How long a closing port keeps accepting, so that TCP handshakes in progress can complete: about
@@ -258,7 +259,9 @@ async fn connect(frontend: Arc<dyn Frontend>, acceptor: Acceptor, socket: Socket
         () = client.ended() => return,
     };
     match begun {
-        Ok((socket, info, begun)) => frontend.serve(Accepted { socket, info, begun, open }).await,
+        Ok((socket, info, begun)) => {
+            _ = contain_future(frontend.serve(Accepted { socket, info, begun, open })).await
+        }
         Err(error) => tracing::debug!("a client's connection ends: {error}"),
     }
 }

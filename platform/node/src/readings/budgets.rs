@@ -11,13 +11,11 @@ use crate::node::metrics::family::{Family, Value, one};
 pub fn families(node: &NodeContext) -> Vec<Family> {
     let descriptors = &node.descriptors;
     let mut budgets = vec![
-        ("body_bytes", node.memory.bodies.usage()),
-        ("block_bytes", node.memory.blocks.usage()),
         ("monitor_connections", descriptors.monitors.usage()),
         ("replica_descriptors", descriptors.of_groups()),
         ("replica_threads", node.pools.usage()),
     ];
-    budgets.extend(node.memory.parts());
+    budgets.extend(node.memory_budgets());
     budgets.extend(descriptors.of_services());
     let family = |kind, name, help, read: fn(&Usage) -> u64| {
         let sample = |(budget, usage): &(&str, Usage)| {
@@ -26,6 +24,7 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         };
         Family { name, help, kind, samples: budgets.iter().map(sample).collect() }
     };
+    let limit = i64::try_from(node.config.memory_limit().0).unwrap_or(i64::MAX);
     let waiting = node.waiting_replicas.load(Ordering::Relaxed) as i64;
     vec![
         family(Gauge, "quorate_budget_used", "What is taken of a budget", |usage| usage.used as u64),
@@ -34,6 +33,7 @@ pub fn families(node: &NodeContext) -> Vec<Family> {
         family(Counter, "quorate_budget_evictions", "Connections ended to make room", |usage| {
             usage.evictions
         }),
+        one(Gauge, "quorate_memory_limit_bytes", "The memory that the services share", limit),
         one(
             Gauge,
             "quorate_replicas_waiting",

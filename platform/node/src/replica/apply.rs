@@ -25,6 +25,7 @@ use super::{Replica, ticks};
 use crate::node::ManagerInput;
 use crate::node::combiner::{Combiner, Work};
 use crate::node::log_input::LogInput;
+use crate::node::panics::uncontained;
 
 /// The maximum number of commands that are applied before the state's lock is released again.
 const SLICE: usize = 128;
@@ -168,13 +169,14 @@ impl<H: KindHost> AnyMachine for Running<H> {
     fn lock_exclusive(&self, is_saving: bool, write: &mut dyn FnMut(&mut State<Store>)) {
         let mut state = self.host.state().write();
         if is_saving {
-            state.save();
+            // The caller finds that the replica has failed.
+            _ = self.host.replica().contain(|| state.save());
         }
-        write(state.store_mut());
+        uncontained(|| write(state.store_mut()));
     }
 
     fn answer(&self, request: PeerRequest) -> PeerResponse {
-        self.host.answer(request)
+        if self.host.replica().has_failed() { PeerResponse::Unsupported } else { self.host.answer(request) }
     }
 
     fn undecided_groups(&self) -> Vec<GroupId> {
@@ -214,6 +216,7 @@ impl<H: KindHost> Work for Applier<H> {
     fn work(&mut self, inputs: &mut Vec<Self::Input>) -> bool {
         for input in inputs.drain(..) {
             match input {
+                _ if self.host.replica().has_failed() => return false,
                 Queued::Kind(input) => self.step(Input::Kind(input)),
                 Queued::Any(ApplyInput::Stop) => return false,
                 Queued::Any(input) => {
@@ -248,10 +251,11 @@ impl<H: KindHost> Applier<H> {
                 Ok(()) => _ = done.send(()),
                 Err(error) => self.host.replica().node.stop_signal.fail(error.to_string()),
             },
-            ApplyInput::Checkpoint(done) => {
-                checkpoint(self.host.replica()).map_err(|error| error.to_string())?;
-                _ = done.send(());
-            }
+            ApplyInput::Checkpoint(done) => match checkpoint(self.host.replica()) {
+                Ok(_) => _ = done.send(()),
+                Err(_) if self.host.replica().has_failed() => {}
+                Err(error) => return Err(error.to_string()),
+            },
             ApplyInput::Stop => {}
         }
         Ok(())
@@ -264,7 +268,10 @@ impl<H: KindHost> Applier<H> {
     fn step(&mut self, input: Input<InputOf<H>>) {
         let state = self.host.state().read();
         let mut machine = self.host.machine().lock();
-        machine.step(&state, input, self.now(), &mut self.outputs);
+        let now = self.now();
+        if self.host.replica().contain(|| machine.step(&state, input, now, &mut self.outputs)).is_err() {
+            return;
+        }
         self.host.replica().set_machine_needs_ticks(machine.is_active(&state));
         drop((machine, state));
         self.carry_out();
@@ -278,17 +285,25 @@ impl<H: KindHost> Applier<H> {
             let mut bytes = 0;
             for entry in entries.by_ref().take(count) {
                 bytes += entry.data.len();
-                slice.push(decode::<H::Kind>(entry, replica.node.config.max_level)?);
+                let decoded = replica.contain(|| decode::<H::Kind>(entry, replica.node.config.max_level));
+                let Ok(decoded) = decoded else { return Ok(()) };
+                slice.push(decoded?);
             }
             let mut state = self.host.state().write();
             let mut machine = self.host.machine().lock();
-            machine.apply(&mut state, slice.drain(..), self.now(), &mut self.outputs);
+            let now = self.now();
+            if replica.contain(|| machine.apply(&mut state, slice.drain(..), now, &mut self.outputs)).is_err()
+            {
+                return Ok(());
+            }
             replica.set_machine_needs_ticks(machine.is_active(&state));
             drop(machine);
             let of_kind = self.outputs.iter().find_map(|output| {
                 if let Output::Kind(outputs) = output { Some(&outputs[..]) } else { None }
             });
-            self.host.on_applied(&state, of_kind.unwrap_or_default());
+            if replica.contain(|| self.host.on_applied(&state, of_kind.unwrap_or_default())).is_err() {
+                return Ok(());
+            }
             replica.unsaved.set(state.store().storage().unsaved_bytes());
             replica.unsaved_log.add(bytes);
             let applied = state.store().meta().applied_index;
@@ -313,7 +328,7 @@ impl<H: KindHost> Applier<H> {
         let replica = self.host.replica();
         for output in self.outputs.drain(..) {
             match output {
-                Output::Kind(outputs) => self.host.carry_out(outputs),
+                Output::Kind(outputs) => _ = replica.contain(|| self.host.carry_out(outputs)),
                 Output::LeaderCommands { round, commands } => {
                     replica.orderer().propose_as_leader(round, commands)
                 }

@@ -100,7 +100,7 @@ impl Checkpointer {
     /// call, or `None` if everything is saved.
     fn turn(&mut self) -> Option<Duration> {
         let Checkpointer { replica, machine, .. } = self;
-        if replica.is_stopping() || replica.node.stop_signal.has_failed() {
+        if replica.is_stopping() || replica.has_failed() || replica.node.stop_signal.has_failed() {
             return None;
         }
         // Resume polling, but wait one interval before the first check: the entry that has woken the task is
@@ -139,7 +139,7 @@ impl Checkpointer {
 fn continue_compaction(replica: &Replica, machine: &Arc<dyn AnyMachine>) -> bool {
     let has_more = (0..100).all(|_| {
         std::thread::yield_now();
-        machine.write(false, |store| store.compact_step(COMPACT_STEP))
+        machine.write(false, |store| replica.contain(|| store.compact_step(COMPACT_STEP)) == Ok(true))
     });
     replica.changed.notify_waiters();
     has_more
@@ -165,28 +165,42 @@ pub fn has_unsaved_changes(replica: &Replica) -> bool {
 /// the checkpoint covers, or 0 if the replica has ended.
 ///
 /// # Errors
-/// Fails on a disk error, which also stops the member. Fails too if the member has already failed.
+/// Fails on a disk error, which also stops the member. Fails too if the member or the replica has failed.
 pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     let Some(machine) = replica.machine() else { return Ok(0) };
     let (files, began) = (replica.files_lock.lock(), Instant::now());
     // No checkpoint may be written after a failed one. A failed checkpoint raises the stop signal while it
     // still holds `files_lock`, so this check cannot miss the failure.
     let stop_signal = &replica.node.stop_signal;
+    let refusal = |reason: &str| StorageError::Io {
+        action: "write to",
+        path: replica.files.directory.clone(),
+        source: io::Error::other(reason),
+    };
     if stop_signal.has_failed() {
-        let source = io::Error::other("the member is stopping after a failure");
-        return Err(StorageError::Io { action: "write to", path: replica.files.directory.clone(), source });
+        return Err(refusal("the member is stopping after a failure"));
     }
-    let (locked, log_bytes, checkpoint) = machine.write(true, |store| {
-        (Instant::now(), replica.unsaved_log.applied_bytes(), store.storage_mut().begin_checkpoint())
+    let begun = machine.write(true, |store| {
+        let storage = store.storage_mut();
+        let log_bytes = replica.unsaved_log.applied_bytes();
+        (!replica.has_failed())
+            .then(|| (Instant::now(), log_bytes, storage.pending_bytes(), storage.begin_checkpoint()))
     });
+    let (locked, log_bytes, frozen_bytes, checkpoint) =
+        begun.ok_or_else(|| refusal("the replica has failed"))?;
+    let report = |done| replica.unsaved.set_progress(frozen_bytes, done);
+    report(0.0);
     let mut held_up = locked.elapsed();
     let applied = checkpoint.meta().applied_index;
-    let committed = checkpoint.commit(true).inspect_err(|error| stop_signal.fail(error.to_string()))?;
+    let committed = checkpoint
+        .commit_with_progress(true, &report)
+        .inspect_err(|error| stop_signal.fail(error.to_string()))?;
     *replica.checkpointed.lock() = Progress::of_meta(committed.meta());
     let retired = machine.write(false, |store| {
         let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));
         held_up +=
             replica.unsaved.set(store.storage().unsaved_bytes()).unwrap_or_default() + locked.elapsed();
+        replica.unsaved.set_progress(0, 1.0);
         retired
     });
     replica.changed.notify_waiters();

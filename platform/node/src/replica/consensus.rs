@@ -124,6 +124,7 @@ impl<C: Core> Work for Driver<C> {
             }
         }
         if let Some(index) = self.take_due_rebuild()
+            && !self.replica.has_failed()
             && self.orderer.needs_rebuild(index)
             && !self.rebuild(index)
         {
@@ -224,7 +225,9 @@ impl<C: Core> Driver<C> {
 
     fn take_with_image(&mut self, input: Input<C::Message>, image: Image) {
         self.staged = Some(image);
-        self.step(input);
+        if !self.replica.has_failed() {
+            self.step(input);
+        }
         // If the received snapshot is still in `staged`, the core did not install it, because the replica
         // already has everything in it. Discard the snapshot.
         if let Some(Err(error)) = self.staged.take().map(Image::discard) {
@@ -297,6 +300,8 @@ impl<C: Core> Driver<C> {
     fn execute(&mut self, output: Output<C::Message>) {
         let replica = &self.replica;
         match output {
+            // After a snapshot that could not be installed, the next write would reset the log.
+            Output::Core(Effect::Write { .. }) if replica.node.stop_signal.has_failed() => {}
             Output::Core(Effect::Write { seq, ops }) => {
                 replica.node.log.send(LogInput::Write { group: replica.id, seq, ops })
             }
@@ -362,8 +367,13 @@ impl<C: Core> Driver<C> {
         };
         let (done, installed) = crossbeam_channel::bounded(1);
         self.machine.submit(ApplyInput::Install(image, done));
-        // An error means that the installation has failed, in which case the member is stopping.
-        let _ = installed.recv();
+        // After an error the log must not be reset, so the member stops, if it is not stopping already.
+        if installed.recv().is_err() && self.replica.has_failed() {
+            self.replica
+                .node
+                .stop_signal
+                .fail(format!("a failed replica cannot install the snapshot at {id}"));
+        }
         self.replica.committed.store(id.index.0, Ordering::SeqCst);
     }
 }

@@ -7,6 +7,8 @@ use quorate_detector::LocalReplica;
 use quorate_protocol::NodeId;
 
 use super::Replica;
+use crate::node::ManagerInput;
+use crate::node::panics::{self, Panicked};
 
 /// The interval at which a waiting request asks whether its replica is cut off.
 const CUT_OFF_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,6 +19,7 @@ pub(super) struct Fitness {
     needs_space: AtomicBool,
     is_withdrawn: AtomicBool,
     is_diverged: AtomicBool,
+    has_failed: AtomicBool,
 }
 
 impl Replica {
@@ -26,9 +29,10 @@ impl Replica {
         self.fitness.needs_space.store(true, Ordering::Relaxed);
     }
 
-    /// Returns true while the replica exchanges no messages with its group, because of this member's disk.
+    /// Returns true while the replica exchanges no messages with its group, because of this member's disk
+    /// or because it [has failed](Self::has_failed).
     pub fn is_withdrawn(&self) -> bool {
-        self.fitness.is_withdrawn.load(Ordering::Relaxed)
+        self.fitness.is_withdrawn.load(Ordering::Relaxed) || self.has_failed()
     }
 
     pub(crate) fn set_withdrawn(&self, is_withdrawn: bool) {
@@ -61,7 +65,7 @@ impl Replica {
     }
 
     pub fn is_diverged(&self) -> bool {
-        self.fitness.is_diverged.load(Ordering::Relaxed)
+        self.fitness.is_diverged.load(Ordering::Relaxed) || self.has_failed()
     }
 
     /// Records whether the replica's state is known to differ from the majority's. Its log is intact, so it
@@ -72,6 +76,36 @@ impl Replica {
             self.fitness.is_diverged.store(is_diverged, Ordering::Relaxed);
             detector.set_diverged(self.id, is_diverged && !self.is_stopping());
         }
+    }
+
+    /// Returns true if the state machine has panicked. The state in memory may then be half changed, so it
+    /// must be neither served nor saved. A reader asks this after it has locked the state.
+    pub fn has_failed(&self) -> bool {
+        self.fitness.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Runs work of the state machine. If the work changes the state, the caller holds its lock.
+    ///
+    /// # Errors
+    /// After a panic, the replica is out of service until the member restarts. Its log and its checkpoint
+    /// stay as they are. A member cannot work without the first group, so there a panic is not caught.
+    pub fn contain<T>(&self, work: impl FnOnce() -> T) -> Result<T, Panicked> {
+        if self.is_first() {
+            return Ok(work());
+        }
+        if self.has_failed() {
+            return Err(Panicked);
+        }
+        panics::contain(work).inspect_err(|_| {
+            self.fitness.has_failed.store(true, Ordering::Relaxed);
+            tracing::error!(group = self.name(), "this replica stops, because its state machine has failed");
+            self.node.manager.send(ManagerInput::Directory);
+        })
+    }
+
+    /// Sets whether the peers are told that this replica has failed.
+    pub fn announce_failure(&self, has_failed: bool) {
+        self.node.peers.detector.write().set_failed(self.id, has_failed);
     }
 
     pub(crate) fn for_detector(&self) -> LocalReplica {

@@ -25,6 +25,9 @@ const FORWARDING_GRACE: Duration = Duration::from_millis(500);
 /// New writes are refused while more than this many entries are committed but not applied.
 const MAX_UNAPPLIED: u64 = 5_000;
 
+/// How often a write that waits for a checkpoint asks again.
+const PACING_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The member that has proposed a command, and the number that this member gave the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
@@ -115,9 +118,9 @@ impl<T> Proposer<T> {
         deadline: Deadline,
     ) -> Result<Ticket<'_, T>, RequestError> {
         let replica = &self.replica;
-        if growth.is_some() {
-            let has_caught_up = replica.wait_until(deadline, || !replica.unsaved.is_behind()).await;
-            has_caught_up.inspect_err(|_| _ = replica.node.metrics.proposals_failed.inc())?;
+        while growth.is_some_and(|bytes| !replica.unsaved.admit(bytes, replica.node.now_ms())) {
+            let paused = replica.pause(PACING_INTERVAL, deadline).await;
+            paused.inspect_err(|_| _ = replica.node.metrics.proposals_failed.inc())?;
         }
         let waiter = self.waiters.register(self.sent(growth.unwrap_or(0))).ok_or(RequestError::Overloaded)?;
         Ok(Ticket { proposer: self, waiter, deadline })

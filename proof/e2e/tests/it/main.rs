@@ -42,6 +42,7 @@ mod locks;
 mod logs;
 mod members;
 mod members_genuine;
+mod memory;
 mod metrics;
 mod mirror;
 mod moving;

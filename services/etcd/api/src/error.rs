@@ -71,6 +71,16 @@ errors! {
     /// The queue of proposals is full: nothing was done, try again later. etcd, too, sends
     /// this error with the code `Unknown`.
     TooManyRequests: Unknown, "etcdserver: too many requests";
+    /// The client, or its keyspace, holds its whole share of the member's memory.
+    NoMemory: ResourceExhausted,
+        "quorate: too many or too large calls are in progress for the member's --memory-limit: try again";
+    ResponseTooLarge: ResourceExhausted,
+        "quorate: the response is too large for the member's --memory-limit: ask for fewer keys at a time";
+    /// etcd's clients open the stream again, and resume after their last event.
+    WatchNotRead: Unavailable,
+        "quorate: the watch stream was not read while the member was near its --memory-limit";
+    /// The handler has panicked. A write may have been proposed before that.
+    Panicked: Internal, "quorate: the request has failed because of a bug: see the member's log";
 
     // Leases and watches.
     LeaseNotFound: NotFound, "etcdserver: requested lease not found";
@@ -216,6 +226,7 @@ impl ApiError {
                 | ApiError::TimeoutLeaderFailure
                 | ApiError::TimeoutConnectionLost
                 | ApiError::TimeoutApply
+                | ApiError::Panicked
                 | ApiError::Canceled
                 | ApiError::DeadlineExceeded
         )

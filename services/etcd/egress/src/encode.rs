@@ -4,6 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, int64, message};
 use quorate_api::proto::etcdserverpb::{RangeResponse, WatchResponse};
+use quorate_budget::{Account, Charge};
 
 use crate::Rope;
 
@@ -75,13 +76,18 @@ pub struct SharedResponse {
     bytes: Bytes,
     header_end: usize,
     watch_id: i64,
+    _charge: Option<Charge>,
 }
 
 impl SharedResponse {
     pub fn new(response: &WatchResponse) -> Self {
         let header_bytes = response.header.as_ref().map_or(0, |header| message::encoded_len(HEADER, header));
         let header_end = PREFIX_BYTES + header_bytes;
-        SharedResponse { bytes: whole(response), header_end, watch_id: response.watch_id }
+        SharedResponse { bytes: whole(response), header_end, watch_id: response.watch_id, _charge: None }
+    }
+
+    pub(crate) fn charged_to(self, account: Option<&Account>) -> Self {
+        SharedResponse { _charge: account.map(|it| it.charge(size_of::<Self>() + self.size())), ..self }
     }
 
     /// Returns the size in bytes, which differs slightly with the watch id.

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
 use quorate_api::convert::{Answering, watch};
+use quorate_budget::Account;
 use quorate_kv::{Hub, StreamId};
 
 use crate::encode::SharedResponse;
@@ -21,6 +22,10 @@ struct Queue {
     messages: VecDeque<Delivery>,
     reader: Option<Waker>,
     is_closed: bool,
+    account: Option<Account>,
+    /// The queue had messages at the last call of [`Sender::evict_if_unread`], and none was taken since.
+    is_unread: bool,
+    is_evicted: bool,
 }
 
 /// The writing end of a queue. Dropping it closes the queue.
@@ -44,14 +49,34 @@ pub fn distribute(hub: &mut Hub, streams: &BTreeMap<StreamId, Sender>, answering
     let mut readers = Vec::new();
     for (to, message) in hub.drain_shared() {
         let Some(Sender(queue)) = streams.get(&to.stream) else { continue };
-        let response = encoded
-            .entry(Arc::as_ptr(&message))
-            .or_insert_with(|| Arc::new(SharedResponse::new(&watch::response(answering, to.id, &message))));
         let mut queue = queue.lock();
+        let response = encoded.entry(Arc::as_ptr(&message)).or_insert_with(|| {
+            let response = SharedResponse::new(&watch::response(answering, to.id, &message));
+            Arc::new(response.charged_to(queue.account.as_ref()))
+        });
         queue.messages.push_back((to.id, Arc::clone(response)));
         readers.extend(queue.reader.take());
     }
     readers.into_iter().for_each(Waker::wake);
+}
+
+impl Sender {
+    /// Has the messages counted until all their streams have taken them.
+    pub fn charge_to(&self, account: &Account) {
+        self.0.lock().account = Some(account.clone());
+    }
+
+    /// Discards the messages if none has been taken since the last call, and then returns true. The caller
+    /// must drop this sender before it distributes more, or the stream would have a gap.
+    pub fn evict_if_unread(&self) -> bool {
+        let mut queue = self.0.lock();
+        if queue.is_unread {
+            queue.is_evicted = true;
+            queue.messages = VecDeque::new();
+        }
+        queue.is_unread = !queue.messages.is_empty();
+        queue.is_evicted
+    }
 }
 
 impl Drop for Sender {
@@ -70,12 +95,17 @@ impl Receiver {
     pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Delivery>> {
         let mut queue = self.0.lock();
         let next = queue.messages.pop_front();
+        queue.is_unread = false;
         if next.is_some() || queue.is_closed {
             return Poll::Ready(next);
         }
         queue.messages.shrink_to(IDLE_CAPACITY);
         queue.reader = Some(cx.waker().clone());
         Poll::Pending
+    }
+
+    pub fn is_evicted(&self) -> bool {
+        self.0.lock().is_evicted
     }
 
     /// Returns the number of queued messages.

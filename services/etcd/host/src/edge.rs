@@ -23,7 +23,6 @@ mod gateway;
 mod health;
 pub mod http;
 pub mod http1;
-pub mod lenient;
 pub mod metrics;
 pub mod port_kind;
 mod relay;
@@ -33,3 +32,4 @@ mod websocket;
 pub mod worker;
 
 pub use port_kind::PortKind;
+pub use quorate_lenient as lenient;

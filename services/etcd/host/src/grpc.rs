@@ -23,6 +23,7 @@ mod lease;
 mod load;
 mod lock;
 mod maintenance;
+pub mod metering;
 mod needs;
 pub mod operation;
 mod operations;

@@ -35,6 +35,7 @@ use tokio::sync::Notify;
 use authenticator::Authenticator;
 use capacity::Capacity;
 use inputs::WatchInput;
+use quorate_etcd_memory::KeyspaceMemory;
 use quorate_node::mailbox::Sender;
 use quorate_node::replica::apply::SharedMachine;
 use quorate_node::replica::proposals::Proposer;
@@ -90,6 +91,7 @@ pub struct KeyspaceReplica {
     pub lagging_watchers: AtomicI64,
     pub capacity: Capacity,
     pub write_limit: WriteLimit,
+    pub memory: Arc<KeyspaceMemory>,
 }
 
 impl KeyspaceReplica {
@@ -135,6 +137,7 @@ impl KeyspaceReplica {
             lagging_watchers: 0.into(),
             capacity,
             write_limit: WriteLimit::default(),
+            memory: KeyspaceMemory::new(&shared.memory),
             replica: Arc::clone(replica),
         }
     }

@@ -10,7 +10,7 @@
 //! | [`edge`] | client connections: HTTP/2, plain HTTP, metrics |
 //! | [`grpc`] | etcd's gRPC services; every call is admitted at one place |
 //! | [`keyspace`] | a replica with its clients: requests, leases, users, watches, transactions |
-//! | [`jwt`], [`metrics`] | signed tokens, and counters |
+//! | [`metrics`] | counters |
 //!
 //! | thread | owns | module |
 //! |---|---|---|
@@ -20,11 +20,11 @@
 
 pub mod edge;
 pub mod grpc;
-pub mod jwt;
 pub mod keyspace;
 pub mod metrics;
 mod service;
 
+pub use quorate_jwt as jwt;
 pub use service::EtcdBuilder;
 
 const _: () =

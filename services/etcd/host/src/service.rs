@@ -26,11 +26,12 @@ use quorate_storage::{StorageError, Store};
 use crate::edge::frontend::EtcdFrontend;
 use crate::edge::routing::KeyspaceRouter;
 use crate::edge::{PortKind, metrics};
-use crate::jwt::{Jwt, KeyError};
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
 use crate::keyspace::shared::{AdminService, Shared};
 use crate::keyspace::{KeyspaceReplica, corruption};
 use crate::metrics::Metrics;
+use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
+use quorate_jwt::{Jwt, KeyError};
 
 /// The kinds of ports, in the same order as the service's listeners.
 const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::Metrics];
@@ -80,8 +81,15 @@ impl ServiceBuilder for EtcdBuilder {
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         let metrics = Metrics::new(cluster.node.config.has_extensive_metrics);
-        let shared =
-            Shared { keyspaces: Keyspaces::default(), metrics, signer: self.signer, admin: self.admin };
+        let memory = MemberMemory::new(&cluster.node);
+        let shared = Shared {
+            keyspaces: Keyspaces::default(),
+            metrics,
+            relay_memory: KeyspaceMemory::new(&memory),
+            memory,
+            signer: self.signer,
+            admin: self.admin,
+        };
         Arc::new(EtcdService {
             cluster: Arc::clone(cluster),
             shared: Arc::new(shared),
@@ -189,8 +197,14 @@ impl Service for EtcdService {
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
         let directory = self.cluster.directory();
         let ids = directory.of_kind(GroupKind::Keyspace).map(|(_, entry)| entry.id).chain([FIRST_GROUP]);
-        for id in ids.filter(|id| leads(*id)) {
+        for id in ids {
             let Some(keyspace) = self.cluster.host::<KeyspaceReplica>(id) else { continue };
+            refusals
+                .groups
+                .extend(keyspace.memory.was_recently_short().then_some((id, Cause::ShortOfMemory)));
+            if !leads(id) {
+                continue;
+            }
             refusals.groups.extend(keyspace.maintenance().alarms.keys().map(|alarm| match alarm.kind {
                 AlarmKind::NoSpace => (id, Cause::NoSpace),
                 AlarmKind::Corrupt if alarm.member == quorate_api::MOVED => (id, Cause::Moved),

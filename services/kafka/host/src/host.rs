@@ -7,6 +7,7 @@ use quorate_kafka::Users;
 use quorate_kafka::records::Codecs;
 use quorate_kv::Auth;
 use quorate_node::Cluster;
+use quorate_node::panics::contain;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
 use quorate_protocol::NodeId;
@@ -59,7 +60,7 @@ impl ShardHost for MemberHost {
     }
 
     fn query_local(&self, shard: u32, query: &Query) -> Result<Answer, Error> {
-        Ok(self.shard(shard)?.query_local(query))
+        self.shard(shard)?.query_unless_failed(query)
     }
 
     fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
@@ -90,8 +91,8 @@ impl ShardHost for MemberHost {
 
     fn clean(&self, job: Job) -> Task<'_, Result<Job, Error>> {
         Box::pin(async {
-            let result = tokio::task::spawn_blocking(|| job.run(&Codecs)).await;
-            result.map_err(|_| Error::Unavailable)?.map_err(|_| Error::MalformedBatch)
+            let result = tokio::task::spawn_blocking(|| contain(|| job.run(&Codecs))).await;
+            result.ok().and_then(Result::ok).ok_or(Error::Unavailable)?.map_err(|_| Error::MalformedBatch)
         })
     }
 

@@ -68,7 +68,12 @@ impl ShardReplica {
         if is_linearizable || self.replica.lag().is_none_or(|lag| lag > MAX_LAG) {
             self.confirm_read().await?;
         }
-        Ok(self.query_local(query))
+        self.query_unless_failed(query)
+    }
+
+    pub fn query_unless_failed(&self, query: &Query) -> Result<Answer, Error> {
+        let state = self.state.read();
+        if self.replica.has_failed() { Err(Error::NotHere) } else { Ok(state.query(query)) }
     }
 
     async fn confirm_read(&self) -> Result<(), Error> {

@@ -27,6 +27,7 @@ pub struct Usage {
 pub struct Buffers {
     clients: BTreeMap<ClientId, Usage>,
     bytes: u64,
+    output_bytes: u64,
 }
 
 impl Buffers {
@@ -36,11 +37,20 @@ impl Buffers {
 
     /// Records the usage of a client, or that it has none in this budget.
     pub fn set(&mut self, client: ClientId, usage: Option<Usage>) {
-        self.bytes -= self.clients.remove(&client).map_or(0, |old| old.bytes);
+        let old = self.clients.remove(&client).unwrap_or_default();
+        self.bytes -= old.bytes;
+        self.output_bytes -= old.output_bytes;
         if let Some(usage) = usage.filter(|usage| usage.bytes > 0) {
             self.bytes += usage.bytes;
+            self.output_bytes += usage.output_bytes;
             self.clients.insert(client, usage);
         }
+    }
+
+    /// Returns true if the outputs, without the largest, exceed the limit.
+    pub fn has_more_output_than(&self, limit: u64) -> bool {
+        let excess = self.output_bytes.checked_sub(limit);
+        excess.is_some_and(|excess| self.clients.values().all(|usage| usage.output_bytes < excess))
     }
 
     /// Returns the client to close, if the limit is exceeded, among those that have stalled for `grace_ms`.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_budget::{Connections, Standing, Timeouts};
 use quorate_commands::Origin;
 use quorate_node::descriptors::ConnectionBudget;
+use quorate_node::panics::contain_future;
 use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 
@@ -53,7 +54,8 @@ impl Frontend for CacheFrontend {
                 Session::new(&self.route, id, Origin { address, local_address, is_operator: false });
             let client = open.client();
             let thread = self.shared.threads().near(self.route.home, id);
-            let served = thread.spawn(crate::client::serve(socket, session, client.clone()));
+            let served =
+                thread.spawn(contain_future(Box::pin(crate::client::serve(socket, session, client.clone()))));
             let evict = async {
                 client.ended().await;
                 self.route.post(id, Mail::Abort);

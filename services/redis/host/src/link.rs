@@ -11,6 +11,7 @@ mod transport;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -48,7 +49,15 @@ impl Link {
     }
 
     /// Queues a response, or closes its client if that has too much queued.
-    pub fn respond(&self, route: &Route, Address { client, attachment, .. }: Address, response: Response) {
+    pub fn respond(
+        &self,
+        route: &Route,
+        Address { client, attachment, .. }: Address,
+        mut response: Response,
+    ) {
+        if let Response::Answer(answer) = &mut response {
+            answer.is_large_read &= route.can_report_congestion.load(Ordering::Relaxed);
+        }
         let message = |response| Message::Response { group: route.group, client, attachment, response };
         let mut outbox = self.outbox.lock();
         if !outbox.push(message(response), Some(route.transit())) {
@@ -124,6 +133,10 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
 pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     let link = register(&shared, number);
     let mut receive = |message| {
+        if let Message::Congestion { group, is_congested } = message {
+            shared.route(group).set_congested(number, is_congested);
+            return Ok(());
+        }
         let Message::Request { group, client, attachment, request } = message else { return Err(UNEXPECTED) };
         let address = Address { link: number, client, attachment };
         let route = shared.route(group);
@@ -136,8 +149,9 @@ pub async fn serve(shared: Arc<Shared>, number: u64, tunnel: Tunnel) {
     let Err(error) = transport::run(&shared.cluster.node, &link, tunnel, &mut receive).await;
     tracing::debug!("another member's link for caches ends: {error}");
     shared.links.write().remove(&number);
-    for runner in shared.all_routes().iter().filter_map(|route| route.runner()) {
-        runner.inbox.push([Input::LinkClosed(number)]);
+    for route in shared.all_routes() {
+        route.set_congested(number, false);
+        route.runner().inspect(|runner| runner.inbox.push([Input::LinkClosed(number)]));
     }
 }
 

@@ -4,7 +4,7 @@
 //! highest round. A claim ends with its link, so a leader is known only while it can be reached, and a member
 //! needs no replica to find it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -14,17 +14,19 @@ use quorate_node::groups::GroupId;
 
 use crate::buffers::{Buffers, Usage};
 use crate::holders::Holders;
-use crate::link::Link;
+use crate::link::{LOCAL_LINK, Link, Message};
 use crate::mailbox::Mailbox;
 use crate::pushes::{MIN_SHARED_BYTES, Pushes};
 use crate::runner::Runner;
 use crate::transit::{Charge, Transit};
 
-/// The buffers of a cache's clients may take as much memory as its data, and at least this much.
+/// The buffers of a cache's clients may take as much memory as its data, and this much if the member
+/// can spare it.
 const MIN_BUFFER_BYTES: u64 = 128 << 20;
 
-/// A client that is owed removed data may pause this long, unless such clients hold twice their limit.
-const REMOVAL_GRACE_MS: u64 = 10_000;
+/// A client that is owed removed data may pause this long. Meanwhile the leader refuses further large
+/// removals, once such clients hold their limit.
+const REMOVAL_GRACE_MS: u64 = 60_000;
 
 /// A smaller answer is not counted in its mailbox, since a client has only one at a time.
 const SMALL_ANSWER_BYTES: usize = 4 << 10;
@@ -76,6 +78,12 @@ pub struct Route {
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
+    /// This cache's part of the member's memory for buffers.
+    pub buffer_share: AtomicU64,
+    /// All members understand [`Message::Congestion`] and `Answer::is_large_read`.
+    pub can_report_congestion: AtomicBool,
+    /// True while `State::congested_links` is not empty.
+    is_congested: AtomicBool,
     transit_bytes: Arc<AtomicUsize>,
     pushes: Pushes,
     state: Mutex<State>,
@@ -90,6 +98,8 @@ struct State {
     /// client that only reads, adds or subscribes costs a worker its job.
     buffers: Buffers,
     removals: Buffers,
+    /// The links, including the local one, behind which `removals` is full.
+    congested_links: BTreeSet<u64>,
     is_closed: bool,
 }
 
@@ -124,6 +134,9 @@ impl Route {
             holders: Mutex::default(),
             runner: Mutex::default(),
             is_disk_full: false.into(),
+            buffer_share: MIN_BUFFER_BYTES.into(),
+            can_report_congestion: false.into(),
+            is_congested: false.into(),
             transit_bytes: Arc::default(),
             pushes: Pushes::default(),
             state: Mutex::default(),
@@ -186,11 +199,41 @@ impl Route {
     }
 
     pub fn transit(&self) -> Transit<'_> {
-        Transit { bytes: &self.transit_bytes, limit: self.buffer_limit() as usize }
+        Transit {
+            bytes: &self.transit_bytes,
+            limit: self.memory_bytes.load(Ordering::Relaxed).max(MIN_BUFFER_BYTES) as usize,
+        }
     }
 
     fn buffer_limit(&self) -> u64 {
-        self.memory_bytes.load(Ordering::Relaxed).max(MIN_BUFFER_BYTES)
+        let spare = self.buffer_share.load(Ordering::Relaxed).min(MIN_BUFFER_BYTES);
+        self.memory_bytes.load(Ordering::Relaxed).max(spare)
+    }
+
+    /// Returns true if the clients of any member have left too much removed data unread.
+    pub fn is_congested(&self) -> bool {
+        self.is_congested.load(Ordering::Relaxed)
+    }
+
+    pub fn set_congested(&self, link: u64, is_congested: bool) {
+        self.change_congestion(&mut self.state.lock(), link, is_congested);
+    }
+
+    /// Returns true if the link's congestion has changed.
+    fn change_congestion(&self, state: &mut State, link: u64, is_congested: bool) -> bool {
+        let links = &mut state.congested_links;
+        let has_changed = if is_congested { links.insert(link) } else { links.remove(&link) };
+        self.is_congested.store(!links.is_empty(), Ordering::Relaxed);
+        has_changed
+    }
+
+    fn report_congestion(&self, state: &State) {
+        let is_congested = state.congested_links.contains(&LOCAL_LINK);
+        for claim in state.claims.iter().filter(|_| self.can_report_congestion.load(Ordering::Relaxed)) {
+            if let Target::Remote(link) = &claim.target {
+                link.send(Message::Congestion { group: self.group, is_congested });
+            }
+        }
     }
 
     pub fn broadcast(&self, mail: &Mail) {
@@ -206,6 +249,7 @@ impl Route {
         }
         if !state.is_closed {
             state.claims.extend(round.map(|round| Claim { member, round, target }));
+            self.report_congestion(&state);
             state.broadcast(&state.leader());
         }
     }
@@ -216,20 +260,33 @@ impl Route {
 
     /// Records the state of a session's buffers, and aborts sessions while a budget is exceeded.
     pub fn charge(&self, client: ClientId, usage: Usage, now_ms: u64) {
-        let limit = self.buffer_limit();
-        let duplicate_bytes = self.pushes.duplicate_bytes() as u64;
         let mut state = self.state.lock();
         if state.sessions.contains_key(&client) {
             state.buffers.set(client, (!usage.has_removals).then_some(usage));
             state.removals.set(client, usage.has_removals.then_some(usage));
         }
+        drop(state);
+        self.enforce_limits(now_ms);
+    }
+
+    /// Aborts sessions while a budget is exceeded, and tells the leader of congestion.
+    pub fn enforce_limits(&self, now_ms: u64) {
+        let limit = self.buffer_limit();
+        // What is in transit when a congestion begins stays below this. Pipelines that only read need not.
+        let hard_limit = limit + self.transit().limit as u64;
+        let duplicate_bytes = self.pushes.duplicate_bytes() as u64;
+        let mut state = self.state.lock();
         while let Some(client) = state
             .buffers
             .victim(limit + duplicate_bytes, 0, now_ms)
             .or_else(|| state.removals.victim(limit, REMOVAL_GRACE_MS, now_ms))
-            .or_else(|| state.removals.victim(2 * limit, 0, now_ms))
+            .or_else(|| state.removals.victim(hard_limit, 0, now_ms))
         {
             state.abort(self.group, client);
+        }
+        let is_congested = state.removals.has_more_output_than(limit);
+        if self.change_congestion(&mut state, LOCAL_LINK, is_congested) {
+            self.report_congestion(&state);
         }
     }
 
@@ -271,7 +328,7 @@ mod tests {
         assert_eq!(leaders, [Some(7), Some(7), Some(8), None]);
     }
 
-    const NOW_MS: u64 = 60_000;
+    const NOW_MS: u64 = 100_000;
 
     fn output(mebibytes: u64, stalled_ms: u64) -> Usage {
         let bytes = mebibytes << 20;
@@ -297,8 +354,8 @@ mod tests {
     fn removed_data_compete_only_with_each_other() {
         let popped = |stalled_ms| Usage { has_removals: true, ..output(100, stalled_ms) };
         assert_eq!(aborted(&[popped(900), output(70, 0), output(70, 100), output(70, 0)]), [2]);
-        assert_eq!(aborted(&[popped(500), popped(9_000), popped(0)]), [0; 0]);
-        assert_eq!(aborted(&[popped(500), popped(11_000), popped(0)]), [1]);
+        assert_eq!(aborted(&[popped(500), popped(59_000), popped(0)]), [0; 0]);
+        assert_eq!(aborted(&[popped(500), popped(61_000), popped(0)]), [1]);
         assert_eq!(aborted(&[popped(500), popped(900), popped(0), popped(0)]), [1]);
     }
 

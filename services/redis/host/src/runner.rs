@@ -20,6 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_cache::{Address, Input, Request};
 use quorate_commands::{Answer, LocalCall};
+use quorate_node::panics::uncontained;
 use quorate_protocol::NodeId;
 use tokio::task::spawn_blocking;
 
@@ -70,7 +71,9 @@ impl Runner {
         if matches!(&request, Request::Call(call) if call.requests.len() <= inbox::LONG_BYTES) {
             for _ in 0..LOCK_ATTEMPTS {
                 match self.driver.try_lock().as_deref_mut() {
-                    Some(Some(driver)) if self.inbox.is_empty() => return driver.call(address, request),
+                    Some(Some(driver)) if self.inbox.is_empty() => {
+                        return uncontained(|| driver.call(address, request));
+                    }
                     Some(_) => break,
                     None => std::hint::spin_loop(),
                 }
@@ -87,7 +90,9 @@ impl Runner {
         }
         for _ in 0..LOCK_ATTEMPTS {
             if let Some(mut driver) = self.driver.try_lock() {
-                return Poll::Ready(driver.as_mut().and_then(|driver| driver.read_locally(call)));
+                return Poll::Ready(
+                    driver.as_mut().and_then(|driver| uncontained(|| driver.read_locally(call))),
+                );
             }
             std::hint::spin_loop();
         }

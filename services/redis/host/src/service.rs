@@ -208,7 +208,9 @@ impl Service for RedisService {
     }
 
     fn before_replica_stops(&self, group: GroupId) {
-        let Some((runner, replica)) = self.runner(group).zip(self.shared.cluster.first.other(group)) else {
+        let Some((runner, replica)) =
+            self.runner(group).zip(self.shared.cluster.first.other(group).filter(|it| !it.has_failed()))
+        else {
             return;
         };
         await_handover(&mut || {
@@ -260,6 +262,9 @@ impl Service for RedisService {
     }
 
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
+        let congested =
+            self.shared.all_routes().into_iter().filter(|it| leads(it.group) && it.is_congested());
+        refusals.groups.extend(congested.map(|route| (route.group, Cause::ShortOfMemory)));
         let health = self.shared.own_health();
         let directory = self.shared.cluster.directory();
         for (_, cache) in directory.of_kind(GroupKind::Cache) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use quorate_budget::Connections;
+use quorate_budget::{Connections, Share};
 use quorate_commands::ClientId;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
@@ -18,9 +18,13 @@ use crate::health::Health;
 use crate::link::{self, Link, Message};
 use crate::route::Route;
 use crate::threads::Threads;
-use crate::time::Time;
+use crate::time::{Time, monotonic_ms};
 
 const DISK_INTERVAL: Duration = Duration::from_millis(250);
+const BUFFER_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The cluster level that introduced [`Message::Congestion`].
+const CONGESTION_LEVEL: u32 = 7;
 
 pub struct Shared {
     pub cluster: Arc<Cluster>,
@@ -77,6 +81,7 @@ impl Shared {
                 node.spawn_when_ready(&access.runtime, ("cache-time", Box::pin(follow)));
             }
             spawn(("cache-space", Box::pin(Arc::clone(self).watch_disks())));
+            spawn(("cache-buffers", Box::pin(Arc::clone(self).watch_buffers())));
             threads
         })
     }
@@ -98,6 +103,22 @@ impl Shared {
 
     pub fn broadcast(&self, message: &Message) {
         self.links.read().values().for_each(|link| link.send(message.clone()));
+    }
+
+    /// Divides the memory for buffers among the caches, and finds the clients that have stalled for too long.
+    async fn watch_buffers(self: Arc<Self>) {
+        let node = &self.cluster.node;
+        let bytes = node.config.memory_limit().bytes_for(Share::CacheBuffers);
+        loop {
+            let routes = self.all_routes();
+            for route in &routes {
+                route.buffer_share.store((bytes / routes.len()) as u64, Ordering::Relaxed);
+                route.can_report_congestion.store(node.level.get() >= CONGESTION_LEVEL, Ordering::Relaxed);
+                route.enforce_limits(monotonic_ms());
+            }
+            drop(routes);
+            tokio::time::sleep(BUFFER_INTERVAL).await;
+        }
     }
 
     async fn watch_disks(self: Arc<Self>) {

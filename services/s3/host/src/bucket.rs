@@ -82,7 +82,8 @@ impl BucketReplica {
         if query.is_linearizable() {
             self.replica.confirm_read().await.map_err(unavailable)?;
         }
-        bucket::query(&self.state.read(), query)
+        let state = self.state.read();
+        if self.replica.has_failed() { Err(Error::NotHere) } else { bucket::query(&state, query) }
     }
 
     /// See [`BucketHost::local_info`](quorate_files::BucketHost::local_info).

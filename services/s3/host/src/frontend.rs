@@ -9,6 +9,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_budget::{Connections, Paced, Timeouts};
 use quorate_node::descriptors::ConnectionBudget;
+use quorate_node::panics::contain_future;
 use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 use tokio::runtime::Handle;
@@ -63,7 +64,9 @@ impl Frontend for S3Frontend {
     }
 
     fn serve(self: Arc<Self>, connection: Accepted) -> Task<'static, ()> {
-        Box::pin(async move { _ = self.runtime.spawn(serve(self.s3.clone(), connection)) })
+        Box::pin(async move {
+            _ = self.runtime.spawn(contain_future(Box::pin(serve(self.s3.clone(), connection))))
+        })
     }
 }
 

@@ -1,13 +1,12 @@
 //! Catches a panic that occurs while the S3 library `s3s` reads a request, so that only that request fails.
 //!
-//! Any other panic ends the member's process. A panic in `s3s` must not do so, because anybody can send a
-//! request that might trigger it. Continuing is safe, because the library has no state that could be left
-//! half changed. Quorate's operations run inside the library's future and do change state, so they are
-//! wrapped in [`unguarded`], which keeps their panics fatal.
+//! Such a request is refused as invalid. Continuing is safe, because the library has no state that could be
+//! left half changed. Quorate's operations run inside the library's future and do change state, so they are
+//! wrapped in [`unguarded`], which leaves their panics to the host.
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::task::Poll;
 
@@ -26,12 +25,16 @@ pub fn guarded<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = Optio
     poll_fn(move |context| {
         let before = IS_GUARDED.replace(true);
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)));
-        IS_GUARDED.set(before);
-        polled.map_or(Poll::Ready(None), |polled| polled.map(Some))
+        // A panic in `unguarded` has left the flag unset.
+        match (IS_GUARDED.replace(before), polled) {
+            (_, Ok(polled)) => polled.map(Some),
+            (true, Err(_)) => Poll::Ready(None),
+            (false, Err(panic)) => resume_unwind(panic),
+        }
     })
 }
 
-/// Runs the future of a callback from the S3 library `s3s`. A panic in this future is fatal, even inside
+/// Runs the future of a callback from the S3 library `s3s`. A panic in this future is not caught by
 /// [`guarded`]. The caller pins the future, so that a large future is not copied.
 pub fn unguarded<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
@@ -58,6 +61,8 @@ mod tests {
         let marks = async { (unguarded(pin!(async { is_reading_request() })).await, is_reading_request()) };
         assert_eq!(now(guarded(pin!(marks))), Poll::Ready(Some((false, true))));
         assert_eq!(now(guarded(pin!(async { panic!("planted") }))), Poll::Ready(None::<()>));
+        let operation = async { unguarded(pin!(async { panic!("planted") })).await };
+        assert!(catch_unwind(AssertUnwindSafe(|| now::<Option<()>>(guarded(pin!(operation))))).is_err());
         assert!(!is_reading_request());
     }
 }

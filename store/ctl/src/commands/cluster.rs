@@ -3,6 +3,7 @@
 //! status` describes the cluster's health.
 
 mod findings;
+mod memory;
 mod placement;
 mod recover;
 mod view;
@@ -92,7 +93,10 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
     let status = &view.status;
     let member = |member: &pb::MemberHealth| {
         let dropout = Some(&member.dropout).filter(|cause| !cause.is_empty());
-        json!({ "id": member.id, "name": member.name, "state": member_state(member), "dropout": dropout })
+        json!({
+            "id": member.id, "name": member.name, "state": member_state(member), "dropout": dropout,
+            "memory": memory::to_json(member),
+        })
     };
     let json = json!({
         "members": Vec::from_iter(status.members.iter().map(member)),

@@ -52,6 +52,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
     (
         "Store and limits",
         &[
+            "memory-limit",
             "quota-backend-bytes",
             "auto-compaction-mode",
             "auto-compaction-retention",

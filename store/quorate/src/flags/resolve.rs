@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_api::duration::parse_duration;
 use quorate_server::config::{
     ClusterState, Config, ConfigError, FileSettings, KafkaSettings, LogFormat, LogLevel, LogSettings,
-    MAX_REQUEST_BYTES, RequestLimits, Url, parse_cluster, parse_compaction,
+    MAX_REQUEST_BYTES, MemoryLimit, RequestLimits, Url, parse_cluster, parse_compaction,
 };
 
 use super::table::boolean;
@@ -112,6 +112,7 @@ impl Values {
             log: LogSettings { level: self.log_level(), format: self.log_format() },
             files: self.files()?,
             kafka: self.kafka()?,
+            memory_limit: self.memory_limit()?,
             cache_memory: self.memory("cache-memory")?,
             unsafe_no_fsync: self.truth("unsafe-no-fsync"),
             client_tls: self.client_tls(),
@@ -251,6 +252,15 @@ impl Values {
             .map(quorate_client::memory::parse_memory)
             .transpose()
             .map_err(|why| self.value_error(name, &why))
+    }
+
+    fn memory_limit(&self) -> Result<Option<u64>, FlagError> {
+        match self.memory("memory-limit")? {
+            Some(..MemoryLimit::MIN_BYTES) => {
+                Err(self.value_error("memory-limit", "it must be at least 64MiB"))
+            }
+            limit => Ok(limit),
+        }
     }
 
     pub(super) fn truth(&self, name: &'static str) -> bool {

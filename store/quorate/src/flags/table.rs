@@ -153,10 +153,16 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     honoured("kafka-auto-create", Bool, "true", "create a topic when a Kafka client first asks for it"),
     honoured(
+        "memory-limit",
+        Text,
+        "",
+        "memory that the services share, such as 6GiB [default: three quarters of the machine's or cgroup's]",
+    ),
+    honoured(
         "cache-memory",
         Text,
         "",
-        "memory for all caches, such as 4GB; 0 for none [default: a quarter of the machine's or cgroup's]",
+        "memory for all caches, such as 4GB; 0 for none [default: a third of --memory-limit]",
     ),
     honoured(
         "first-client-port",
@@ -199,8 +205,8 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured(
         "request-memory-bytes",
         Number,
-        "1073741824",
-        "memory for the bodies and blocks of all requests of S3 and Kafka",
+        "0",
+        "memory for the bodies and blocks of all requests of S3 and Kafka (0: a share of --memory-limit)",
     ),
     honoured("files-dir", Text, "", "directory for the blocks of objects [default: files in --data-dir]"),
     honoured("listen-peer-urls", Urls, "http://localhost:2380", "where peers are served"),

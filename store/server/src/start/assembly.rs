@@ -33,6 +33,7 @@ use quorate_node::level::Level;
 use quorate_node::log::{LogWriter, prepare_segments};
 use quorate_node::log_input::LogInput;
 use quorate_node::mailbox::{Receiver, mailbox};
+use quorate_node::memory::Accounts;
 use quorate_node::metrics::Metrics;
 use quorate_node::peers::names::MemberNames;
 use quorate_node::peers::receiver;
@@ -164,9 +165,7 @@ fn context(
     let (reasons, stop_reasons) = unbounded();
     let known_groups = Arc::default();
     let descriptors = Descriptors::of_process(&config);
-    let memory = Some(config.files.limits.request_memory_bytes)
-        .filter(|bytes| *bytes > 0)
-        .map_or_else(Memory::default, Memory::new);
+    let memory = Memory::new(config.request_memory_bytes());
     let node = Arc::new(NodeContext {
         peers: Arc::new(Peers::new(
             local,
@@ -178,6 +177,7 @@ fn context(
         )),
         removal: Removal::read(&config.data_dir).map_err(io("cannot look for the record of a removal"))?,
         pools: Pools::start(&config).map_err(io("cannot start the threads of the replicas"))?,
+        accounts: Accounts::new(config.memory_limit()),
         config,
         identity,
         level,

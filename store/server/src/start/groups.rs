@@ -14,6 +14,7 @@ use quorate_protocol::{self as protocol, NodeId, Random, Recovered};
 use tokio::task::AbortHandle;
 
 use quorate_config::Config;
+use quorate_node::groups::GroupId;
 use quorate_node::pools::Task;
 use quorate_node::replica::clock::Clock;
 use quorate_node::replica::consensus::{ConsensusInput, Core};
@@ -28,6 +29,9 @@ const IDLE_MS: u64 = 2_000;
 /// entries into a limit on their number.
 const SMALL_ENTRY_BYTES: usize = 256;
 
+/// A group retains entries for lagging followers up to the memory limit divided by this number.
+const RETAINED_DIVISOR: u64 = 128;
+
 /// A replica with its tasks.
 pub struct RunningGroup {
     pub replica: Arc<Replica>,
@@ -35,6 +39,9 @@ pub struct RunningGroup {
     stop: Box<dyn Fn() + Send>,
     join: Option<Job>,
     workers: Vec<AbortHandle>,
+    tasks: Vec<Task>,
+    /// Stops what the service runs for the replica. It is `None` once the replica is in quarantine.
+    on_stop: Option<Box<dyn Fn() + Send>>,
 }
 
 /// A pointer to [`RunningGroup::start`], instantiated for the member's consensus protocol.
@@ -73,14 +80,12 @@ impl RunningGroup {
             orderer.join();
             applier.join();
             checkpointer.stop();
-            tasks.iter().for_each(Task::stop);
         });
         let stop = Box::new(move || {
             core.submit(ConsensusInput::Stop);
             machine.submit(ApplyInput::Stop);
-            on_stop();
         });
-        RunningGroup { replica, clock, stop, join: Some(join), workers }
+        RunningGroup { replica, clock, stop, join: Some(join), workers, tasks, on_stop: Some(on_stop) }
     }
 
     pub fn start_clock(&mut self) {
@@ -91,6 +96,7 @@ impl RunningGroup {
     pub fn stop(&self) {
         self.workers.iter().for_each(AbortHandle::abort);
         (self.stop)();
+        self.on_stop.iter().for_each(|on_stop| on_stop());
     }
 
     /// Waits for the group's tasks, after [`stop`](Self::stop).
@@ -101,7 +107,27 @@ impl RunningGroup {
         if let Some(join) = self.join.take() {
             join();
         }
+        self.tasks.drain(..).for_each(|task| task.stop());
     }
+}
+
+/// Takes the replicas whose state machines have failed away from their services, and returns their ids. Their
+/// consensus cores keep running, because the shared log needs their entries to reuse old segments.
+pub fn quarantine_failed(cluster: &Cluster, groups: &RunningGroups) -> Vec<GroupId> {
+    let mut failed = Vec::new();
+    for group in groups.lock().iter_mut().filter(|group| group.replica.has_failed()) {
+        let id = group.replica.id;
+        failed.push(id);
+        let Some(on_stop) = group.on_stop.take() else { continue };
+        group.replica.announce_failure(true);
+        cluster.services().iter().for_each(|service| service.before_replica_stops(id));
+        cluster.remove_host(id);
+        group.replica.fail_requests();
+        group.workers.iter().for_each(AbortHandle::abort);
+        on_stop();
+        group.tasks.drain(..).for_each(|task| task.stop());
+    }
+    failed
 }
 
 /// The threads of a member.
@@ -148,6 +174,9 @@ fn limits(config: &Config, is_first: bool, is_first_leader: bool) -> Limits {
     let resting = Resting { idle_ticks: ticks(IDLE_MS).into(), answer_ticks: (election_ticks / 2).into() };
     Limits {
         retain_entries,
+        retain_bytes: Limits::default()
+            .retain_bytes
+            .min((config.memory_limit().0 / RETAINED_DIVISOR) as usize),
         single_voter_ticks: 4 * election_ticks,
         // The randomized election timeout is at most `2 * election_ticks`. With that many extra ticks, the
         // replica is sure to campaign on its first tick.
@@ -177,7 +206,11 @@ mod tests {
 
     #[test]
     fn snapshot_count_limits_the_entries_kept_and_not_their_bytes() {
-        let limits = limits(&Config { snapshot_count: 7, ..Config::default() }, true, false);
+        let limits = limits(
+            &Config { snapshot_count: 7, memory_limit: Some(4 << 30), ..Config::default() },
+            true,
+            false,
+        );
         assert_eq!((limits.retain_entries, limits.retain_bytes), (7, Limits::default().retain_bytes));
     }
 }

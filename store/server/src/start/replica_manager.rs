@@ -19,11 +19,10 @@ use tokio::task::JoinHandle;
 
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
-use super::groups::{RunningGroup, RunningGroups, StartGroup};
+use super::groups::{RunningGroup, RunningGroups, StartGroup, quarantine_failed};
 use super::measurement::Measurement;
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
-use crate::caches::memory;
 use quorate_node::Cluster;
 use quorate_node::cluster::NewReplica;
 use quorate_node::groups::GroupId;
@@ -188,9 +187,9 @@ impl ReplicaManager {
             let replica = cluster.first.other(*id).filter(is_behind);
             replica.inspect(|replica| replica.orderer().rebuild(Index(rebuild.index)));
         }
-        services
-            .iter()
-            .for_each(|service| service.after_replicas_change(&directory, &|id| self.waiting.contains(id)));
+        let failed = quarantine_failed(&cluster, &self.groups);
+        let is_absent = |id| self.waiting.contains(id) || failed.contains(&id);
+        services.iter().for_each(|service| service.after_replicas_change(&directory, &is_absent));
         cluster.node.unread_replicas.store(self.unread.count_without_caches(), Ordering::Relaxed);
         self.count_descriptors();
         cluster.volumes().inspect(|access| access.volumes.on_directory());
@@ -231,7 +230,7 @@ impl ReplicaManager {
         if recorded.is_empty() || !self.cluster.node.readiness.is_set() {
             return;
         }
-        let bytes = memory::given(&self.cluster.node.config);
+        let bytes = self.cluster.node.config.cache_memory_bytes();
         if recorded.get(&member) != Some(&bytes) && self.cluster.members().voters().any(|id| id == member) {
             self.propose(DirectoryChange::CacheMemory { member, bytes });
         }
@@ -375,6 +374,7 @@ impl ReplicaManager {
         running.replica.fail_requests();
         running.stop();
         running.join();
+        running.replica.announce_failure(false);
         self.cluster.node.groups.remove(id);
         running.replica.update_links();
     }

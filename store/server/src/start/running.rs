@@ -263,6 +263,7 @@ impl Node {
         map_concurrently(&replicas, |replica| {
             if !replica.node.stop_signal.has_failed()
                 && has_unsaved_changes(replica)
+                && !replica.has_failed()
                 && let Err(error) = checkpoint(replica)
             {
                 tracing::warn!("the last checkpoint failed; the log is replayed at the next start: {error}");

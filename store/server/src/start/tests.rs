@@ -7,6 +7,7 @@ mod batch;
 mod client_ports;
 mod corruption;
 mod entries;
+mod failures;
 mod idle;
 mod keyspaces;
 mod levels;

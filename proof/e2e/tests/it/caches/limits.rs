@@ -93,6 +93,28 @@ fn a_blocked_client_that_leaves_takes_no_job() {
 }
 
 #[test]
+fn no_job_is_lost_to_workers_that_read_late() {
+    const JOBS: usize = 70;
+    let cluster = start(setup(3), "");
+    let leader = leader(&cluster);
+    let mut producer = Redis::at(&cluster, leader);
+    let mut workers = Vec::new();
+    // A job that stays in the cache is the only one, since the next overwrites it.
+    for _ in 0..JOBS {
+        assert_eq!(producer.call("SETRANGE job 6000000 x"), "6000001");
+        let mut worker = Redis::at(&cluster, (leader + 1) % 3);
+        worker.send("GETDEL job").expect("sent");
+        worker.socket.peek(&mut [0]).expect("the start of a reply");
+        workers.push((worker, producer.call("EXISTS job") == "0"));
+    }
+    for (mut worker, has_taken) in workers {
+        let reply = worker.receive().expect("the whole reply");
+        assert!(if has_taken { reply.len() == 6_000_001 } else { reply.starts_with("-OOM") }, "{reply:.99}");
+    }
+    assert_eq!(retry(&cluster, leader, "GETDEL job").len(), 6_000_001);
+}
+
+#[test]
 fn only_unlock_enables_a_disabled_default_user() {
     let cluster = start(setup(1), "");
     retry(&cluster, 0, "ACL SETUSER default reset");

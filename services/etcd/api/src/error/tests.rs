@@ -88,6 +88,10 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (14, "quorate: the keyspace now requires other users: watch again"),
     (8, "quorate: a member lacks the memory for the cache"),
     (9, "quorate: only the default keyspace serves this"),
+    (8, "quorate: too many or too large calls are in progress for the member's --memory-limit: try again"),
+    (8, "quorate: the response is too large for the member's --memory-limit: ask for fewer keys at a time"),
+    (14, "quorate: the watch stream was not read while the member was near its --memory-limit"),
+    (13, "quorate: the request has failed because of a bug: see the member's log"),
     (1, "context canceled"),
     (4, "context deadline exceeded"),
 ];
@@ -188,13 +192,14 @@ fn refusals_that_etcd_does_not_have() {
     }
 }
 
-/// An error is ambiguous (the request may still have taken effect) if and only if its text reports a timeout
-/// or a caller that gave up.
+/// An error is ambiguous (the request may still have taken effect) if and only if its text reports a timeout,
+/// a bug, or a caller that gave up.
 #[test]
 fn ambiguous_refusals() {
     for &error in ApiError::ALL {
         let text = error.text();
-        let says_so = text.contains("request timed out") || text.starts_with("context ");
+        let says_so =
+            text.contains("request timed out") || text.contains("a bug") || text.starts_with("context ");
         assert_eq!(error.is_ambiguous(), says_so, "{text}");
     }
 }

@@ -1374,7 +1374,7 @@ pub struct BrokenLink {
     #[prost(uint64, repeated, tag = "1")]
     pub members: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberHealth {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -1392,6 +1392,9 @@ pub struct MemberHealth {
     /// `disk-stalled` or `disk-full` if the member runs but its replicas take no part, and otherwise empty.
     #[prost(string, tag = "6")]
     pub dropout: ::prost::alloc::string::String,
+    /// First `resident_bytes` with the member's `--memory-limit`, and then its budgets.
+    #[prost(message, repeated, tag = "7")]
+    pub memory: ::prost::alloc::vec::Vec<MemoryUsage>,
 }
 /// Nested message and enum types in `MemberHealth`.
 pub mod member_health {
@@ -1436,6 +1439,15 @@ pub mod member_health {
             }
         }
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemoryUsage {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub limit_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiskSpace {

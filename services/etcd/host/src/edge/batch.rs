@@ -20,8 +20,10 @@
 //! 2. A read is confirmed by a quorum, with messages that are sent after the read has arrived.
 //! 3. A read that takes long does not delay other calls: it gets a task of its own.
 
+mod apart;
+mod inline;
+
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Extensions, HeaderMap};
@@ -32,23 +34,26 @@ pub use quorate_egress::Rope;
 use quorate_egress::encode;
 use quorate_keyspace::LockWait;
 use quorate_keyspace::request::peek_origin;
-use quorate_kv::{Command, Op, Principal, Range, State};
+use quorate_kv::{Command, Principal};
 use quorate_protocol::ReadId;
-use quorate_storage::Store;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::Status;
 
+use self::inline::{Inline, is_small, is_small_range};
 use super::closing;
 use super::counting::CountedReply;
 pub use super::reply::Reply;
 use crate::grpc::admission::Service;
 use crate::grpc::consistency::CONSISTENCY;
 use crate::grpc::credentials::early_entry;
+use crate::grpc::metering::Returned;
 use crate::grpc::operation::{KvRequest, KvResponse, Operation, Read, written};
-use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::requests::Proposed;
+use crate::keyspace::{KeyspaceReplica, StateMachine};
 use crate::metrics::rpcs::Rpc;
+use quorate_etcd_memory::Reservation;
+use quorate_node::panics::contain;
 use quorate_node::replica::conditions::{Deadline, Waited};
 use quorate_node::replica::waiters::{Arrival, ByNumber, Inbox};
 
@@ -61,11 +66,8 @@ const MAX_READS: usize = 20_000;
 /// The maximum number of reads that are executed before the state's lock is released again.
 const SLICE: usize = 64;
 
-/// The maximum number of keys in a range that is read within the batch. A larger read gets its own task.
-const MAX_INLINE_KEYS: u64 = 64;
-
-/// How often a delayed read checks whether its client has caught up with reading earlier answers.
-const CONGESTION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How many times its size a response takes if its encoding copies the values.
+const WHOLE_COPIES: usize = 2;
 
 /// The gRPC methods whose calls a `Batch` handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +125,7 @@ pub struct Batch<R: Reply> {
     confirming: ByNumber<Vec<(Call<R>, Read)>>,
     /// The total number of reads in the batch.
     reads: usize,
-    /// Counts the reads that run in tasks of their own: each holds a clone of this `Arc`.
+    /// Counts the calls that run in tasks of their own: each holds a clone of this `Arc`.
     apart: Arc<()>,
     proposed: Arc<Inbox<Proposed>>,
     confirmed: Arc<Inbox<bool>>,
@@ -185,14 +187,14 @@ impl<R: Reply> Batch<R> {
             return None;
         }
         let bytes = PREFIX_BYTES + message.len();
-        let Ok(request) = T::decode(message) else { return Some(reply) };
+        let Ok(Ok(request)) = contain(|| T::decode(message)) else { return Some(reply) };
         let reply = CountedReply::new(reply, &self.rpcs[method as usize], bytes);
-        match self.admit(context, request) {
+        match contain(|| self.admit(context, request)).unwrap_or(Err(ApiError::Panicked)) {
             Ok((Operation::Read(read), deadline, principal)) => {
                 self.read(Call { reply, deadline, principal }, read);
             }
             Ok((Operation::Write(command), deadline, principal)) => {
-                self.write(Call { reply, deadline, principal }, &command);
+                self.write(Call { reply, deadline, principal }, command);
             }
             Err(error) => reply.send(Err(error.into())),
         }
@@ -208,8 +210,12 @@ impl<R: Reply> Batch<R> {
         Ok((request.operation(caller.as_node())?, caller.deadline(), caller.principal()?.clone()))
     }
 
-    fn write(&mut self, call: Call<R>, command: &Command) {
-        match self.group.prepare_proposal(&call.principal, command, &self.proposed) {
+    fn write(&mut self, mut call: Call<R>, command: Command) {
+        if contain(|| self.reserve_inline(&mut call, &command)) != Ok(true) {
+            let task = apart::write(Arc::clone(&self.group), call, command, Arc::clone(&self.apart));
+            return drop(self.group.node.runtime.spawn(task));
+        }
+        match self.group.prepare_proposal(&call.principal, &command, &self.proposed) {
             Ok((number, data)) => {
                 self.group.node.metrics.pending.inc();
                 self.proposals.push(data);
@@ -217,6 +223,24 @@ impl<R: Reply> Batch<R> {
             }
             Err(error) => call.reply.send(Err(error.into())),
         }
+    }
+
+    /// Reserves memory for the records that a write may return. Returns false if that is slow or fails.
+    fn reserve_inline(&self, call: &mut Call<R>, command: &Command) -> bool {
+        let returned = Returned::by(command);
+        if returned.ranges.is_empty() {
+            return true;
+        }
+        let mut reservation = Reservation::new(call.reply.memory(), WHOLE_COPIES);
+        let has_room = self.group.check_permission(&call.principal, command).is_ok() && {
+            let state = self.group.state.read();
+            returned.ranges.iter().all(|range| is_small_range(range, &state))
+                && returned.measure(&state, &mut Inline::new(&mut reservation))
+        };
+        if has_room {
+            call.reply.reserve(reservation.into_charge());
+        }
+        has_room
     }
 
     fn read(&mut self, call: Call<R>, read: Read) {
@@ -243,12 +267,18 @@ impl<R: Reply> Batch<R> {
             && Arc::strong_count(&self.apart) == 1
     }
 
-    /// Submits new calls and answers completed ones. New writes stay queued while the replica's checkpoints
-    /// lag too far behind.
+    /// Submits new calls and answers completed ones. New writes stay queued while they are too far ahead of
+    /// the replica's checkpoints. Small ones may then overtake large ones.
     pub fn run(&mut self) {
-        if !self.proposals.is_empty() && !self.group.replica.unsaved.is_behind() {
-            let next = Vec::with_capacity(self.proposals.len());
-            self.group.replica.orderer().propose(std::mem::replace(&mut self.proposals, next));
+        if !self.proposals.is_empty() {
+            let replica = &self.group.replica;
+            let now_ms = self.group.node.now_ms();
+            let mut admitted = Vec::with_capacity(self.proposals.len());
+            admitted
+                .extend(self.proposals.extract_if(.., |it| replica.unsaved.admit(it.len() as u64, now_ms)));
+            if !admitted.is_empty() {
+                replica.orderer().propose(admitted);
+            }
         }
         if !self.unconfirmed.is_empty() {
             self.confirm();
@@ -319,21 +349,38 @@ impl<R: Reply> Batch<R> {
                     continue;
                 }
                 let mut wait = LockWait::default();
-                let is_blocked = !read.is_serializable() && read.is_blocked(&mut wait, &state);
-                if is_blocked || call.reply.is_congested() || !is_small(&read, &state) {
+                let answer = contain(|| self.answer_inline(&mut call, &read, &mut wait, &state));
+                if let Some(answer) = answer.unwrap_or(Err(ApiError::Panicked)).transpose() {
+                    answers.push((call.reply, answer));
+                } else {
                     let task =
-                        answer_apart(Arc::clone(&self.group), call, read, wait, Arc::clone(&self.apart));
+                        apart::read(Arc::clone(&self.group), call, read, wait, Arc::clone(&self.apart));
                     self.group.node.runtime.spawn(task);
-                    continue;
                 }
-                let answer = read.answer(&call.principal, &self.group, &state);
-                answers.push((call.reply, answer));
             }
             drop(state);
             for (reply, answer) in answers.drain(..) {
                 reply.send(answer.map(encode).map_err(Status::from));
             }
         }
+    }
+
+    /// Returns `None` if the read is large, or must wait for its client, for memory or for a transaction.
+    fn answer_inline(
+        &self,
+        call: &mut Call<R>,
+        read: &Read,
+        wait: &mut LockWait,
+        state: &StateMachine,
+    ) -> Result<Option<KvResponse>, ApiError> {
+        let is_blocked = !read.is_serializable() && read.is_blocked(wait, state);
+        if is_blocked || call.reply.is_congested() || !is_small(read, state) {
+            return Ok(None);
+        }
+        let mut reservation = Reservation::new(call.reply.memory(), copies(read));
+        let answer =
+            read.answer_within(&call.principal, &self.group, state, &mut Inline::new(&mut reservation))?;
+        Ok(answer.inspect(|_| call.reply.reserve(reservation.into_charge())))
     }
 
     /// Drops the calls whose deadline has passed, and those that their clients have cancelled.
@@ -388,45 +435,9 @@ impl<R: Reply> Drop for Batch<R> {
     }
 }
 
-/// Returns true if a read is small enough to be answered within the batch.
-fn is_small(read: &Read, state: &State<Store>) -> bool {
-    let is_small_range = |range: &Range| {
-        let is_single = range.range.end.is_empty();
-        is_single || (range.revision <= 0 && state.count(&range.range) <= MAX_INLINE_KEYS)
-    };
-    match read {
-        Read::Range(range) => is_small_range(range),
-        Read::Txn(txn) => txn.success.iter().chain(&txn.failure).all(|op| match op {
-            Op::Range(range) => is_small_range(range),
-            _ => false,
-        }),
-    }
-}
-
-/// Answers a read in its own task. Used if the read is large, if its client is slow to read earlier answers,
-/// or if it must wait for a transaction.
-async fn answer_apart<R: Reply>(
-    group: Arc<KeyspaceReplica>,
-    mut call: Call<R>,
-    read: Read,
-    wait: LockWait,
-    _counted: Arc<()>,
-) {
-    while call.reply.is_congested() {
-        if call.reply.is_cancelled() {
-            return;
-        }
-        if Instant::now() >= call.deadline.at {
-            let expired = group.read_result(Waited::Expired, call.deadline);
-            return call.reply.send(expired.map(|()| Rope::default()).map_err(Status::from));
-        }
-        tokio::time::sleep(CONGESTION_CHECK_INTERVAL).await;
-    }
-    let answer = match read.is_serializable() {
-        true => read.answer(&call.principal, &group, &group.state.read()),
-        false => read.answer_unlocked(&call.principal, &group, wait, call.deadline).await,
-    };
-    call.reply.send(answer.map(encode).map_err(Status::from));
+/// Returns how many times its size the response to a read takes while it is encoded.
+fn copies(read: &Read) -> usize {
+    if matches!(read, Read::Range(_)) { 1 } else { WHOLE_COPIES }
 }
 
 /// Encodes a message with its gRPC prefix.

@@ -17,7 +17,7 @@
 //! | request bytes not yet consumed | the flow control windows |
 //! | small DATA frames not yet consumed | [`SMALL_FRAMES_BUDGET`], which allows more frames than fit into a stream's window |
 //! | headers of a request | [`MAX_HEADERS_BYTES`] |
-//! | answers that the client does not read | see [`reply`](super::reply) |
+//! | calls in progress, and answers that the client does not read | its share of the [memory](quorate_etcd_memory) |
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,17 +27,20 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use h2::{Ping, PingPong, RecvStream};
 use http::{HeaderName, Request};
+use quorate_api::ApiError;
 use quorate_egress::Corked;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep};
+use tonic::Status;
 
 use super::batch::{Batch, CallContext, Method, PREFIX_BYTES};
 use super::lenient::{Lenient, PREFACE, TURN_BYTES};
-use super::reply::{Outgoing, Reply, StreamReply, Unread};
+use super::reply::{Outgoing, Reply, StreamReply};
 use super::routing::{KeyspaceRouter, Target};
 use super::worker::{Worker, Workers};
 use crate::grpc::connection::mark;
 use crate::keyspace::KeyspaceReplica;
+use quorate_etcd_memory::{CALL_BYTES, ClientMemory, ConnectionMemory, MESSAGE_TIMEOUT, REQUEST_COPIES};
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;
 
@@ -112,8 +115,13 @@ impl Connection {
         let mut timer = pin!(tokio::time::sleep(PING_INTERVAL));
         let mut closing = pin!(open.closing());
         let mut is_closing = false;
-        let unread = Unread::default();
+        let mut memory = ConnectionMemory::default();
+        let flow = Arc::clone(&memory.flow);
+        let mut evicted = pin!(flow.evicted(&self.router.default.shared.memory));
         std::future::poll_fn(|cx| {
+            if evicted.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Err(h2::Reason::ENHANCE_YOUR_CALM.into()));
+            }
             if !is_closing && closing.as_mut().poll(cx).is_ready() {
                 is_closing = true;
                 connection.graceful_shutdown();
@@ -121,7 +129,7 @@ impl Connection {
             if pings.as_mut().is_some_and(|pings| pings.has_timed_out(timer.as_mut(), cx)) {
                 return Poll::Ready(Ok(()));
             }
-            self.take_calls(&worker, &mut connection, &unread, cx)
+            self.take_calls(&worker, &mut connection, &mut memory, cx)
         })
         .await
     }
@@ -131,7 +139,7 @@ impl Connection {
         &self,
         worker: &Arc<Worker>,
         connection: &mut h2::server::Connection<S, Outgoing>,
-        unread: &Unread,
+        memory: &mut ConnectionMemory,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), h2::Error>> {
         let mut batch = worker.batch.lock();
@@ -140,8 +148,15 @@ impl Connection {
             match connection.poll_accept(cx) {
                 Poll::Ready(Some(Ok((mut request, respond)))) => {
                     mark(&self.info, &mut request);
-                    let reply = StreamReply { respond, unread: unread.clone() };
-                    match self.router.choose(&mut request) {
+                    let target = self.router.choose(&mut request);
+                    let keyspace = self.router.memory_of(&target);
+                    // The calls on a tunnel come from many clients, of which none may use up another's share.
+                    let client = match self.router.is_tunnel() {
+                        true => ClientMemory::new(keyspace, &Arc::default()),
+                        false => memory.in_keyspace(keyspace),
+                    };
+                    let reply = StreamReply::new(respond, client, self.router.is_tunnel());
+                    match target {
                         Ok(None) => has_batched |= take_call(worker, &mut batch, request, reply),
                         Ok(Some(Target::Here(group))) if worker.is_of(&group) => {
                             has_batched |= take_call(worker, &mut batch, request, reply);
@@ -178,17 +193,24 @@ fn take_call(
     worker: &Arc<Worker>,
     batch: &mut Batch<StreamReply>,
     mut request: Request<RecvStream>,
-    reply: StreamReply,
+    mut reply: StreamReply,
 ) -> bool {
     let Some(method) = batched_method(&request).filter(|_| worker.has_caught_up()) else {
         worker.spawn_forward(request, Bytes::new(), reply);
         return false;
     };
+    if let Err(error) = reply.charge(CALL_BYTES) {
+        reply.send(Err(error.into()));
+        return false;
+    }
     // The message has nearly always arrived together with the headers, so poll for it once without waiting.
     match request.body_mut().poll_data(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(Some(Ok(data))) => {
             let _ = request.body_mut().flow_control().release_capacity(data.len());
             match Message::of(&data, worker.max_message_bytes) {
+                Message::Whole | Message::Part if let Err(error) = charge_message(&mut reply, &data) => {
+                    reply.send(Err(error.into()))
+                }
                 Message::Whole => {
                     match batch.call(method, context(&request), data.slice(PREFIX_BYTES..), reply) {
                         None => return true,
@@ -244,16 +266,26 @@ impl Message {
     }
 }
 
+/// Counts the whole length that a message announces, so that a message that has begun can be completed.
+fn charge_message(reply: &mut StreamReply, data: &[u8]) -> Result<(), ApiError> {
+    let Some([_, length @ ..]) = data.first_chunk::<PREFIX_BYTES>() else { return Ok(()) };
+    let bytes = CALL_BYTES + REQUEST_COPIES * u32::from_be_bytes(*length) as usize;
+    reply.charge(bytes.saturating_sub(reply.call.bytes()))
+}
+
 /// Waits for the rest of a call's message, and then passes the call to the batch or to the gRPC services.
 async fn receive(
     worker: Arc<Worker>,
     method: Method,
     mut request: Request<RecvStream>,
     mut data: BytesMut,
-    reply: StreamReply,
+    mut reply: StreamReply,
 ) {
     loop {
-        match request.body_mut().data().await {
+        let Ok(next) = tokio::time::timeout(MESSAGE_TIMEOUT, request.body_mut().data()).await else {
+            return reply.send(Err(Status::deadline_exceeded("the rest of the request has not arrived")));
+        };
+        match next {
             Some(Ok(more)) => {
                 let _ = request.body_mut().flow_control().release_capacity(more.len());
                 data.extend_from_slice(&more);
@@ -263,8 +295,9 @@ async fn receive(
             None => return worker.spawn_forward(request, data.freeze(), reply),
         }
         match Message::of(&data, worker.max_message_bytes) {
-            Message::Part => {}
             Message::Unusual => return worker.spawn_forward(request, data.freeze(), reply),
+            _ if let Err(error) = charge_message(&mut reply, &data) => return reply.send(Err(error.into())),
+            Message::Part => {}
             Message::Whole => {
                 let data = data.freeze();
                 let message = data.slice(PREFIX_BYTES..);

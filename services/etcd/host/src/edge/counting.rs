@@ -12,12 +12,14 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::{Buf, Bytes};
 use http_body::Frame;
+use quorate_budget::Charge;
 use quorate_egress::Rope;
 use tonic::{Code, Status};
 
 use super::reply::Reply;
 use crate::keyspace::KeyspaceReplica;
 use crate::metrics::rpcs::Rpc;
+use quorate_etcd_memory::ClientMemory;
 
 /// Middleware for the gRPC routes: records each call in the metrics of its method.
 pub async fn count(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
@@ -83,6 +85,14 @@ impl<R: Reply> Reply for CountedReply<R> {
 
     fn is_congested(&self) -> bool {
         self.reply.is_congested()
+    }
+
+    fn memory(&self) -> Arc<ClientMemory> {
+        self.reply.memory()
+    }
+
+    fn reserve(&mut self, charge: Charge) {
+        self.reply.reserve(charge);
     }
 
     fn send(self, answer: Result<Rope, Status>) {

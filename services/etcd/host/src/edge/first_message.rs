@@ -3,7 +3,7 @@
 //!
 //! The gRPC library reads the request stream to its end before it calls the service, but a client may leave
 //! the stream open until it has the answer. The library and the client would then wait for each other, so
-//! this module ends the stream after its first message.
+//! this module ends the stream after its first message. It also counts the memory of that message.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,26 +15,36 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::Frame;
+use parking_lot::Mutex;
+use quorate_budget::Charge;
 
 use super::batch::PREFIX_BYTES;
 use crate::keyspace::KeyspaceReplica;
+use quorate_etcd_memory::{CallMemory, ClientMemory, REQUEST_COPIES};
 
 /// A middleware for the gRPC services' routes. If a call's method takes a single request, it ends the call's
 /// body after the first message.
 pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
     let rpc = group.shared.metrics.rpcs.get(request.uri().path());
     let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);
-    next.run(match has_one_request {
-        true => request.map(|body| Body::new(FirstMessage { body, message: Message::default() })),
-        false => request,
-    })
-    .await
+    if !has_one_request {
+        return next.run(request).await;
+    }
+    let client =
+        request.extensions().get().cloned().unwrap_or_else(|| CallMemory::alone(&group.memory)).client;
+    // The body is dropped once it is decoded, but its message stays until the call is answered.
+    let charge = Arc::new(Mutex::new(client.accounts.requests.charge(0)));
+    let first =
+        |body| FirstMessage { body, message: Message::default(), client, charge: Arc::clone(&charge) };
+    next.run(request.map(|body| Body::new(first(body)))).await
 }
 
 /// A request body that ends after its first gRPC message.
 struct FirstMessage {
     body: Body,
     message: Message,
+    client: Arc<ClientMemory>,
+    charge: Arc<Mutex<Charge>>,
 }
 
 impl http_body::Body for FirstMessage {
@@ -49,8 +59,14 @@ impl http_body::Body for FirstMessage {
             return Poll::Ready(None);
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        let take = |frame: Frame<Bytes>| frame.map_data(|data| self.message.take(data));
-        Poll::Ready(frame.map(|frame| frame.map(take)))
+        Poll::Ready(frame.map(|frame| {
+            let frame = frame?.map_data(|data| self.message.take(data));
+            let bytes = REQUEST_COPIES * frame.data_ref().map_or(0, Bytes::len);
+            self.client
+                .grow(&mut self.charge.lock(), bytes)
+                .map_err(|error| axum::Error::new(error.status()))?;
+            Ok(frame)
+        }))
     }
 }
 

@@ -26,15 +26,20 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use http::{Method, StatusCode, header};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_body_util::BodyExt;
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::schema::{self, Schema};
+use tokio::time::timeout;
 use tonic::Status;
 use tower::ServiceExt;
 
 use answers::{Answers, error_response, json_response, stream_error_response};
 use quorate_config::Config;
+use quorate_etcd_memory::{CallMemory, MESSAGE_TIMEOUT};
 use requests::{Requests, frame};
+
+/// A response exists as a message, as its copy, and as JSON of up to twice the size.
+const RESPONSE_COPIES: usize = 4;
 
 struct Gateway {
     /// The gRPC services.
@@ -89,7 +94,7 @@ impl Gateway {
             && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
         let body = match method.client_streaming {
             true => Requests::start(method.input, body, self.max_body_bytes, has_raw_data).await?,
-            false => frame(method.input, &self.read(body).await?)?.into(),
+            false => frame(method.input, &self.read(body, parts.extensions.get()).await?)?.into(),
         };
         let mut call = http::Request::new(body);
         *call.method_mut() = Method::POST;
@@ -98,16 +103,27 @@ impl Gateway {
         *call.headers_mut() = headers;
         // Pass on the connection's information about the client.
         *call.extensions_mut() = parts.extensions;
+        if let Some(memory) = call.extensions_mut().get_mut::<CallMemory>() {
+            memory.response_copies = RESPONSE_COPIES;
+        }
         let Ok(response) = self.services.clone().oneshot(call).await;
         if method.server_streaming { stream(method, response).await } else { unary(method, response).await }
     }
 
-    async fn read(&self, body: Body) -> Result<bytes::Bytes, Status> {
-        let collected = Limited::new(body, self.max_body_bytes).collect().await;
-        collected.map(|body| body.to_bytes()).map_err(|error| match error.is::<LengthLimitError>() {
-            true => requests::too_large(self.max_body_bytes),
-            false => Status::cancelled("the request ended early"),
-        })
+    async fn read(&self, mut body: Body, memory: Option<&CallMemory>) -> Result<Vec<u8>, Status> {
+        let client = memory.map(|memory| Arc::clone(&memory.client)).unwrap_or_default();
+        let mut charge = client.accounts.requests.charge(0);
+        let mut text = Vec::new();
+        let ended_early = || Status::cancelled("the request ended early");
+        while let Some(frame) = timeout(MESSAGE_TIMEOUT, body.frame()).await.map_err(|_| ended_early())? {
+            let data = frame.map_err(|_| ended_early())?.into_data().unwrap_or_default();
+            if text.len() + data.len() > self.max_body_bytes {
+                return Err(requests::too_large(self.max_body_bytes));
+            }
+            client.grow(&mut charge, data.len())?;
+            text.extend_from_slice(&data);
+        }
+        Ok(text)
     }
 }
 

@@ -10,7 +10,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::response::IntoResponse;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -27,6 +28,7 @@ use super::port_kind::PortKind;
 use super::routing::{KeyspaceRouter, Target};
 use super::websocket::ConnectionGuard;
 use crate::grpc::connection::mark;
+use quorate_etcd_memory::{CallMemory, ClientMemory, Flow, Sliced};
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;
 
@@ -61,6 +63,9 @@ pub async fn serve(
     builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT).max_header_size(MAX_HEAD_BYTES);
     let (held, mut holders) = mpsc::channel::<Infallible>(1);
     let weak = held.downgrade();
+    let member = Arc::clone(&router.default.shared.memory);
+    let flow = Arc::new(Flow::default());
+    let own_flow = Arc::clone(&flow);
     let app = tower::service_fn(move |mut request: Request<Incoming>| {
         mark(&info, &mut request);
         if let Some(held) = weak.upgrade() {
@@ -69,23 +74,7 @@ pub async fn serve(
         if !info.has_tls {
             request.extensions_mut().insert(InTheClear);
         }
-        let app = router.choose(&mut request).map(|target| match target {
-            None => router.app(&router.default, content),
-            Some(Target::Here(group)) => router.app(&group, content),
-            Some(Target::RemoteKeyspace) if !router.may_relay(content, request.uri().path()) => {
-                App::new().fallback(not_found)
-            }
-            Some(Target::RemoteKeyspace) => {
-                request.extensions_mut().insert(content);
-                router.relays().http.clone()
-            }
-        });
-        async move {
-            match app {
-                Ok(app) => app.oneshot(request).await,
-                Err(error) => Ok((StatusCode::NOT_FOUND, format!("{error}\n")).into_response()),
-            }
-        }
+        answer(&router, content, &own_flow, request)
     });
     let connection = builder.serve_connection(TokioIo::new(socket), TowerToHyperService::new(app));
     let served = async {
@@ -100,7 +89,39 @@ pub async fn serve(
         result = served => if let Err(error) = result {
             tracing::debug!("a client's connection ends: {error}");
         },
+        () = flow.evicted(&member) => tracing::debug!("a client that does not read is closed"),
         () = receive(read, buffer) => tracing::debug!("a client has left before it was answered"),
+    }
+}
+
+fn answer(
+    router: &KeyspaceRouter,
+    content: PortKind,
+    flow: &Arc<Flow>,
+    mut request: Request<Incoming>,
+) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+    let target = router.choose(&mut request);
+    let memory = CallMemory::new(&ClientMemory::new(router.memory_of(&target), flow));
+    request.extensions_mut().insert(memory.clone());
+    let app = target.map(|target| match target {
+        None => router.app(&router.default, content),
+        Some(Target::Here(group)) => router.app(&group, content),
+        Some(Target::RemoteKeyspace) if !router.may_relay(content, request.uri().path()) => {
+            App::new().fallback(not_found)
+        }
+        Some(Target::RemoteKeyspace) => {
+            request.extensions_mut().insert(content);
+            router.relays().http.clone()
+        }
+    });
+    async move {
+        match app {
+            Ok(app) => {
+                let response = app.oneshot(request).await;
+                response.map(|response| response.map(|body| Body::new(Sliced::new(body, memory))))
+            }
+            Err(error) => Ok((StatusCode::NOT_FOUND, format!("{error}\n")).into_response()),
+        }
     }
 }
 

@@ -38,6 +38,7 @@ use crate::grpc::cluster::AskedHost;
 use crate::grpc::connection::{CERTIFICATE_NAME, mark};
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace, Route};
+use quorate_budget::Share;
 use quorate_node::NodeContext;
 use quorate_node::peers::tunnel::Purpose;
 use quorate_node::ports::ConnectionInfo;
@@ -50,7 +51,11 @@ const ASKED_HOST: HeaderName = HeaderName::from_static("quorate-asked-host");
 pub const VIA: HeaderName = HeaderName::from_static("quorate-via");
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+const MAX_CONNECTION_WINDOW_BYTES: usize = 1 << 30;
+
+/// The extension of a response whose body buffers up to this many bytes while it is not read.
+#[derive(Clone, Copy)]
+pub struct ReadAhead(pub usize);
 
 /// The handlers that relay requests to other members. Each request has its
 /// [`RemoteKeyspace`] and its [`KeyspaceRouter`] in its extensions.
@@ -95,9 +100,15 @@ impl Relay {
         let mut channels = self.channels.lock();
         let connect = || {
             let node = Arc::clone(&self.node);
+            // All relayed calls share this window. Stalled calls may keep three quarters of it at most.
+            let window = node
+                .config
+                .memory_limit()
+                .bytes_for(Share::KeyspaceResponses)
+                .min(MAX_CONNECTION_WINDOW_BYTES);
             Endpoint::from_static("http://member")
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
-                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .initial_connection_window_size(window as u32)
                 .connect_with_connector_lazy(tower::service_fn(move |_| open(Arc::clone(&node), to)))
         };
         channels.entry(to).or_insert_with(connect).clone()
@@ -149,7 +160,9 @@ impl Relay {
         *request.version_mut() = Version::HTTP_2;
         let answer = self.channel(member).oneshot(request.map(tonic::body::Body::new)).await;
         let log = |error| tracing::debug!(to = member.0, "a call could not be passed on: {error}");
-        Some(answer.map_err(log).ok()?.map(Body::new))
+        let mut response = answer.map_err(log).ok()?.map(Body::new);
+        response.extensions_mut().insert(ReadAhead(STREAM_WINDOW_BYTES as usize));
+        Some(response)
     }
 }
 

@@ -1,14 +1,18 @@
 //! Sends answers on HTTP/2 streams, and counts the bytes that each client has not read yet.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Waker};
 
 use bytes::Buf;
 use h2::server::SendResponse;
+use h2::{Reason, SendStream};
 use http::{HeaderMap, HeaderValue, Response, header};
+use quorate_api::ApiError;
+use quorate_budget::Charge;
 use quorate_egress::Rope;
 use tonic::Status;
+
+use quorate_etcd_memory::{CALL_BYTES, ClientMemory, GUARANTEED_BYTES, STALL_TIMEOUT, Unwritten};
 
 /// The channel on which a call is answered.
 pub trait Reply: Send + 'static {
@@ -18,6 +22,14 @@ pub trait Reply: Send + 'static {
     /// Returns true if the client is far behind with reading its answers.
     fn is_congested(&self) -> bool;
 
+    /// Returns the accounts of the client. By default they have no limits.
+    fn memory(&self) -> Arc<ClientMemory> {
+        Arc::default()
+    }
+
+    /// Takes over the memory that was reserved for the answer.
+    fn reserve(&mut self, _charge: Charge) {}
+
     /// Answers the call. A successful answer must already include the gRPC message prefix.
     fn send(self, answer: Result<Rope, Status>);
 }
@@ -26,30 +38,13 @@ pub trait Reply: Send + 'static {
 /// client to read them.
 const MAX_UNREAD_BYTES: usize = 64 << 20;
 
-/// Counts the bytes of a connection's answers that have not yet been written to its socket.
-#[derive(Clone, Debug, Default)]
-pub struct Unread(Arc<AtomicUsize>);
-
-/// A part of a response. Its bytes count towards `unread` until the HTTP/2 library has written them.
+/// A part of a response. Its memory is counted until the HTTP/2 library has written it.
 #[derive(Debug)]
 pub struct Outgoing {
-    data: Rope,
-    counted: usize,
-    unread: Unread,
-}
-
-impl Outgoing {
-    pub fn new(data: Rope, unread: &Unread) -> Self {
-        let counted = data.remaining();
-        unread.0.fetch_add(counted, Ordering::Relaxed);
-        Outgoing { data, counted, unread: unread.clone() }
-    }
-}
-
-impl Drop for Outgoing {
-    fn drop(&mut self) {
-        self.unread.0.fetch_sub(self.counted, Ordering::Relaxed);
-    }
+    pub data: Rope,
+    pub unwritten: Arc<Unwritten>,
+    /// The memory of the stream, if no task holds that.
+    pub _call: Option<Charge>,
 }
 
 impl Buf for Outgoing {
@@ -63,13 +58,19 @@ impl Buf for Outgoing {
 
     fn advance(&mut self, count: usize) {
         self.data.advance(count);
+        self.unwritten.on_written(count);
     }
 }
 
 /// The reply channel of one HTTP/2 stream.
 pub struct StreamReply {
     pub respond: SendResponse<Outgoing>,
-    pub unread: Unread,
+    pub client: Arc<ClientMemory>,
+    /// Another member relays the call, on a connection that it shares among its clients.
+    pub is_relayed: bool,
+    /// The memory of the stream and of its request.
+    pub call: Charge,
+    reserved: Option<Charge>,
 }
 
 /// The headers and trailers of every successful answer.
@@ -80,12 +81,52 @@ static TRAILERS: LazyLock<HeaderMap> =
     LazyLock::new(|| HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]));
 
 impl StreamReply {
-    fn succeed(&mut self, message: Rope) -> Result<(), h2::Error> {
+    pub fn new(respond: SendResponse<Outgoing>, client: Arc<ClientMemory>, is_relayed: bool) -> Self {
+        StreamReply { respond, call: client.accounts.requests.charge(0), client, is_relayed, reserved: None }
+    }
+
+    /// Counts more memory for the call.
+    ///
+    /// # Errors
+    /// Fails if the client has no room.
+    pub fn charge(&mut self, bytes: usize) -> Result<(), ApiError> {
+        self.client.grow(&mut self.call, bytes)
+    }
+
+    fn succeed(self, data: Rope) -> Result<(), h2::Error> {
+        let StreamReply { mut respond, client, is_relayed, mut call, reserved } = self;
+        let bytes = data.remaining();
+        let mut charge = reserved.unwrap_or_else(|| client.accounts.responses.charge(0));
+        charge.resize(bytes);
+        call.resize(CALL_BYTES);
         let mut response = Response::new(());
         *response.headers_mut() = HEADERS.clone();
-        let mut stream = self.respond.send_response(response, false)?;
-        stream.send_data(Outgoing::new(message, &self.unread), false)?;
-        stream.send_trailers(TRAILERS.clone())
+        let mut stream = respond.send_response(response, false)?;
+        stream.send_data(
+            Outgoing { data, unwritten: client.unwritten(charge).into(), _call: Some(call) },
+            false,
+        )?;
+        stream.send_trailers(TRAILERS.clone())?;
+        if is_relayed
+            && bytes > GUARANTEED_BYTES
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(reset_if_evicted(stream, client));
+        }
+        Ok(())
+    }
+}
+
+/// Frees the unread response of a relayed call if others need the memory. Its connection must stay open.
+pub async fn reset_if_evicted(mut stream: SendStream<Outgoing>, client: Arc<ClientMemory>) {
+    let written = async {
+        while client.flow.unwritten_bytes() > GUARANTEED_BYTES {
+            tokio::time::sleep(STALL_TIMEOUT).await;
+        }
+    };
+    tokio::select! {
+        () = written => {}
+        () = client.evicted() => stream.send_reset(Reason::ENHANCE_YOUR_CALM),
     }
 }
 
@@ -95,7 +136,15 @@ impl Reply for StreamReply {
     }
 
     fn is_congested(&self) -> bool {
-        self.unread.0.load(Ordering::Relaxed) > MAX_UNREAD_BYTES
+        self.client.flow.unwritten_bytes() > MAX_UNREAD_BYTES
+    }
+
+    fn memory(&self) -> Arc<ClientMemory> {
+        Arc::clone(&self.client)
+    }
+
+    fn reserve(&mut self, charge: Charge) {
+        self.reserved = Some(charge);
     }
 
     fn send(mut self, answer: Result<Rope, Status>) {

@@ -27,6 +27,7 @@ use crate::grpc::backup;
 use crate::grpc::cluster::AskedHost;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::{RemoteKeyspace, Route};
+use quorate_etcd_memory::KeyspaceMemory;
 use quorate_node::groups::GroupId;
 
 pub const KEYSPACE: HeaderName = HeaderName::from_static("quorate-keyspace");
@@ -78,6 +79,19 @@ impl KeyspaceRouter {
     /// Returns a router for calls that other members relay.
     pub fn for_members(&self) -> Self {
         KeyspaceRouter { is_tunnel: true, ..self.clone() }
+    }
+
+    pub fn is_tunnel(&self) -> bool {
+        self.is_tunnel
+    }
+
+    /// Returns the memory of the keyspace that [`choose`](Self::choose) has returned.
+    pub fn memory_of<'a>(&'a self, target: &'a Result<Option<Target>, ApiError>) -> &'a Arc<KeyspaceMemory> {
+        match target {
+            Ok(Some(Target::Here(group))) => &group.memory,
+            Ok(Some(Target::RemoteKeyspace)) => &self.default.shared.relay_memory,
+            Ok(None) | Err(_) => &self.default.memory,
+        }
     }
 
     /// Returns the keyspace that most requests on this port are for: the port's own, or else the default one.

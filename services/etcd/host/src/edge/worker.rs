@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::RecvStream;
-use http::Request;
+use http::{Request, Response, StatusCode};
 use parking_lot::Mutex;
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::proto::etcdserverpb::WatchRequest;
@@ -18,13 +18,16 @@ use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use super::batch::Batch;
 use super::connection::Connection;
+use super::content_type::is_grpc;
 use super::forward::forward;
 use super::http::{App, not_found};
 use super::port_kind::PortKind;
-use super::reply::StreamReply;
+use super::reply::{Reply, StreamReply};
 use super::routing::KeyspaceRouter;
 use crate::keyspace::KeyspaceReplica;
+use quorate_etcd_memory::TASK_BYTES;
 use quorate_node::groups::GroupId;
+use quorate_node::panics::contain_future;
 use quorate_node::ports::ConnectionInfo;
 use quorate_node::ports::drain::DrainGuard;
 use quorate_node::ports::socket::Socket;
@@ -34,6 +37,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often the workers and handlers of idle keyspaces are freed.
 const FORGET_INTERVAL: Duration = Duration::from_secs(10);
+
+const WAITING_METHODS: [&str; 4] = ["/Watch", "/Lock", "/Campaign", "/Observe"];
 
 /// The state that an edge thread's connections share, for one keyspace.
 pub struct Worker {
@@ -80,7 +85,7 @@ pub fn run(router: KeyspaceRouter, mut accepted: mpsc::UnboundedReceiver<Accepte
             let Ok(socket) = socket.adopt() else { continue };
             let connection = Connection { workers: Arc::clone(&workers), info, router };
             tokio::spawn(async move {
-                if let Err(error) = connection.serve(socket, open).await {
+                if let Ok(Err(error)) = contain_future(Box::pin(connection.serve(socket, open))).await {
                     tracing::debug!("a client's connection ends: {error}");
                 }
             });
@@ -158,7 +163,7 @@ impl Worker {
             true => self.router.relays().calls.clone(),
             false => App::new().fallback(not_found),
         };
-        self.services.spawn(forward(app, request, Bytes::new(), reply, None));
+        self.spawn(app, request, Bytes::new(), reply, None);
     }
 
     /// Forwards a request to the gRPC services, in a task of its own. `first` is the part of its body that
@@ -166,7 +171,30 @@ impl Worker {
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {
         let pump = (request.uri().path() == WatchRequest::PATH).then(|| self.pump.clone());
         let app = self.router.app(&self.group, PortKind::of(&request));
-        self.services.spawn(forward(app, request, first, reply, pump));
+        self.spawn(app, request, first, reply, pump);
+    }
+
+    fn spawn(
+        &self,
+        app: App,
+        request: Request<RecvStream>,
+        first: Bytes,
+        mut reply: StreamReply,
+        pump: Option<Pump>,
+    ) {
+        // Calls that may wait for long must not use up the memory of the others, least of all of keep-alives.
+        let is_long = WAITING_METHODS.iter().any(|name| request.uri().path().ends_with(name));
+        let accounts = &reply.client.accounts;
+        reply.call = if is_long { &accounts.streams } else { &accounts.requests }.charge(0);
+        match reply.charge(TASK_BYTES) {
+            Ok(()) => drop(self.services.spawn(forward(app, request, first, reply, pump))),
+            Err(error) if is_grpc(&request) => reply.send(Err(error.into())),
+            Err(_) => {
+                let mut response = Response::new(());
+                *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+                _ = reply.respond.send_response(response, true);
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! etcd's KV service: ranges, writes, transactions and compaction.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
@@ -12,6 +13,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::admission::{Caller, Service};
 use super::consistency::{Consistency, Served};
 use super::operation::{KvRequest, KvResponse, Operation, Read, mismatched, written};
+use quorate_etcd_memory::{CallMemory, Reservation};
 
 /// The approximate size of the key-value pairs in one message of a streamed range.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -21,41 +23,48 @@ impl Caller<'_> {
         &self,
         operation: Operation,
         consistency: Option<Consistency>,
+        memory: Option<CallMemory>,
     ) -> Result<Answered, Status> {
-        match (operation, consistency) {
-            (Operation::Read(read), Some(consistency)) => {
-                let served = self.reach(consistency).await?;
-                let may_be_old = matches!(consistency, Consistency::Session(_) | Consistency::Any);
-                Ok((self.answer_read(&read, may_be_old).await?, Some(served)))
+        let group = self.as_node();
+        let deadline = self.deadline();
+        let memory = memory.unwrap_or_else(|| CallMemory::alone(&group.memory));
+        let mut reservation = Reservation::new(Arc::clone(&memory.client), memory.response_copies);
+        let answered = match operation {
+            Operation::Read(read) => {
+                let (served, may_be_old) = self.prepare(&read, consistency).await?;
+                let locks = (!may_be_old).then(LockWait::default);
+                (
+                    read.answer_reserving(self.principal()?, group, locks, deadline, &mut reservation)
+                        .await?,
+                    served,
+                )
             }
             // Consistency levels do not apply to writes.
-            (operation, _) => Ok((self.execute(operation).await?, None)),
-        }
-    }
-
-    /// Answers a read. Unless `may_be_old` is set, first waits until no cross-keyspace transaction blocks the
-    /// read.
-    async fn answer_read(&self, read: &Read, may_be_old: bool) -> Result<KvResponse, Status> {
-        let (principal, group) = (self.principal()?, self.as_node());
-        Ok(match may_be_old {
-            true => read.answer(principal, group, &self.state()),
-            false => read.answer_unlocked(principal, group, LockWait::default(), self.deadline()).await,
-        }?)
-    }
-
-    async fn execute(&self, operation: Operation) -> Result<KvResponse, Status> {
-        match operation {
-            Operation::Read(read) => {
-                if !read.is_serializable() {
-                    self.confirm_read().await?;
-                }
-                self.answer_read(&read, read.is_serializable()).await
-            }
             Operation::Write(command) => {
+                group.reserve_response(self.principal()?, &command, deadline, &mut reservation).await?;
                 let applied = self.propose(&command).await?;
-                written(self.answering(), applied)
+                (written(self.answering(), applied)?, None)
             }
+        };
+        memory.keep(reservation.into_charge());
+        Ok(answered)
+    }
+
+    /// Waits until the state is current enough for a read. Also returns true if the read may be stale, so
+    /// that it need not wait for transactions across keyspaces.
+    async fn prepare(
+        &self,
+        read: &Read,
+        consistency: Option<Consistency>,
+    ) -> Result<(Option<Served>, bool), Status> {
+        if let Some(consistency) = consistency {
+            let may_be_old = matches!(consistency, Consistency::Session(_) | Consistency::Any);
+            return Ok((Some(self.reach(consistency).await?), may_be_old));
         }
+        if !read.is_serializable() {
+            self.confirm_read().await?;
+        }
+        Ok((None, read.is_serializable()))
     }
 }
 
@@ -66,8 +75,9 @@ type Answered = (KvResponse, Option<Served>);
 impl Service {
     async fn call<T: KvRequest>(&self, request: Request<T>) -> Result<Answered, Status> {
         let consistency = Consistency::of(request.metadata().as_ref())?;
+        let memory = request.extensions().get().cloned();
         let (caller, request) = self.admit(request)?;
-        caller.serve(request.operation(caller.as_node())?, consistency).await
+        caller.serve(request.operation(caller.as_node())?, consistency, memory).await
     }
 }
 
@@ -93,6 +103,7 @@ impl pb::kv_server::Kv for Service {
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let consistency = Consistency::of(request.metadata().as_ref())?;
+        let memory = request.extensions().get().cloned();
         let (caller, request) = self.admit_stream(request)?;
         if request.sort_order != 0 || request.sort_target != 0 {
             return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
@@ -106,7 +117,7 @@ impl pb::kv_server::Kv for Service {
         if bounds.iter().any(|&bound| bound != 0) {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        match caller.serve(request.operation(caller.as_node())?, consistency).await? {
+        match caller.serve(request.operation(caller.as_node())?, consistency, memory).await? {
             (KvResponse::Range(answer), served) => {
                 let messages: Self::RangeStreamStream =
                     Box::pin(tokio_stream::iter(chunks(answer).into_iter().map(Ok)));

@@ -15,8 +15,8 @@ use quorate_api::convert::{Answering, response};
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_keyspace::LockWait;
 use quorate_kv::{
-    Applied, Command, DeleteRange, Op, Outcome, Principal, Put, Range, State, Txn, txn_is_read_only,
-    validate, validate_range, validate_txn,
+    Applied, Auth, Command, DeleteRange, Meter, Op, Outcome, Principal, Put, Range, State, Txn,
+    txn_is_read_only, unmetered, validate, validate_range, validate_txn,
 };
 use quorate_storage::Store;
 use tonic::Status;
@@ -121,18 +121,39 @@ impl Read {
         group: &KeyspaceReplica,
         state: &State<Store>,
     ) -> Result<KvResponse, ApiError> {
-        group.check_if_closed(principal, |auth, principal| match self {
+        unmetered(|meter| self.answer_within(principal, group, state, meter).transpose())
+    }
+
+    /// Like [`answer`](Self::answer), but returns `None` if `meter` refuses the memory.
+    ///
+    /// # Errors
+    /// Fails if `answer` fails.
+    pub fn answer_within(
+        &self,
+        principal: &Principal,
+        group: &KeyspaceReplica,
+        state: &State<Store>,
+        meter: &mut dyn Meter,
+    ) -> Result<Option<KvResponse>, ApiError> {
+        if group.replica.has_failed() {
+            return Err(ApiError::Stopped);
+        }
+        let check = |auth: &Auth, principal: &Principal| match self {
             Read::Range(range) => auth.access(principal)?.read(&range.range),
             Read::Txn(txn) => auth.access(principal)?.txn(txn),
-        })?;
+        };
+        group.check_if_closed(principal, check)?;
+        check(state.auth(), principal)?;
         let header = group.answering().header(state.revision());
-        match self {
-            Read::Range(range) => {
+        Ok(match self {
+            Read::Range(range) => state.range_within(range, meter)?.map(|outcome| {
                 group.shared.metrics.ranges.inc();
-                Ok(KvResponse::Range(response::range(header, state.range_by(principal, range)?)))
+                KvResponse::Range(response::range(header, outcome))
+            }),
+            Read::Txn(txn) => {
+                state.txn_read_within(txn, meter)?.map(|it| KvResponse::Txn(response::txn(header, it)))
             }
-            Read::Txn(txn) => Ok(KvResponse::Txn(response::txn(header, state.txn_read_by(principal, txn)?))),
-        }
+        })
     }
 }
 

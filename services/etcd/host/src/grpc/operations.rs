@@ -9,7 +9,7 @@ use quorate_group::cluster::placement::Obstacle;
 use quorate_group::cluster::placement_status::ZoneHealth;
 use quorate_group::cluster::recovery::{Affected, Fate};
 use quorate_group::cluster::refusals::{Cause, Causes};
-use quorate_group::cluster::report::DiskSpace;
+use quorate_group::cluster::report::{DiskSpace, MemoryUsage};
 use quorate_kv::{Command, DirectoryChange, GroupKind, Member};
 use quorate_node::cluster::{Assessed, NotRecovered};
 use quorate_node::disk_limits::reserve_bytes;
@@ -41,7 +41,12 @@ fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
         data_disk: report.map(|report| space(report.data_disk)),
         files_disk: report.map(|report| space(report.files_disk)),
         dropout: survey.dropout(member.id).map_or("", |cause| cause.name()).into(),
+        memory: report.into_iter().flat_map(|report| &report.memory).map(memory_message).collect(),
     }
+}
+
+fn memory_message(usage: &MemoryUsage) -> pb::MemoryUsage {
+    pb::MemoryUsage { name: usage.name.clone(), used_bytes: usage.used_bytes, limit_bytes: usage.limit_bytes }
 }
 
 fn refusal_message((cause, members): (&Cause, &Vec<u64>)) -> pb::GroupRefusal {

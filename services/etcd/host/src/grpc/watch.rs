@@ -30,6 +30,7 @@ use crate::keyspace::inputs::WatchInput;
 use crate::keyspace::users::Users;
 use crate::keyspace::watch_stream::WatchStream;
 use crate::keyspace::watches::STREAM_CAPACITY;
+use quorate_etcd_memory::CallMemory;
 
 /// A watch stream's requests are not read while its client has more than this many messages unread.
 const MAX_UNREAD: usize = 2 * STREAM_CAPACITY;
@@ -81,6 +82,9 @@ impl Responses {
             return Poll::Ready(first);
         }
         let Poll::Ready(Some((watch_id, response))) = self.stream.poll_next(context) else {
+            if self.stream.messages.is_evicted() {
+                return Poll::Ready(Err(ApiError::WatchNotRead.status()));
+            }
             let status = ready!(Pin::new(&mut self.end).poll(context));
             return Poll::Ready(Err(status.unwrap_or_else(|_| ApiError::Stopped.status())));
         };
@@ -132,6 +136,7 @@ pub fn dispatch(service: Arc<Service>, call: Call) -> ResponseFuture {
 
 async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchRequest>>) -> Result<Body, Status> {
     let credentials = StreamCredentials::of(&request);
+    let memory = request.extensions().get::<CallMemory>().cloned();
     let (caller, mut requests) = service.admit_stream(request)?;
     let first_request = timeout(FIRST_REQUEST_TIMEOUT, requests.next()).await.ok().flatten();
     let creates_watcher = matches!(&first_request, Some(Ok(request)) if is_create(request));
@@ -139,6 +144,8 @@ async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchReques
     let (ender, end) = tokio::sync::oneshot::channel();
     let group = Arc::clone(caller.as_node());
     let stream = WatchStream::open(&group);
+    let memory = memory.unwrap_or_else(|| CallMemory::alone(&group.memory));
+    group.watches.send(WatchInput::Owner(stream.id, memory.client));
     let admitted = Admitted::default();
     let client =
         Client { credentials, requires_leader: caller.requires_leader(), admitted: admitted.clone() };

@@ -25,9 +25,9 @@ use parking_lot::RwLock;
 use quorate_api::ApiError;
 use quorate_kv::{Auth, AuthChange, Outcome, Principal};
 
-use crate::jwt::Jwt;
 pub use passwords::Passwords;
 use quorate_config::Config;
+use quorate_jwt::Jwt;
 use quorate_node::groups::GroupId;
 pub use tokens::{Tokens, random_letters};
 

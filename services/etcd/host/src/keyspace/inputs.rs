@@ -1,7 +1,11 @@
 //! The inputs of the watch task.
 
+use std::sync::Arc;
+
 use quorate_egress::feed;
 use quorate_kv::{Event, StreamId, WatchCreate};
+
+use quorate_etcd_memory::ClientMemory;
 
 pub enum WatchInput {
     /// Events by revision, in order.
@@ -10,6 +14,8 @@ pub enum WatchInput {
     Jump(i64),
     /// A watch stream begins; its messages are to be sent on this channel.
     Open(StreamId, feed::Sender),
+    /// The watchers of this stream count against this client.
+    Owner(StreamId, Arc<ClientMemory>),
     Close(StreamId),
     Create(StreamId, WatchCreate),
     /// Refuse a watch request, with this reason.

@@ -6,12 +6,16 @@ use quorate_api::rpc::{Call, ResponseFuture};
 
 use super::KeyspaceReplica;
 use super::routes::Keyspaces;
-use crate::jwt::Jwt;
 use crate::metrics::Metrics;
+use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
+use quorate_jwt::Jwt;
 
 pub struct Shared {
     pub keyspaces: Keyspaces,
     pub metrics: Metrics,
+    pub memory: Arc<MemberMemory>,
+    /// The memory of the calls that this member relays, for all their keyspaces.
+    pub relay_memory: Arc<KeyspaceMemory>,
     /// Signs and verifies the tokens of clients. `None` if the member uses simple tokens instead of JWTs.
     pub signer: Option<Arc<Jwt>>,
     pub admin: &'static [AdminService],

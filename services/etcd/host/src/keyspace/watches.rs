@@ -12,11 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorate_budget::Charge;
 use quorate_egress::feed;
-use quorate_kv::{CancelReason, Event, Hub, HubOptions, StreamId};
+use quorate_kv::{CancelReason, Event, Hub, HubOptions, StreamId, WatchCreate};
 
 use super::KeyspaceReplica;
 use super::inputs::WatchInput;
+use quorate_etcd_memory::{ClientMemory, STALL_TIMEOUT};
 use quorate_node::mailbox::Receiver;
 
 /// The maximum number of outstanding messages per stream. Beyond it, the stream's watchers
@@ -31,9 +33,21 @@ const MAX_BACKLOG_REVISIONS: i64 = 32_768;
 /// releases the state's read lock, sends the messages that are ready, and yields its thread to other tasks.
 const TURN: Duration = Duration::from_millis(2);
 
-/// The approximate number of key changes that are read from history for lagging watchers before the state's
-/// read lock is released.
-const CATCH_UP_RECORDS: usize = 4096;
+/// The batches of history that a turn reads for lagging watchers, however long that takes.
+const MIN_BATCHES: usize = 4;
+
+/// The least size to which a lack of memory reduces a batch of history, and the capacity of a stream.
+const MIN_BATCH_BYTES: usize = 4 << 10;
+const MIN_STREAM_BYTES: usize = 4 << 20;
+
+/// How often the task looks for memory while that is scarce.
+const SCARCITY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The memory of a watcher beside its range, which is stored twice.
+const WATCHER_BYTES: usize = 512;
+
+/// The client of a stream, and the charge for each of its watchers.
+type Owner = (Arc<ClientMemory>, BTreeMap<i64, Charge>);
 
 pub struct Watches {
     group: Arc<KeyspaceReplica>,
@@ -42,15 +56,28 @@ pub struct Watches {
     backlog: VecDeque<WatchInput>,
     hub: Hub,
     streams: BTreeMap<StreamId, feed::Sender>,
+    owners: BTreeMap<StreamId, Owner>,
     next_progress: Instant,
+    next_eviction: Instant,
 }
 
 impl Watches {
     /// Creates the state of the watch task. Its `Hub` starts at the store's current revision.
     pub fn new(group: Arc<KeyspaceReplica>, inputs: Receiver<WatchInput>) -> Self {
-        let hub = Hub::new(group.state.read().revision(), HubOptions::default());
+        let usual = HubOptions::default();
+        let stream_bytes = (group.memory.events.limit() / 8).clamp(MIN_STREAM_BYTES, usual.stream_bytes);
+        let hub = Hub::new(group.state.read().revision(), HubOptions { stream_bytes, ..usual });
         let next_progress = Instant::now() + group.node.config.watch_progress_notify_interval;
-        Watches { group, inputs, backlog: VecDeque::new(), hub, streams: BTreeMap::new(), next_progress }
+        Watches {
+            group,
+            inputs,
+            backlog: VecDeque::new(),
+            hub,
+            streams: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            next_progress,
+            next_eviction: Instant::now(),
+        }
     }
 
     /// Processes queued inputs for up to about `TURN`, and sends the resulting watch messages. Returns the
@@ -71,8 +98,16 @@ impl Watches {
         feed::distribute(&mut self.hub, &self.streams, self.group.answering());
         self.group.watchers.store(self.hub.watchers() as i64, Ordering::Relaxed);
         self.group.lagging_watchers.store(self.hub.lagging() as i64, Ordering::Relaxed);
-        if self.hub.has_lagging() || !self.backlog.is_empty() {
+        let room = self.group.memory.events.room();
+        let is_scarce = room <= self.group.memory.events.used();
+        if is_scarce && start >= self.next_eviction {
+            self.evict_unread();
+        }
+        if self.hub.has_lagging() && room > 0 || !self.backlog.is_empty() {
             return Some(start);
+        }
+        if is_scarce {
+            return Some(start + SCARCITY_INTERVAL);
         }
         (!self.streams.is_empty()).then_some(self.next_progress)
     }
@@ -88,18 +123,17 @@ impl Watches {
                     self.hub.jump(self.group.state.read().revision());
                 }
                 self.hub.open(stream, STREAM_CAPACITY);
+                sender.charge_to(&self.group.memory.events);
                 self.streams.insert(stream, sender);
             }
-            WatchInput::Close(stream) => {
-                self.hub.close(stream);
-                self.streams.remove(&stream);
-            }
-            WatchInput::Create(stream, request) => {
-                let compacted = self.group.state.read().compact_revision();
-                self.hub.create(stream, request, compacted);
-            }
+            WatchInput::Owner(stream, client) => _ = self.owners.insert(stream, (client, BTreeMap::new())),
+            WatchInput::Close(stream) => self.close(stream),
+            WatchInput::Create(stream, request) => self.create(stream, request),
             WatchInput::Refuse(stream, why) => self.hub.refuse(stream, CancelReason::Host(why)),
-            WatchInput::Cancel(stream, id) => self.hub.cancel(stream, id),
+            WatchInput::Cancel(stream, id) => {
+                self.hub.cancel(stream, id);
+                self.owners.entry(stream).and_modify(|(_, charges)| _ = charges.remove(&id));
+            }
             WatchInput::Progress(stream) => {
                 // The watch hub ignores a progress request while a watcher lags. Serve the lagging watchers
                 // first, so that a brief lag does not make the client ask again.
@@ -107,6 +141,38 @@ impl Watches {
                 self.hub.progress(stream);
             }
             WatchInput::Delivered(stream, count) => self.hub.delivered(stream, count),
+        }
+    }
+
+    fn create(&mut self, stream: StreamId, request: WatchCreate) {
+        let compacted = self.group.state.read().compact_revision();
+        let Some((client, charges)) = self.owners.get_mut(&stream) else {
+            self.hub.create(stream, request, compacted);
+            return;
+        };
+        let mut charge = client.accounts.streams.charge(0);
+        match client
+            .grow(&mut charge, WATCHER_BYTES + 2 * (request.range.key.len() + request.range.end.len()))
+        {
+            Ok(()) => charges.extend(self.hub.create(stream, request, compacted).map(|id| (id, charge))),
+            Err(error) => self.hub.refuse(stream, CancelReason::Host(error.text().into())),
+        }
+    }
+
+    fn close(&mut self, stream: StreamId) {
+        self.hub.close(stream);
+        self.streams.remove(&stream);
+        self.owners.remove(&stream);
+    }
+
+    /// Ends the streams whose clients have taken no message since the last call.
+    fn evict_unread(&mut self) {
+        self.next_eviction = Instant::now() + STALL_TIMEOUT;
+        self.group.memory.note_shortage();
+        let unread = self.streams.iter().filter(|(_, sender)| sender.evict_if_unread());
+        for stream in Vec::from_iter(unread.map(|(stream, _)| *stream)) {
+            self.close(stream);
+            self.group.memory.events.count_eviction();
         }
     }
 
@@ -131,9 +197,22 @@ impl Watches {
         }
     }
 
+    /// Reads history while there is memory for it. The batches are so small that every lagging watcher gets
+    /// one before that is used up.
     fn catch_up(&mut self) {
-        if self.hub.has_lagging() {
-            self.hub.catch_up(&self.group.state.read(), CATCH_UP_RECORDS);
+        if !self.hub.has_lagging() {
+            return;
+        }
+        let start = Instant::now();
+        let events = &self.group.memory.events;
+        let share = events.room() / self.hub.lagging();
+        self.hub.set_batch_bytes(share.clamp(MIN_BATCH_BYTES, HubOptions::default().batch_bytes));
+        let mut batches = 0;
+        while self.hub.has_lagging() && events.room() > 0 && (batches < MIN_BATCHES || start.elapsed() < TURN)
+        {
+            self.hub.catch_up(&self.group.state.read(), 1);
+            feed::distribute(&mut self.hub, &self.streams, self.group.answering());
+            batches += 1;
         }
     }
 

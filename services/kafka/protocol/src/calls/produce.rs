@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_budget::Budget;
+use quorate_pool::panics::contain;
 use quorate_streams::batch::Header;
 use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
@@ -204,7 +205,7 @@ impl Call<'_> {
     ) -> Result<T, Error> {
         let lease = budget.acquire(&self.peer.client, 2 * max_bytes).await;
         let lease = lease.map_err(|_| Error::Overloaded)?;
-        let work = tokio::task::spawn_blocking(move || (work(), lease));
-        work.await.map(|(result, _)| result).map_err(|_| Error::Unavailable)
+        let work = tokio::task::spawn_blocking(move || (contain(work), lease));
+        work.await.map_err(|_| Error::Unavailable)?.0.map_err(|_| Error::MalformedBatch)
     }
 }

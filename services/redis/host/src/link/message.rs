@@ -59,6 +59,11 @@ pub enum Message {
     Release {
         payload: u64,
     },
+    /// Tells a leader whether the sender's clients have left much removed data unread. It needs level 7.
+    Congestion {
+        group: GroupId,
+        is_congested: bool,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -72,6 +77,7 @@ layout!(enum Message "message of a cache's link" {
     7 => Payload { payload, bytes },
     8 => Push { group, client, attachment, payload },
     9 => Release { payload },
+    10 => Congestion { group, is_congested },
 });
 
 impl Message {
@@ -86,6 +92,7 @@ impl Message {
             | Message::Reset { .. }
             | Message::Payload { .. }
             | Message::Release { .. }
+            | Message::Congestion { .. }
             | Message::Health(_) => None,
         }
     }
@@ -125,5 +132,14 @@ mod tests {
             Message::Release { payload: 1 },
         ];
         check("tests/encodings/link-level-6.txt", &Form::of(variant), messages);
+    }
+
+    #[test]
+    fn the_encodings_are_those_of_level_7() {
+        check(
+            "tests/encodings/link-level-7.txt",
+            &Form::of(variant),
+            [Message::Congestion { group: 1, is_congested: true }],
+        );
     }
 }

@@ -224,6 +224,7 @@ impl Driver {
         limits.memory_bytes = self.route.memory_bytes.load(Ordering::Relaxed);
         limits.response_bytes = self.route.transit().room();
         limits.is_disk_full = self.route.is_disk_full.load(Ordering::Relaxed);
+        limits.is_congested = self.route.is_congested();
         limits.window_bytes = match self.journal.replica().unsaved.is_behind() {
             true => 0,
             false => {

@@ -7,8 +7,8 @@ use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::group_health::State;
 use quorate_api::proto::quorate::member_health::State as MemberState;
 
-use super::placement;
 use super::view::View;
+use super::{memory, placement};
 use crate::commands::files::counted;
 use crate::commands::names::Names;
 use crate::commands::output::size;
@@ -70,6 +70,11 @@ fn explain(cause: &str) -> (&str, &str) {
         "port-closed" => ("Refusing connections, no member has the port", "Free it, or choose another"),
         "importing" => ("Closed until an import ends", "Wait for it, or repeat it if it was interrupted"),
         "moved" => ("Closed by `quorate follow --switch`", "Its clients have moved"),
+        "replica-failed" => ("Stopped because of a bug", "See the member's log; a restart tries again"),
+        "short-of-memory" => {
+            ("Short of memory for clients", "Ask for less at a time, or raise --memory-limit")
+        }
+        "withdrawn" => ("Withdrawn for lack of disk space", "Free some space there"),
         "at-limit" => ("Full, and may refuse new data", "Delete data, or raise the limit"),
         "at-limit of a shard" => ("Near a limit of topics", "The metric quorate_streams_limit_used names it"),
         unknown => (unknown, "See the manual of the members' release"),
@@ -112,6 +117,7 @@ impl<'a> Findings<'a> {
         }
         sentences.extend(self.of_topics());
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
+        sentences.extend(self.status.members.iter().filter_map(|it| memory::warning(it, &self.names)));
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(self.status.stalled_moves.iter().map(|it| placement::of_stalled(it, &self.names)));
         sentences.extend(self.of_tolerance());
@@ -169,10 +175,11 @@ impl<'a> Findings<'a> {
         is_down && !self.status.minority || self.member(id).is_some_and(|member| !member.dropout.is_empty())
     }
 
-    /// Returns true if a group has replicas that run, but that a network or a disk keeps from taking part.
+    /// Returns true if a group has replicas that run, but that a fault keeps from taking part.
     fn is_impaired(&self, group: &pb::GroupHealth) -> bool {
         let is_voter = |id: &u64| group.current.contains(id) || group.absent.contains(id);
         self.cut_off.iter().chain(self.listening).any(is_voter)
+            || group.refusals.iter().any(|refusal| refusal.cause == "replica-failed")
             || self.status.members.iter().any(|member| !member.dropout.is_empty() && is_voter(&member.id))
             || self.status.broken_links.iter().any(|link| link.members.iter().all(is_voter))
     }

@@ -6,7 +6,7 @@
 //! takes the place of buckets, so that it needs no new variant of [`GroupKind`].
 
 use std::io::{BufRead, Write};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -40,6 +40,10 @@ use crate::start::running::Node;
 
 /// The name of the only group of the new kind.
 const NAME: &str = "log";
+
+/// A record after which the state machine panics, with its state half changed, until it is fixed.
+const POISON: &str = "poison";
+static IS_FIXED: AtomicBool = AtomicBool::new(false);
 
 /// The ports of two members. The first four are their client and peer ports. The last two are the ports on
 /// which they accept records, one for each member.
@@ -88,8 +92,10 @@ impl Kind for Records {
     ) {
         let offset = state.key_count();
         if let Some(value) = append.record {
+            let is_poison = value == POISON;
             let put = Put { key: offset.to_be_bytes().to_vec().into(), value, ..Put::default() };
             state.execute_by(&Principal::Node, index, &Command::Put(put));
+            assert!(!is_poison || IS_FIXED.load(Ordering::Relaxed), "planted");
         }
         context.outputs.push((Origin { member: append.member, request: append.request }, offset));
     }
@@ -323,5 +329,22 @@ fn another_kind_is_served_replicated_moved_and_restarted() {
     let new = start(1);
     assert_eq!(append(1), "Ok(3)");
     wait_for_metric(&new, "records_here 4");
+
+    // A panic stops only this group, also when the log is replayed. Nothing half changed is saved.
+    let mut socket = std::net::TcpStream::connect(("127.0.0.1", PORTS[5])).expect("it listens");
+    socket.write_all(POISON.as_bytes()).expect("a connection");
+    socket.shutdown(std::net::Shutdown::Write).expect("a connection");
+    let mut new = new;
+    for is_fixed in [false, true] {
+        wait_until("the replica fails", || {
+            new.cluster.first.others.read().values().any(|it| it.has_failed())
+        });
+        wait_for_metric(&new, "records_here -1");
+        assert!(new.wait_ready(Duration::from_secs(30)) && !new.node.stop_signal.has_failed());
+        new.shutdown();
+        IS_FIXED.store(is_fixed, Ordering::Relaxed);
+        new = start(1);
+    }
+    assert_eq!(append(1), "Ok(5)");
     [old, new].into_iter().for_each(Node::shutdown);
 }

@@ -48,6 +48,9 @@ pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
         family("quorate_keyspace_in_use_bytes", "Size of the data", &|group| {
             group.capacity.get().in_use as i64
         }),
+        family("quorate_keyspace_client_memory_bytes", "Memory held for clients", &|group| {
+            group.memory.used() as i64
+        }),
         family("quorate_keyspace_watchers", "Watchers", &|group| group.watchers.load(Ordering::Relaxed)),
         family("quorate_keyspace_is_leader", "Whether this member leads", &|group| {
             group.replica.leadership.is_leader().into()

@@ -16,7 +16,7 @@ use quorate_api::ApiError;
 use quorate_kv::{Auth, Principal, Secret};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::jwt::{Claims, Jwt};
+use quorate_jwt::{Claims, Jwt};
 use quorate_node::groups::GroupId;
 
 /// The number of random letters in a simple (non-JWT) token, such as `GrTaVmPuiQzMyLuv.64`.

@@ -29,6 +29,7 @@
 //! * Padding counts against the flow control windows. The first [`MAX_PADDING`] DATA frames with only padding
 //!   are passed on, so the library credits their bytes back to the windows. Further ones are removed, and a
 //!   client that keeps sending them exhausts its own windows.
+#![forbid(unsafe_code)]
 
 mod hpack;
 #[cfg(test)]

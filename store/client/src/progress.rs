@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Progress {
+pub struct Progress {
     /// The text that was shown last, and when.
     shown: Option<(String, Instant)>,
 }
 
 impl Progress {
     /// Shows the progress. `text` should fit into a line of a terminal.
-    pub(super) fn show(&mut self, text: String) {
+    pub fn show(&mut self, text: String) {
         let is_terminal = std::io::stderr().is_terminal();
         let is_due = |(shown, at): &(String, Instant)| {
             *shown != text && (is_terminal || at.elapsed() >= LINE_INTERVAL)
@@ -31,7 +31,7 @@ impl Progress {
     }
 
     /// Erases the progress line from the terminal, so that something else can be printed.
-    pub(super) fn clear(&self) {
+    pub fn clear(&self) {
         if self.shown.is_some() && std::io::stderr().is_terminal() {
             eprint!("\r\x1b[K");
         }

@@ -7,6 +7,7 @@
 //!
 //! The crate `jsonwebtoken` is not used, because it would pull in a second cryptographic library beside
 //! `ring`.
+#![forbid(unsafe_code)]
 
 mod signing_key;
 
@@ -19,7 +20,7 @@ use quorate_api::ApiError;
 use serde_json::{Value, json};
 
 use quorate_config::JwtOptions;
-use quorate_node::groups::{FIRST_GROUP, GroupId};
+use quorate_group::{FIRST_GROUP, GroupId};
 use signing_key::SigningKey;
 
 pub use signing_key::KeyError;

@@ -1,10 +1,62 @@
-//! How much memory a member gives to caches.
+//! A member's memory limit, and the shares into which it is divided. See `docs/operate/memory.md`.
 
 use std::fs::read_to_string;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use quorate_config::Config;
+use crate::Memory;
+
+/// The memory limit of a member, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimit(pub u64);
+
+/// A purpose with a fixed share of the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Share {
+    KeyspaceRequests,
+    KeyspaceResponses,
+    /// Watch streams, watchers, and waits for locks.
+    KeyspaceStreams,
+    WatchEvents,
+    /// The changes of all groups that no checkpoint has saved yet.
+    UnsavedChanges,
+    CacheBuffers,
+}
+
+impl MemoryLimit {
+    /// The lowest limit that an operator may set.
+    pub const MIN_BYTES: u64 = 64 << 20;
+
+    /// Returns three quarters of the memory of the machine or control group. The rest is left for the
+    /// kernel's socket buffers and page cache, and for what the allocator keeps.
+    pub fn of_system() -> MemoryLimit {
+        MemoryLimit(*SYSTEM_BYTES / 4 * 3)
+    }
+
+    pub fn bytes_for(self, share: Share) -> usize {
+        self.percent(match share {
+            Share::KeyspaceResponses => 12,
+            Share::KeyspaceRequests | Share::UnsavedChanges => 8,
+            Share::KeyspaceStreams => 6,
+            Share::CacheBuffers => 5,
+            Share::WatchEvents => 3,
+        })
+    }
+
+    /// Returns the default of `--cache-memory`.
+    pub fn cache_bytes(self) -> u64 {
+        self.0 / 3
+    }
+
+    /// Returns the default of `--request-memory-bytes`. A Kafka port takes half of it.
+    pub fn request_bytes(self, has_kafka_port: bool) -> usize {
+        self.percent(25).min(Memory::DEFAULT_BYTES * if has_kafka_port { 2 } else { 1 })
+    }
+
+    fn percent(self, percent: u64) -> usize {
+        usize::try_from(self.0.saturating_mul(percent) / 100).unwrap_or(usize::MAX)
+    }
+}
 
 /// The amount of memory to assume if the operating system does not report it.
 const ASSUMED_BYTES: u64 = 4 << 30;
@@ -15,10 +67,6 @@ static SYSTEM_BYTES: LazyLock<u64> = LazyLock::new(|| {
     let groups = of_control_groups(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup"));
     machine.into_iter().chain(groups).min().unwrap_or(ASSUMED_BYTES)
 });
-
-pub fn given(config: &Config) -> u64 {
-    config.cache_memory.unwrap_or_else(|| *SYSTEM_BYTES / 4)
-}
 
 fn of_machine(meminfo: &str) -> Option<u64> {
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;

@@ -1,0 +1,118 @@
+//! Runs reads and writes within the memory that their client may take.
+
+use quorate_api::ApiError;
+use quorate_keyspace::LockWait;
+use quorate_kv::{Command, DeleteRange, KeyRange, Meter, Op, Principal, Put, Range, State, Txn};
+use quorate_node::replica::conditions::Deadline;
+use quorate_storage::Store;
+
+use super::operation::{KvResponse, Read};
+use crate::keyspace::{KeyspaceReplica, StateMachine};
+use quorate_etcd_memory::Reservation;
+
+impl Read {
+    /// Answers the read once there is memory for it. With `locks`, it also waits until the transactions that
+    /// block it are decided.
+    ///
+    /// # Errors
+    /// Fails if [`answer`](Self::answer) fails, or if a wait does.
+    pub async fn answer_reserving(
+        &self,
+        principal: &Principal,
+        group: &KeyspaceReplica,
+        mut locks: Option<LockWait>,
+        deadline: Deadline,
+        reservation: &mut Reservation,
+    ) -> Result<KvResponse, ApiError> {
+        loop {
+            let attempt = |state: &StateMachine| {
+                let is_blocked = locks.as_mut().is_some_and(|wait| self.is_blocked(wait, state));
+                (!is_blocked).then(|| self.answer_within(principal, group, state, reservation))
+            };
+            match group.read_unlocked(deadline, attempt).await?? {
+                Some(response) => return Ok(response),
+                None => reservation.wait(deadline.at).await?,
+            }
+        }
+    }
+}
+
+/// The ranges whose records a write may return, in either branch.
+///
+/// Every replica builds the response when it applies the write, and cannot refuse it then. So the proposing
+/// member reads these ranges beforehand, and reserves their present size.
+#[derive(Default)]
+pub struct Returned {
+    pub ranges: Vec<Range>,
+    /// The bytes of a transaction's puts so far, and their sum over the ranges that may return them.
+    put_bytes: usize,
+    new_bytes: usize,
+}
+
+impl Returned {
+    pub fn by(command: &Command) -> Returned {
+        let mut returned = Returned::default();
+        match command {
+            Command::Put(put) => returned.add_put(put),
+            Command::DeleteRange(delete) => returned.add_delete(delete),
+            Command::Txn(txn) => returned.add_txn(txn),
+            _ => {}
+        }
+        returned
+    }
+
+    fn add_put(&mut self, put: &Put) {
+        self.put_bytes += put.key.len() + put.value.len();
+        let range = || KeyRange { key: put.key.clone(), ..KeyRange::default() };
+        self.ranges.extend(put.prev_kv.then(|| Range { range: range(), ..Range::default() }));
+    }
+
+    fn add_delete(&mut self, delete: &DeleteRange) {
+        self.ranges.extend(delete.prev_kv.then(|| Range { range: delete.range.clone(), ..Range::default() }));
+    }
+
+    fn add_txn(&mut self, txn: &Txn) {
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                Op::Range(range) => {
+                    self.ranges.push(range.clone());
+                    self.new_bytes += self.put_bytes;
+                }
+                Op::Put(put) => self.add_put(put),
+                Op::DeleteRange(delete) => self.add_delete(delete),
+                Op::Txn(nested) => self.add_txn(nested),
+                Op::Empty => {}
+            }
+        }
+    }
+
+    /// Returns false if `meter` refuses the memory. A range with an error returns no records.
+    pub fn measure(&self, state: &State<Store>, meter: &mut dyn Meter) -> bool {
+        meter.take(self.new_bytes, 0)
+            && self.ranges.iter().all(|range| !matches!(state.range_within(range, meter), Ok(None)))
+    }
+}
+
+impl KeyspaceReplica {
+    /// Waits until there is memory for the records that a write may return.
+    ///
+    /// # Errors
+    /// Fails if the principal may not execute the write, or if the wait fails.
+    pub async fn reserve_response(
+        &self,
+        principal: &Principal,
+        command: &Command,
+        deadline: Deadline,
+        reservation: &mut Reservation,
+    ) -> Result<(), ApiError> {
+        let returned = Returned::by(command);
+        if returned.ranges.is_empty() {
+            return Ok(());
+        }
+        self.check_permission(principal, command)?;
+        while !returned.measure(&self.state.read(), reservation) {
+            reservation.wait(deadline.at).await?;
+        }
+        Ok(())
+    }
+}
