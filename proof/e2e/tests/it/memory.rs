@@ -115,15 +115,14 @@ fn a_response_beyond_the_share_is_served_alone_and_one_beyond_the_memory_changes
                 );
             }
         }
-        let ops = [RequestPut(raw::put("new", vec![7; 1 << 20]))].into_iter().chain(vec![
-            RequestRange(
-                raw::range("new", "")
-            );
-            127
-        ]);
-        let success = ops.map(|op| pb::RequestOp { request: Some(op) }).collect();
-        let reads_its_put = client.call(pb::TxnRequest { success, ..Default::default() });
-        assert_names_the_limit(&reads_its_put.await.map(drop).expect_err("too large"));
+        let put_and_read = |key: &str| {
+            let put = RequestPut(raw::put("new", vec![7; 1 << 20]));
+            let ops = [put].into_iter().chain(vec![RequestRange(raw::range(key, "")); 127]);
+            let success = ops.map(|op| pb::RequestOp { request: Some(op) }).collect();
+            client.call(pb::TxnRequest { success, ..Default::default() })
+        };
+        assert_names_the_limit(&put_and_read("new").await.map(drop).expect_err("too large"));
+        put_and_read("other").await.expect("a small response");
         assert_eq!(client.call(everything()).await.expect("a range").kvs.len(), KEYS);
     });
 }
@@ -218,7 +217,7 @@ fn paused_watches_and_json_uploads_stay_within_their_shares() {
     runtime.block_on(async {
         let careless = with_small_windows(&cluster, 0);
         let mut unread = Vec::new();
-        for _ in 0..60 {
+        for _ in 0..30 {
             unread.push(
                 Watching::open(&careless, pb::WatchCreateRequest { key: "k".into(), ..Default::default() })
                     .await,
@@ -229,6 +228,9 @@ fn paused_watches_and_json_uploads_stay_within_their_shares() {
         let of = |name| metric(&cluster, 0, name, "keyspace_response_bytes");
         wait_until!(of("used") > of("limit") / 2, TIMEOUT, "the events do not count");
         modest.call(everything()).await.expect("a large value");
-        assert!(of("used") < of("limit") * 3 / 4 && of("evictions_total") == 0);
+        assert!(of("used") < of("limit") * 3 / 4);
+        let request = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
+        let mut healthy = Watching::open(&careless, request).await.expect("a stream");
+        assert!(healthy.next().await.expect("stalled streams make room on their connection").created);
     });
 }

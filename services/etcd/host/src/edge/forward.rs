@@ -170,18 +170,19 @@ struct Stall {
 }
 
 impl Stall {
-    /// Charges `bytes` once the wait has lasted for `STALL_TIMEOUT`. Fails if the client has no room then.
-    fn poll_charge(
-        &mut self,
-        client: &ClientMemory,
-        bytes: usize,
-        cx: &mut Context<'_>,
-    ) -> Result<(), ApiError> {
-        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
-        match self.charge.is_none() && timer.as_mut().poll(cx).is_ready() {
-            true => client.grow(self.charge.insert(client.accounts.responses.charge(0)), bytes),
-            false => Ok(()),
+    /// Charges `bytes` once the wait has lasted for `STALL_TIMEOUT`. From then on, returns true if the stream
+    /// must give up its memory, because its connection has no room for other responses.
+    fn must_end(&mut self, client: &ClientMemory, bytes: usize, cx: &mut Context<'_>) -> bool {
+        let account = &client.accounts.responses;
+        while self.timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT))).as_mut().poll(cx).is_ready() {
+            self.timer = None;
+            self.charge.get_or_insert_with(|| account.charge(bytes));
+            if account.room() == 0 {
+                account.count_eviction();
+                return true;
+            }
         }
+        false
     }
 }
 
@@ -211,8 +212,9 @@ impl Sending {
         // Poll the body only once the client's flow control window has room.
         stream.reserve_capacity(1);
         while stream.capacity() == 0 {
-            if *read_ahead_bytes > 0 && stall.poll_charge(client, *read_ahead_bytes, cx).is_err() {
-                stream.send_reset(Reason::ENHANCE_YOUR_CALM);
+            if (*is_watch || *read_ahead_bytes > 0) && stall.must_end(client, *read_ahead_bytes, cx) {
+                // After this code, etcd's clients resume their watches.
+                stream.send_reset(Reason::INTERNAL_ERROR);
                 return Poll::Ready(Ok(()));
             }
             if ready!(stream.poll_capacity(cx)).transpose()?.is_none() {

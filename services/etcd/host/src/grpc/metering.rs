@@ -44,8 +44,7 @@ impl Read {
 #[derive(Default)]
 pub struct Returned {
     pub ranges: Vec<Range>,
-    /// The bytes of a transaction's puts so far, and their sum over the ranges that may return them.
-    put_bytes: usize,
+    /// The bytes that these ranges may return of the transaction's own puts.
     new_bytes: usize,
 }
 
@@ -55,14 +54,13 @@ impl Returned {
         match command {
             Command::Put(put) => returned.add_put(put),
             Command::DeleteRange(delete) => returned.add_delete(delete),
-            Command::Txn(txn) => returned.add_txn(txn),
+            Command::Txn(txn) => returned.add_txn(txn, &mut Vec::new()),
             _ => {}
         }
         returned
     }
 
     fn add_put(&mut self, put: &Put) {
-        self.put_bytes += put.key.len() + put.value.len();
         let range = || KeyRange { key: put.key.clone(), ..KeyRange::default() };
         self.ranges.extend(put.prev_kv.then(|| Range { range: range(), ..Range::default() }));
     }
@@ -71,16 +69,21 @@ impl Returned {
         self.ranges.extend(delete.prev_kv.then(|| Range { range: delete.range.clone(), ..Range::default() }));
     }
 
-    fn add_txn(&mut self, txn: &Txn) {
+    /// `puts` collects the puts so far, in all branches.
+    fn add_txn<'t>(&mut self, txn: &'t Txn, puts: &mut Vec<&'t Put>) {
         for op in txn.success.iter().chain(&txn.failure) {
             match op {
                 Op::Range(range) => {
                     self.ranges.push(range.clone());
-                    self.new_bytes += self.put_bytes;
+                    let covered = puts.iter().filter(|put| range.range.contains(&put.key));
+                    self.new_bytes += covered.map(|put| put.key.len() + put.value.len()).sum::<usize>();
                 }
-                Op::Put(put) => self.add_put(put),
+                Op::Put(put) => {
+                    self.add_put(put);
+                    puts.push(put);
+                }
                 Op::DeleteRange(delete) => self.add_delete(delete),
-                Op::Txn(nested) => self.add_txn(nested),
+                Op::Txn(nested) => self.add_txn(nested, puts),
                 Op::Empty => {}
             }
         }
