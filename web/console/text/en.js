@@ -1,5 +1,7 @@
 // The console's texts in English. Each language has a file with the same names.
 
+import { en as causes } from "./causes.js";
+
 const number = new Intl.NumberFormat("en");
 
 /** @param {number} count @param {string} one @param {string} many */
@@ -75,22 +77,7 @@ export const en = {
     impaired: (groups, why) => `Impaired, because ${why}: ${groups}.`,
     /** @param {number} count */
     refusingCount: (count) => `Refusing requests: ${number.format(count)} of the keyspaces, buckets, shards and caches. The user root sees which.`,
-    /** @type {Record<string, string>} */
-    causes: {
-      "alarm-corrupt": "the alarm CORRUPT is raised",
-      "alarm-nospace": "the alarm NOSPACE is raised",
-      "disk-full": "a disk is nearly full",
-      "disk-stalled": "a disk hangs",
-      "no-master-key": "a master key is missing",
-      "not-loaded": "the data are not loaded",
-      "port-closed": "no member has the port",
-      moved: "the clients have moved",
-      importing: "an import is open",
-      "replica-failed": "a bug has stopped a replica",
-      "short-of-memory": "clients have used up their memory",
-      withdrawn: "a replica lacks disk space",
-      "at-limit": "the size limit is nearly reached",
-    },
+    causes,
     /** @param {string} kind @param {string} name */
     group: (kind, name) => `${kind} ${name}`,
     accessKeys: "the access keys of S3",

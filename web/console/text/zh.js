@@ -1,5 +1,7 @@
 // The console's texts in Chinese.
 
+import { zh as causes } from "./causes.js";
+
 const number = new Intl.NumberFormat("zh");
 
 /** @type {typeof import('./en.js').en} */
@@ -67,21 +69,7 @@ export const zh = {
     refusing: (groups, why) => `因${why}而拒绝请求：${groups}。`,
     impaired: (groups, why) => `因${why}而受到影响：${groups}。`,
     refusingCount: (count) => `拒绝请求：${number.format(count)} 个键空间、存储桶、分片或缓存。root 用户可以看到是哪些。`,
-    causes: {
-      "alarm-corrupt": "出现 CORRUPT 告警",
-      "alarm-nospace": "出现 NOSPACE 告警",
-      "disk-full": "磁盘将满",
-      "disk-stalled": "磁盘无响应",
-      "no-master-key": "缺少主密钥",
-      "not-loaded": "数据尚未加载",
-      "port-closed": "没有成员监听端口",
-      moved: "客户端已迁移",
-      importing: "导入尚未结束",
-      "replica-failed": "程序错误使副本停止",
-      "short-of-memory": "客户端已用尽其内存份额",
-      withdrawn: "副本缺少磁盘空间",
-      "at-limit": "接近容量上限",
-    },
+    causes,
     group: (kind, name) => `${{ keyspace: "键空间", bucket: "存储桶", cache: "缓存" }[kind] ?? kind} ${name}`,
     accessKeys: "S3 的访问密钥",
     more: (count) => `另外 ${number.format(count)} 个`,

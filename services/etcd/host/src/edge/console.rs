@@ -77,6 +77,7 @@ const FILES: &[File] = files! {
     "resp.js" SCRIPT "console/resp.js"
     "route.js" SCRIPT "console/route.js"
     "stored.js" SCRIPT "console/stored.js"
+    "text/causes.js" SCRIPT "console/text/causes.js"
     "text/en.js" SCRIPT "console/text/en.js"
     "text/zh.js" SCRIPT "console/text/zh.js"
     "views/buckets.js" SCRIPT "console/views/buckets.js"
