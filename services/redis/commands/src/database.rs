@@ -24,7 +24,7 @@ use crate::waits::Waits;
 use crate::watches::{DbKey, Watches};
 pub(crate) use events::{Backlog, Class, Event, Events, may_match_events};
 use limits::Allowance;
-pub(crate) use limits::TOO_MANY_WRITES;
+pub(crate) use limits::{LARGE_REPLY_BYTES, TOO_MANY_WRITES};
 pub(crate) use typed::system_hash;
 
 /// The work that a call may do on a thread that other caches share. A unit is one element, or 256 bytes.

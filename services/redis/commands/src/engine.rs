@@ -20,7 +20,7 @@ use quorate_table::{DATABASES, Eviction, Table};
 
 use crate::channels::Channels;
 use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
-use crate::database::{Backlog, Class, Counters, Database, IS_OPEN};
+use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
 use crate::interpreter::Scripting;
 use crate::session::Client;
@@ -34,9 +34,6 @@ pub(crate) use commits::Fate;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
-
-/// See [`Answer::is_large_read`].
-const LARGE_READ_BYTES: usize = 32 << 10;
 
 /// A write that leaves the table's log longer than this waits for its commit under any durability, because a
 /// leader that steps down hands over only a few megabytes.
@@ -373,7 +370,7 @@ impl Engine {
         };
         let outgoing = |(client, mut response)| {
             if let Response::Answer(answer) = &mut response {
-                answer.is_large_read = !has_written && answer.replies.len() >= LARGE_READ_BYTES;
+                answer.is_large_read = !has_written && answer.replies.len() > LARGE_REPLY_BYTES;
             }
             Outgoing { client, needs, has_written, response }
         };

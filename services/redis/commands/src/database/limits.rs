@@ -21,7 +21,7 @@ pub(crate) const TOO_MANY_WRITES: Error = Error::limit(
 );
 
 /// While the cache is congested, a write may reply with at most this much.
-const CONGESTED_REPLY_BYTES: usize = 64 << 10;
+pub(crate) const LARGE_REPLY_BYTES: usize = 64 << 10;
 
 const CONGESTED: Error = Error::limit(
     "OOM nothing was changed, because clients have not read earlier large replies; try again, or raise --memory",
@@ -47,10 +47,9 @@ impl Database {
         self.request_room().min(2 * MAX_BULK_BYTES)
     }
 
-    /// Checks that a reply of this size, which may hold the only copy of some data, can be kept until its
-    /// client reads it.
+    /// Checks that a write's reply of this size can be kept until its client reads it.
     pub fn check_deliverable(&self, bytes: usize) -> Result {
-        if self.conditions.is_congested && bytes > CONGESTED_REPLY_BYTES { Err(CONGESTED) } else { Ok(()) }
+        if self.conditions.is_congested && bytes > LARGE_REPLY_BYTES { Err(CONGESTED) } else { Ok(()) }
     }
 
     fn footprint(&self) -> usize {

@@ -133,11 +133,8 @@ impl Engine {
             count += 1;
         }
         reply.array_at(start, count);
-        match self.db.table.position() {
-            _ if reply.is_full() => Err(REPLY_TOO_LARGE),
-            unchanged if unchanged == position => Ok(()),
-            _ => self.db.check_deliverable(reply.mark() - start),
-        }
+        let removed_bytes = if self.db.table.position() == position { 0 } else { reply.mark() - start };
+        if reply.is_full() { Err(REPLY_TOO_LARGE) } else { self.db.check_deliverable(removed_bytes) }
     }
 }
 
