@@ -91,7 +91,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages.extend([KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
         params.extended_key_usages = Vec::new();
-        Ok(Authority { issuer: CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate()?)? })
+        Ok(Authority { issuer: CertifiedIssuer::self_signed(params, new_key()?)? })
     }
 
     /// Issues a certificate for `subject`, with a new key.
@@ -99,7 +99,7 @@ impl Authority {
     /// # Errors
     /// Fails if a host name is invalid.
     pub fn issue(&self, subject: &Subject) -> Result<Issued, TlsError> {
-        let key = rcgen::KeyPair::generate()?;
+        let key = new_key()?;
         Ok(Issued { certificate: subject.params()?.signed_by(&key, &self.issuer)?, key })
     }
 
@@ -170,6 +170,11 @@ impl Issued {
     }
 }
 
+/// Generates a key on the curve P-256. The library's default, P-384, signs many times more slowly.
+fn new_key() -> Result<rcgen::KeyPair, rcgen::Error> {
+    rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 /// Writes a file atomically: it is complete or absent, even after a power failure.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     let new = path.with_extension("new");
@@ -199,7 +204,7 @@ pub fn self_signed(directory: &Path, hosts: &[&str], valid_years: u32) -> Result
     made.map_err(|error| TlsError::Write { path: directory.into(), error })?;
     let valid_until = now() + YEAR * i32::try_from(valid_years).unwrap_or(i32::MAX).min(100);
     let subject = Subject { valid_until, ..Subject::new("", hosts) };
-    let key = rcgen::KeyPair::generate()?;
+    let key = new_key()?;
     Issued { certificate: subject.params()?.self_signed(&key)?, key }.write(&pair)?;
     Ok(pair)
 }
