@@ -21,7 +21,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use quorate_kv::{Meta, Record, Revision};
-use redb::{Durability, WriteTransaction};
+use redb::{Durability, Table, WriteTransaction};
 
 use crate::database::{self, Db};
 use crate::error::StorageError;
@@ -32,6 +32,9 @@ use crate::tally::{Kind, Tally};
 
 /// The approximate number of bytes that the removal of a record makes redb write.
 const REMOVAL_BYTES: u64 = 256;
+
+/// Removals share a scan if their revisions differ by at most this much. It reads the records between them.
+const MAX_SCANNED_GAP: u64 = 4;
 
 /// A store's changes since the previous checkpoint, to be written to the checkpoint file.
 #[must_use = "a checkpoint that is not committed keeps its changes in memory only"]
@@ -157,17 +160,13 @@ fn write_slice<'a>(
     tally: &mut Tally,
 ) -> Result<bool, redb::Error> {
     let mut table = txn.open_table(database::RECORDS)?;
-    let mut written = 0;
     // Removals come first: after an unfinished load of a snapshot was discarded, new records reuse the
     // revisions of the discarded records.
-    for key in removed.map(layout::key) {
-        if let Some(value) = table.remove(key)? {
-            tally.remove(Kind::Record, key, layout::seal_of(value.value()), 16 + value.value().len() as u64);
-        }
-        written += REMOVAL_BYTES;
-        if written >= slice_bytes {
-            return Ok(true);
-        }
+    let removed = Vec::from_iter(removed.take(slice_bytes.div_ceil(REMOVAL_BYTES) as usize));
+    remove(&mut table, &removed, tally)?;
+    let mut written = removed.len() as u64 * REMOVAL_BYTES;
+    if written >= slice_bytes {
+        return Ok(true);
     }
     // New records have the highest revisions, so redb can append them without searching.
     let mut cursor = table.upper_bound_mut(Bound::<u128>::Unbounded)?;
@@ -184,6 +183,28 @@ fn write_slice<'a>(
     }
     cursor.close()?;
     Ok(written >= slice_bytes)
+}
+
+/// Removes the records of these ascending revisions. redb rebuilds a page for each single removal, but only
+/// once for all removals of one scan.
+fn remove(
+    table: &mut Table<u128, &[u8]>,
+    revisions: &[Revision],
+    tally: &mut Tally,
+) -> Result<(), redb::Error> {
+    let mut subtract =
+        |key, value: &[u8]| tally.remove(Kind::Record, key, layout::seal_of(value), 16 + value.len() as u64);
+    for run in revisions.chunk_by(|one, next| one.main.abs_diff(next.main) <= MAX_SCANNED_GAP) {
+        let first = layout::key(run[0]);
+        if let [_, .., last] = run {
+            table.retain_in(first..=layout::key(*last), |key, value| {
+                run.binary_search(&layout::revision(key)).inspect(|_| subtract(key, value)).is_err()
+            })?;
+        } else if let Some(value) = table.remove(first)? {
+            subtract(first, value.value());
+        }
+    }
+    Ok(())
 }
 
 impl Committed {

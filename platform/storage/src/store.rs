@@ -172,6 +172,11 @@ impl Store {
         self.pending.bytes + self.frozen.as_ref().map_or(0, |layer| layer.bytes)
     }
 
+    /// Returns the number of records at the last checkpoint.
+    pub fn saved_records(&self) -> u64 {
+        self.saved.tally.records
+    }
+
     /// Begins a checkpoint by freezing the changes made so far, so that they can be written to the file. They
     /// remain readable; later changes are collected separately.
     ///

@@ -16,7 +16,7 @@ use quorate_protocol::layout;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) in_use: u64,
-    records: u64,
+    pub(crate) records: u64,
     leases: u64,
     sum: u64,
 }
