@@ -48,6 +48,7 @@ mod access;
 mod check;
 mod compact;
 mod digest;
+mod footprint;
 mod lease;
 mod load;
 mod past;

@@ -103,6 +103,8 @@ impl Only {
 pub struct CountedTree<V> {
     root: Node<V>,
     len: usize,
+    key_bytes: usize,
+    live_key_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -166,12 +168,22 @@ impl<V: Weigh> Walk<'_, '_, V> {
 
 impl<V: Weigh> CountedTree<V> {
     pub fn new() -> Self {
-        CountedTree { root: Node::EMPTY, len: 0 }
+        CountedTree { root: Node::EMPTY, len: 0, key_bytes: 0, live_key_bytes: 0 }
     }
 
     /// Returns the number of entries, live or not.
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the total length of the keys of all entries, and of the live ones.
+    pub fn key_bytes(&self) -> (usize, usize) {
+        (self.key_bytes, self.live_key_bytes)
+    }
+
+    fn count_live(&mut self, key: &[u8], before: Weight, after: Weight) {
+        self.live_key_bytes += after.live as usize * key.len();
+        self.live_key_bytes -= before.live as usize * key.len();
     }
 
     /// Returns the numbers of live and of stale keys in the whole tree.
@@ -194,7 +206,10 @@ impl<V: Weigh> CountedTree<V> {
     where
         V: Default,
     {
+        let len_before = self.len;
         let edited = self.root.upsert(key, &mut self.len, edit);
+        self.key_bytes += (self.len - len_before) * key.len();
+        self.count_live(key, edited.before, edited.after);
         if let Some(split) = edited.split {
             self.grow(*split);
         }
@@ -211,12 +226,16 @@ impl<V: Weigh> CountedTree<V> {
 
     /// Edits the value of `key`, if there is one.
     pub fn change<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut V) -> R) -> Option<R> {
-        self.root.change(key, edit).map(|edited| edited.answer)
+        let edited = self.root.change(key, edit)?;
+        self.count_live(key, edited.before, edited.after);
+        Some(edited.answer)
     }
 
     pub fn remove(&mut self, key: &[u8]) -> Option<V> {
         let removed = self.root.remove(key)?;
         self.len -= 1;
+        self.key_bytes -= key.len();
+        self.count_live(key, removed.weight(), Weight::default());
         if let Body::Inner(children) = &mut self.root.body
             && children.nodes.len() == 1
         {
