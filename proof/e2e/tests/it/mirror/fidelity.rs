@@ -166,7 +166,8 @@ fn a_port_that_names_its_registries_refuses_others() {
 fn a_file_is_cached_later_if_the_origin_allows_no_probe_beside_a_download() {
     let is_busy = AtomicBool::new(false);
     let (node, _origin) = mirror_of(move |request| {
-        let is_whole = request.header("range").or(request.header("if-none-match")).is_none();
+        let is_whole = request.0.starts_with("GET")
+            && request.header("range").or(request.header("if-none-match")).is_none();
         match is_busy.swap(is_whole, Ordering::Relaxed) {
             true => Reply::new(503, b""),
             false => Reply::file(request, &content(1, SMALL), ETAG),

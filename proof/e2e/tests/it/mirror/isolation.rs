@@ -91,6 +91,27 @@ fn permission_for_one_range_opens_no_other() {
 }
 
 #[test]
+fn permission_for_both_ends_of_a_file_does_not_open_its_middle() {
+    const END: usize = 100_000;
+    let (node, origin) = mirror_of(|request| {
+        let asked = range(request, SIZE).unwrap_or(0..SIZE);
+        if request.0.starts_with("HEAD /file?sig") {
+            return Reply::new(403, b"");
+        }
+        let is_shortened = request.header("authorization") != Some("Bearer owner")
+            && request.header("if-none-match").is_none()
+            && asked.len() > END;
+        let short = Head(format!("Range: bytes={}-{}", asked.start, asked.start + END - 1));
+        Reply::file(if is_shortened { &short } else { request }, &content(1, SIZE), ETAG)
+    });
+    node.ask("GET /file", &["Authorization: Bearer owner"]).assert_is(200, &content(1, SIZE));
+    for headers in [&[][..], &["Authorization: Bearer guest"], &["Range: bytes=0-"]] {
+        origin.assert_same_at(&node, "GET /file", headers);
+        origin.assert_same_at(&node, "GET /file?sig=made-up", headers);
+    }
+}
+
+#[test]
 fn a_cut_download_refuses_only_its_own_resumption() {
     for path in ["/file".into(), blob_path(&content(1, SIZE))] {
         let is_replaced = AtomicBool::new(false);

@@ -133,6 +133,7 @@ fn of_the_machines_that_ask_for_a_new_url_together_only_one_begins_a_whole_downl
             .log()
             .requests
             .iter()
+            .filter(|it| it.0.starts_with("GET"))
             .filter(|it| it.header("range").or(it.header("if-none-match")).is_none())
             .count()
             <= 1

@@ -6,7 +6,7 @@
 //! | the URL | first | then |
 //! |---|---|---|
 //! | may work only once | the client's request, whose body stays unread | the probe, if the answer can be cached |
-//! | has no token, or is repeatable | the probe | the client's request with `If-None-Match`, and its last byte |
+//! | has no token, or is repeatable | the probe | the client's request as a HEAD and with `If-None-Match`, and its last byte |
 //!
 //! The cache answers only if both agree. Always sending the client's request first would be simpler, but an
 //! unread body costs the origin a connection and a TCP window, which is more than most cached files save.
@@ -391,23 +391,32 @@ impl Download<'_> {
         };
         if self.own.is_none() {
             let is_whole = status == StatusCode::OK;
-            // For a public file a HEAD will do, which costs no body even if the origin ignores conditions.
-            if is_whole
-                && !self.has_token()
-                && !self.asked.headers.contains_key("range")
+            let is_public_file = is_whole && !self.has_token() && !self.asked.headers.contains_key("range");
+            // A registry grants whole blobs.
+            let mut is_unshortened = identity::is_blob(&self.asked.url);
+            if (is_public_file || !is_unshortened)
                 && let Ok(head) = self.ask(Method::HEAD, self.asked.clone()).await
-                && source.check(&head, 0) == Ok(0..size)
             {
-                return Ok(source.is_served(size - 1).await);
+                let shows_range =
+                    source.check(&head, range.start).is_ok_and(|given| given == range || given == (0..size));
+                // For a public file a HEAD will do, which costs no body even if the origin ignores
+                // conditions.
+                if is_public_file && shows_range {
+                    return Ok(source.is_served(size - 1).await);
+                }
+                is_unshortened |= shows_range || self.is_refused_by_object_store(&head);
             }
-            let headers = headers::for_validation(&self.asked.headers, &probe.headers, is_whole);
+            let headers = match is_unshortened {
+                true => headers::for_validation(&self.asked.headers, &probe.headers, is_whole),
+                false => self.asked.headers.clone(),
+            };
             let answer = self
                 .ask(Method::GET, Question { headers, may_stay_unread: true, ..self.asked.clone() })
                 .await?;
             // An origin judges conditions only if it would otherwise succeed, but before it shortens a range
-            // (RFC 9110, section 13.2). So the client must also be given the last byte.
+            // (RFC 9110, section 13.2). So the HEAD must have shown the range, and the last byte is tried.
             if answer.status == StatusCode::NOT_MODIFIED {
-                return Ok(source.is_served(range.end - 1).await);
+                return Ok(is_unshortened && source.is_served(range.end - 1).await);
             }
             // The condition may have caused a refusal, so that is not the answer to the client's request.
             self.own = Some(answer).filter(|answer| answer.status.is_success());
@@ -416,6 +425,16 @@ impl Download<'_> {
             .own
             .as_ref()
             .is_some_and(|own| own.status == status && source.check(own, range.start) == Ok(range)))
+    }
+
+    /// An object store grants whole objects, and refuses a HEAD for a URL that is signed for GET. A client can
+    /// make up a signature, so that counts only if a redirect has added it, or if a known store answers.
+    fn is_refused_by_object_store(&self, head: &Answer) -> bool {
+        let is_signed = |url: &Url| target::unsigned(&url.target) != url.target;
+        let of_stores = ["x-amz-request-id", "x-ms-request-id", "x-guploader-uploadid"];
+        head.status == StatusCode::FORBIDDEN
+            && is_signed(&head.reached.url)
+            && (!is_signed(&self.asked.url) || of_stores.iter().any(|name| head.headers.contains_key(*name)))
     }
 
     async fn serve_pieces(
