@@ -43,6 +43,9 @@ const BEGIN_INTERVAL_MS: u64 = 500;
 /// How often a cache checks whether waiting work can proceed under its current limits and the cluster's time.
 const POLL_MS: u64 = 20;
 
+/// After this time a slow call may use the room of the others, so that they cannot starve it.
+const MAX_SLOW_PAUSE_MS: u64 = 1_000;
+
 /// A leader that steps down proposes its remaining entries, until this many bytes are in flight.
 const HANDOVER_BYTES: usize = 8 << 20;
 
@@ -198,14 +201,20 @@ impl<R: Rules> Cache<R> {
         out.extend(self.engine.table_mut().take_garbage().map(Output::Free));
     }
 
+    /// Returns true if a slow call is ready to run.
     pub fn has_slow_call(&self) -> bool {
+        let is_overdue = self.now_ms >= self.queues.last_slow_ms + MAX_SLOW_PAUSE_MS;
         !self.queues.slow.is_empty()
+            && (is_overdue
+                || self.clients.response_bytes() + self.limits.quick_response_bytes
+                    < self.limits.response_bytes)
     }
 
     /// Executes a call that may take seconds. The host does so on a thread that serves nothing else.
     pub fn run_slow_call(&mut self, clock: Clock, out: &mut Vec<Output>) {
         self.begin_step(clock);
         if let Some(waiting) = self.queues.slow.pop_front() {
+            self.queues.last_slow_ms = self.now_ms;
             self.execute(waiting, true, out);
         }
     }
@@ -217,7 +226,9 @@ impl<R: Rules> Cache<R> {
             return Some(self.now_ms);
         }
         let poll_ms = self.now_ms + POLL_MS;
-        let is_waiting = !self.queues.unconfirmed.is_empty() || !self.queues.throttled.is_empty();
+        let is_waiting = !self.queues.unconfirmed.is_empty()
+            || !self.queues.throttled.is_empty()
+            || !self.queues.slow.is_empty();
         let mut times = [is_waiting.then_some(poll_ms), self.begin_ms(), None, None, None, None];
         if let Role::Leader(leader) = &self.role {
             times[1..].copy_from_slice(&[
@@ -288,7 +299,7 @@ impl<R: Rules> Cache<R> {
             0 => None,
             bytes if bytes >= self.limits.entry_bytes => Some(0),
             // Writes that have been acknowledged must not wait for the end of a slow call.
-            _ if self.has_slow_call() => Some(0),
+            _ if !self.queues.slow.is_empty() => Some(0),
             _ if !self.pipeline.is_empty() => None,
             _ if self.engine.is_undo_full() => Some(0),
             _ if self.clients.is_holding() || self.engine.is_commit_awaited() => Some(0),

@@ -63,6 +63,8 @@ pub struct Limits {
     pub window_bytes: usize,
     /// Calls wait while the responses that the host has not taken yet have this size.
     pub response_bytes: usize,
+    /// Slow calls, which include all with large replies, leave this much of `response_bytes` to the others.
+    pub quick_response_bytes: usize,
     pub is_disk_full: bool,
     /// See [`Conditions::is_congested`](quorate_commands::Conditions::is_congested).
     pub is_congested: bool,
@@ -80,6 +82,7 @@ impl Default for Limits {
             memory_bytes: 256 << 20,
             window_bytes: 2 << 20,
             response_bytes: 64 << 20,
+            quick_response_bytes: 0,
             is_disk_full: false,
             is_congested: false,
             entry_bytes: 256 << 10,

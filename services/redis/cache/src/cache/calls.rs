@@ -31,6 +31,8 @@ pub(super) struct Queues {
     pub unconfirmed: VecDeque<Waiting>,
     pub throttled: VecDeque<Waiting>,
     pub slow: VecDeque<Waiting>,
+    /// When the last slow call began.
+    pub last_slow_ms: u64,
 }
 
 impl Queues {

@@ -221,3 +221,17 @@ fn blocked_readers_are_served_only_while_there_is_room_for_responses() {
     (0..10).for_each(|_| leader.step(Input::LinkClosed(9)));
     assert_eq!(leader.responses.len(), 21);
 }
+
+#[test]
+fn slow_calls_leave_room_for_the_responses_of_quick_ones_but_do_not_starve() {
+    let mut leader =
+        Leader::new(Limits { response_bytes: 1 << 20, quick_response_bytes: 1 << 20, ..Limits::default() });
+    (1..=2).for_each(|client| leader.call(client, &format!("EXISTS{}", " a".repeat(20_000))));
+    let clock = Clock { monotonic_ms: leader.now_ms, unix: Some(UnixTime::default()) };
+    leader.cache.run_slow_call(clock, &mut Vec::new());
+    leader.call(3, "GET a");
+    assert_eq!((leader.responses.len(), leader.cache.has_slow_call()), (1, false));
+    leader.now_ms += 1_000;
+    leader.step(Input::LinkClosed(9));
+    assert!(leader.cache.has_slow_call());
+}

@@ -223,6 +223,7 @@ impl Driver {
         let limits = &mut self.cache.limits;
         limits.memory_bytes = self.route.memory_bytes.load(Ordering::Relaxed);
         limits.response_bytes = self.route.transit().room();
+        limits.quick_response_bytes = self.route.transit().limit / 4;
         limits.is_disk_full = self.route.is_disk_full.load(Ordering::Relaxed);
         limits.is_congested = self.route.is_congested();
         limits.window_bytes = match self.journal.replica().unsaved.is_behind() {
