@@ -293,6 +293,15 @@ test("after a reload the user is still there, the charts have points, and five m
   assert.deepEqual(await page.evaluate(pageSize), [1366, 768]);
 });
 
+test("the memory is shown by group and by budget", async () => {
+  const summary = page.getByText("Who holds the memory");
+  await summary.click();
+  await rowOf("bucket photos").getByRole("cell", { name: /^[\d.]+ k?B$/u }).first().waitFor();
+  await rowOf("index_bytes").getByRole("cell", { name: /B \/ [\d.]+ [MG]B$/u }).nth(all.length - 1).waitFor();
+  await picture("memory");
+  await summary.click();
+});
+
 test("the table of members has disks, levels and alarms", async () => {
   const { release, level, maxLevel } = await api.call("maintenance/status");
   for (const { name } of all) {

@@ -86,6 +86,8 @@ pub(crate) struct Condition {
     /// The client's transfer is so far behind the minimum rate that the client may be evicted to make room
     /// for others.
     pub is_stalled: bool,
+    /// How far the client is behind the minimum rate in reading a response.
+    pub lag: Duration,
 }
 
 /// A guard that marks a request as in progress until it is dropped.
@@ -179,6 +181,7 @@ impl Client {
             delay: behind.max(idle).unwrap_or_default(),
             is_idle: idle.is_some_and(|idle| idle >= timeouts.grace),
             is_stalled: behind.is_some_and(|behind| behind >= allowed),
+            lag: activity.behind_since[Direction::ToClient as usize].map(elapsed).unwrap_or_default(),
         }
     }
 }

@@ -102,7 +102,7 @@ impl Connections {
         if is_full && !std::mem::replace(&mut state.has_warned, true) {
             tracing::warn!(
                 max = state.limit,
-                "too many connections of {}: idle or new ones are closed; raise the limit of open files (ulimit -n)",
+                "too many connections of {}: idle or new ones are closed; raise the limit of open files (ulimit -n) or --max-connections",
                 self.name
             );
         }

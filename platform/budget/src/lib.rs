@@ -6,6 +6,9 @@
 //! | [`Connections`] | the connections of a port | an idle connection or a stranger's connection is closed |
 //! | [`Budget`] | bytes in memory | a request queues until a timeout; clients that hold memory but have stalled are evicted |
 //! | [`Account`] | bytes in memory, for each tenant and connection | those that hold most get no more |
+//! | [`Unsaved`] | a group's changes that are only in memory | writes wait, perhaps in a [`FairQueue`] |
+//! | [`IndexMemory`] | a group's index | writes that add to it are refused |
+//! | [`BulkWrites`] | the large writes that a thread has ready | they take turns |
 //! | [`Pace`], [`Paced`] | the time that a client takes to send or to read | its connection ends |
 //!
 //! A port gets a [`Client`] when it admits a connection. The port then marks each request as in progress,
@@ -19,18 +22,26 @@
 #![forbid(unsafe_code)]
 
 mod account;
+mod bulk;
 mod client;
 mod connections;
+mod fair_queue;
+mod index;
 mod limit;
 mod memory;
 mod pace;
+mod unsaved;
 
 pub use account::{Account, Charge};
+pub use bulk::{BulkWrites, bulk_turn};
 pub use client::{Busy, Client, Standing, Timeouts};
 pub use connections::{Connections, Slot};
+pub use fair_queue::FairQueue;
+pub use index::IndexMemory;
 pub use limit::{MemoryLimit, Share};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};
+pub use unsaved::Unsaved;
 
 /// The usage of one limit, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

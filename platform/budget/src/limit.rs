@@ -48,6 +48,16 @@ impl MemoryLimit {
         self.0 / 3
     }
 
+    /// Returns the default of `--index-memory`.
+    pub fn index_bytes(self) -> u64 {
+        self.0 / 2
+    }
+
+    /// Returns the default of `--max-connections`: an eighth of the limit, at 32 KiB for an idle connection.
+    pub fn connections(self) -> usize {
+        (self.percent(100) / (256 << 10)).max(1_024)
+    }
+
     /// Returns the default of `--request-memory-bytes`. A Kafka port takes half of it.
     pub fn request_bytes(self, has_kafka_port: bool) -> usize {
         self.percent(25).min(Memory::DEFAULT_BYTES * if has_kafka_port { 2 } else { 1 })

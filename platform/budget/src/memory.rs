@@ -1,10 +1,11 @@
 //! Limits the bytes that requests may hold in memory.
 //!
 //! Before it allocates, a request reserves the maximum number of bytes that it will hold, as one [`Lease`].
-//! If requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests are served
-//! in order. Unauthenticated clients (*strangers*) queue twice: first for a small share of the budget, and
-//! then in the common queue. So however many strangers there are, an authenticated client waits behind at
-//! most that share's worth of their requests.
+//! If requests took bytes piece by piece, many half-done requests could deadlock. Waiting requests of
+//! similar size are served in order, and the sizes take turns. Unauthenticated clients (*strangers*) queue
+//! twice: first for a small share of the budget, and then in the common queue. So however many strangers
+//! there are, an authenticated client waits behind at most that share's worth of their requests. The same
+//! holds for the requests of a [tenant](Budget::tenant).
 //!
 //! A part of a budget can be [set aside](Budget::set_aside) for one purpose. It has its own queue, so its
 //! requests neither wait for the others nor hold them up.
@@ -28,6 +29,9 @@ const EVICTION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Unauthenticated clients together may hold at most the budget's size divided by this number.
 const STRANGERS_DIVISOR: usize = 8;
+
+/// Clients that lag this far in reading count as stalled while they hold over a quarter of the budget.
+const CROWD_LAG: Duration = Duration::from_secs(1);
 
 /// The budgets of a member, which all its ports share.
 #[derive(Clone, Debug)]
@@ -71,6 +75,12 @@ struct Shared {
     /// The budget of which this one was set aside.
     parent: Option<Budget>,
     parts: Mutex<Vec<Weak<Shared>>>,
+    /// For a tenant, its name and the budget of all tenants.
+    tenancy: Option<(String, Budget)>,
+    /// The tenants that hold memory or wait for some.
+    tenants: Mutex<HashMap<String, Weak<Shared>>>,
+    /// For each power of two, the right of one request of that size to wait in the common queue.
+    turns: Mutex<HashMap<u32, Arc<Semaphore>>>,
     /// The client and the bytes of each memory lease, by lease number.
     holders: Mutex<HashMap<u64, (Client, usize)>>,
     next_lease: AtomicU64,
@@ -86,7 +96,9 @@ struct Share {
 
 /// The budget has no room for the request. No bytes were taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the member's memory for {0} is in use by other requests: try again")]
+#[error(
+    "the member's memory for {0} is in use by other requests: try again, or raise --request-memory-bytes"
+)]
 pub struct Exhausted(&'static str);
 
 /// Bytes taken from a budget, returned on drop.
@@ -96,6 +108,8 @@ pub struct Lease {
     number: u64,
     of_all: OwnedSemaphorePermit,
     of_strangers: Option<OwnedSemaphorePermit>,
+    /// For a tenant, the same bytes in the budget of all tenants.
+    common: Option<Box<Lease>>,
 }
 
 impl Share {
@@ -134,9 +148,39 @@ impl Share {
     }
 }
 
+impl Shared {
+    fn new(name: &'static str, bytes: usize, parent: Option<Budget>) -> Shared {
+        Shared {
+            name,
+            parent,
+            parts: Mutex::default(),
+            tenancy: None,
+            tenants: Mutex::default(),
+            turns: Mutex::default(),
+            all: Share::new(bytes),
+            strangers: Share::new(bytes / STRANGERS_DIVISOR),
+            holders: Mutex::default(),
+            next_lease: 0.into(),
+            refusals: 0.into(),
+            evictions: 0.into(),
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let Some((name, common)) = &self.tenancy else { return };
+        let mut tenants = common.0.tenants.lock();
+        // Another request may have replaced the entry already.
+        if tenants.get(name).is_some_and(|tenant| tenant.strong_count() == 0) {
+            tenants.remove(name);
+        }
+    }
+}
+
 impl Budget {
     pub fn new(name: &'static str, bytes: usize) -> Budget {
-        Budget::with_parent(name, bytes, None)
+        Budget(Shared::new(name, bytes, None).into())
     }
 
     /// Moves `bytes` of this budget into a new one, for good. Call it before requests are served. When the
@@ -145,7 +189,7 @@ impl Budget {
     pub fn set_aside(&self, name: &'static str, bytes: usize) -> Budget {
         let bytes = self.0.all.shrink(bytes);
         self.0.strangers.shrink(bytes / STRANGERS_DIVISOR);
-        let part = Budget::with_parent(name, bytes, Some(self.clone()));
+        let part = Budget(Shared::new(name, bytes, Some(self.clone())).into());
         self.0.parts.lock().push(Arc::downgrade(&part.0));
         part
     }
@@ -154,18 +198,31 @@ impl Budget {
         self.0.parts.lock().iter().filter_map(Weak::upgrade).map(Budget).collect()
     }
 
-    fn with_parent(name: &'static str, bytes: usize, parent: Option<Budget>) -> Budget {
-        Budget(Arc::new(Shared {
-            name,
-            parent,
-            parts: Mutex::default(),
-            all: Share::new(bytes),
-            strangers: Share::new(bytes / STRANGERS_DIVISOR),
-            holders: Mutex::default(),
-            next_lease: 0.into(),
-            refusals: 0.into(),
-            evictions: 0.into(),
+    /// Returns the budget of a tenant, such as a bucket. It can take three quarters of this one.
+    pub fn tenant(&self, name: &str) -> Budget {
+        let mut tenants = self.0.tenants.lock();
+        Budget(tenants.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let mut tenant = Shared::new(self.0.name, self.0.all.limit() / 4 * 3, None);
+            tenant.strangers = Share::new(self.0.strangers.limit());
+            tenant.tenancy = Some((name.to_owned(), self.clone()));
+            let tenant = Arc::new(tenant);
+            tenants.insert(name.to_owned(), Arc::downgrade(&tenant));
+            tenant
         }))
+    }
+
+    /// Returns the bytes that each tenant holds.
+    pub fn tenants(&self) -> Vec<(String, usize)> {
+        // The drop of a tenant takes this lock.
+        let tenants = self.0.tenants.lock().clone();
+        tenants
+            .into_iter()
+            .filter_map(|(name, it)| Some((name, Budget(it.upgrade()?).usage().used)))
+            .collect()
+    }
+
+    fn common(&self) -> Option<&Budget> {
+        self.0.tenancy.as_ref().map(|(_, common)| common)
     }
 
     /// Waits in the queue until `bytes` are free, and reserves them as a `Lease`. While it waits, it evicts
@@ -177,12 +234,32 @@ impl Budget {
         if let Some(lease) = self.acquire_now(client, bytes) {
             return Ok(lease);
         }
-        let (share, begun) = (self.share_of(client), Instant::now());
+        let begun = Instant::now();
+        let mut lease = self.wait(client, bytes, begun).await?;
+        if let Some(common) = self.common() {
+            lease.common = Some(common.wait(client, bytes, begun).await?.into());
+        }
+        Ok(lease)
+    }
+
+    async fn wait(&self, client: &Client, bytes: usize, begun: Instant) -> Result<Lease, Exhausted> {
+        if let Some(lease) = self.take_own(client, bytes) {
+            return Ok(lease);
+        }
+        let share = self.share_of(client);
+        let of_size = self
+            .0
+            .turns
+            .lock()
+            .entry(bytes.leading_zeros())
+            .or_insert_with(|| Semaphore::new(1).into())
+            .clone();
         let mut turn = pin!(async {
             let of_strangers = match share {
                 Some(share) => Some(share.take(bytes).await?),
                 None => None,
             };
+            let _turn = of_size.acquire().await;
             let of_all = self.0.all.take(of_strangers.as_ref().map_or(bytes, |it| it.num_permits())).await?;
             Some(self.lease(client, of_all, of_strangers))
         });
@@ -205,7 +282,8 @@ impl Budget {
     /// Fails if the bytes are not free now.
     pub fn try_acquire(&self, client: &Client, bytes: usize) -> Result<Lease, Exhausted> {
         self.acquire_now(client, bytes).ok_or_else(|| {
-            self.evict(client.standing(), bytes, Instant::now());
+            let scarce = self.common().filter(|_| self.take_own(client, bytes).is_some()).unwrap_or(self);
+            scarce.evict(client.standing(), bytes, Instant::now());
             self.refuse()
         })
     }
@@ -222,7 +300,8 @@ impl Budget {
     /// Reserves memory for optional work, such as reading ahead. The `Lease` is granted only while half of
     /// the budget stays free.
     pub fn acquire_spare(&self, client: &Client, bytes: usize) -> Option<Lease> {
-        let mut shares = self.share_of(client).into_iter().chain([&self.0.all]);
+        let budgets = self.common().into_iter().chain([self]);
+        let mut shares = budgets.flat_map(|it| it.share_of(client).into_iter().chain([&it.0.all]));
         shares.all(|share| share.has_half_free_after(bytes)).then(|| self.take_now(client, bytes))?
     }
 
@@ -245,6 +324,14 @@ impl Budget {
     }
 
     fn take_now(&self, client: &Client, bytes: usize) -> Option<Lease> {
+        let mut lease = self.take_own(client, bytes)?;
+        if let Some(common) = self.common() {
+            lease.common = Some(common.take_own(client, bytes)?.into());
+        }
+        Some(lease)
+    }
+
+    fn take_own(&self, client: &Client, bytes: usize) -> Option<Lease> {
         let of_strangers = match self.share_of(client) {
             Some(share) => Some(share.try_take(bytes)?),
             None => None,
@@ -261,31 +348,38 @@ impl Budget {
     ) -> Lease {
         let number = self.0.next_lease.fetch_add(1, Ordering::Relaxed);
         self.0.holders.lock().insert(number, (client.clone(), of_all.num_permits()));
-        Lease { budget: self.clone(), number, of_all, of_strangers }
+        Lease { budget: self.clone(), number, of_all, of_strangers, common: None }
     }
 
     fn refuse(&self) -> Exhausted {
-        self.0.refusals.fetch_add(1, Ordering::Relaxed);
+        self.common().unwrap_or(self).0.refusals.fetch_add(1, Ordering::Relaxed);
         Exhausted(self.0.name)
     }
 
     /// Evicts stalled holders of memory leases until the evicted leases add up to `bytes`. Unauthenticated
     /// holders are evicted before authenticated ones. Within each class, the holder that is furthest behind
     /// the minimum transfer rate goes first. Authenticated holders are evicted only if `waiter` is
-    /// authenticated, too.
+    /// authenticated, too. Such a waiter also enforces [`CROWD_LAG`].
     fn evict(&self, waiter: Standing, mut bytes: usize, now: Instant) {
-        let stalled = |(client, held): &(Client, usize)| {
+        let lagging = |(client, held): &(Client, usize)| {
             let condition = client.condition(now);
-            let is_stranger = condition.stranger_for.is_some();
-            (condition.is_stalled && (is_stranger || waiter == Standing::Known))
-                .then(|| (Reverse((is_stranger, condition.delay)), client.clone(), *held))
+            let may_end = match waiter {
+                Standing::Known => condition.is_stalled || condition.lag >= CROWD_LAG,
+                Standing::Stranger => condition.is_stalled && condition.stranger_for.is_some(),
+            };
+            (may_end && !client.is_ended()).then(|| (condition, client.clone(), *held))
         };
-        let mut victims: Vec<_> = self.0.holders.lock().values().filter_map(stalled).collect();
-        victims.sort_unstable_by_key(|(order, ..)| *order);
-        for (_, client, held) in victims {
-            if bytes > 0 && client.end() {
-                self.0.evictions.fetch_add(1, Ordering::Relaxed);
+        let mut victims: Vec<_> = self.0.holders.lock().values().filter_map(lagging).collect();
+        victims.sort_unstable_by_key(|(it, ..)| Reverse((it.stranger_for.is_some(), it.delay)));
+        let mut crowd_bytes: usize = victims.iter().map(|(.., held)| held).sum();
+        for (condition, client, held) in victims {
+            let is_due = bytes > 0 && (condition.is_stalled || crowd_bytes > self.0.all.limit() / 4);
+            if is_due && client.end() {
+                self.common().unwrap_or(self).0.evictions.fetch_add(1, Ordering::Relaxed);
+            }
+            if client.is_ended() {
                 bytes = bytes.saturating_sub(held);
+                crowd_bytes -= held;
             }
         }
     }
@@ -301,6 +395,7 @@ impl Lease {
         let excess = self.bytes().saturating_sub(bytes);
         self.of_strangers.iter_mut().chain([&mut self.of_all]).for_each(|permit| drop(permit.split(excess)));
         self.budget.0.holders.lock().entry(self.number).and_modify(|(_, held)| *held -= excess);
+        self.common.iter_mut().for_each(|common| common.shrink_to(bytes));
     }
 }
 
@@ -311,71 +406,4 @@ impl Drop for Lease {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Direction, Timeouts};
-
-    fn client(standing: Standing) -> Client {
-        let client = Client::new(Timeouts { queue: Duration::from_millis(1), ..Timeouts::default() });
-        client.set_standing(standing);
-        client
-    }
-
-    #[tokio::test]
-    async fn strangers_leave_the_rest_to_known_clients() {
-        let (budget, stranger, known) =
-            (Budget::new("tests", 80), client(Standing::Stranger), client(Standing::Known));
-        let mut held = budget.acquire(&stranger, 1_000).await.expect("all of the share");
-        assert_eq!(budget.acquire(&stranger, 1).await.map(drop), Err(Exhausted("tests")));
-        let _rest = budget.acquire(&known, 70).await.expect("the rest");
-        assert_eq!(budget.usage(), Usage { used: 80, limit: 80, refusals: 1, evictions: 0 });
-        held.shrink_to(4);
-        assert!(budget.try_acquire(&stranger, 7).is_err() && budget.try_acquire(&stranger, 6).is_ok());
-    }
-
-    #[test]
-    fn what_is_optional_takes_half_at_most() {
-        let (budget, known) = (Budget::new("tests", 80), client(Standing::Known));
-        let held: Vec<_> = (0..8).map_while(|_| budget.acquire_spare(&known, 10)).collect();
-        assert_eq!(held.len(), 4);
-    }
-
-    #[test]
-    fn a_part_and_the_rest_cannot_use_each_other_up() {
-        let rest = Budget::new("tests", 80);
-        let part = rest.set_aside("part", 20);
-        let known = client(Standing::Known);
-        let fill = |budget: &Budget| Vec::from_iter((0..9).map_while(|_| budget.acquire_now(&known, 10)));
-        assert_eq!([fill(&rest), fill(&part)].map(|held| held.len()), [6, 2]);
-        assert_eq!([fill(&part), fill(&rest)].map(|held| held.len()), [5, 3]);
-    }
-
-    #[test]
-    fn only_stalled_holders_are_ended_and_no_known_one_for_a_stranger() {
-        let budget = Budget::new("tests", 80);
-        let clients = [Standing::Known, Standing::Known, Standing::Stranger].map(client);
-        let _held = clients.each_ref().map(|client| budget.try_acquire(client, 10).expect("room"));
-        let now = Instant::now();
-        clients[1..].iter().for_each(|client| client.set_behind_since(Direction::ToClient, Some(now)));
-        let ended_after = |waiter, seconds| {
-            budget.evict(waiter, 80, now + Duration::from_secs(seconds));
-            clients.each_ref().map(Client::is_ended)
-        };
-        assert_eq!(ended_after(Standing::Known, 1), [false, false, false]);
-        assert_eq!(ended_after(Standing::Stranger, 30), [false, false, true]);
-        assert_eq!(ended_after(Standing::Known, 30), [false, true, true]);
-    }
-
-    #[tokio::test]
-    async fn a_request_that_waits_gets_what_a_stalled_one_held() {
-        let timeouts = Timeouts { contended_stranger: Duration::ZERO, ..Timeouts::default() };
-        let (budget, stalled) = (Budget::new("tests", 80), Client::new(timeouts));
-        let held = budget.try_acquire(&stalled, 10).expect("room");
-        stalled.set_behind_since(Direction::FromClient, Some(Instant::now()));
-        tokio::spawn(async move {
-            stalled.ended().await;
-            drop(held);
-        });
-        assert!(budget.acquire(&Client::default(), 10).await.is_ok());
-    }
-}
+mod tests;

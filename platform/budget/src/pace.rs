@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
+use crate::bulk::BulkWrites;
 use crate::client::{Client, Standing};
 
 /// The maximum size of one read from an unauthenticated client. This keeps its buffers small, since libraries
@@ -93,11 +94,12 @@ impl Drop for Pace {
 pub struct Paced<S> {
     socket: S,
     pace: Pace,
+    bulk: BulkWrites,
 }
 
 impl<S: Unpin> Paced<S> {
     pub fn new(socket: S, client: &Client) -> Self {
-        Paced { socket, pace: Pace::new(client, Direction::ToClient) }
+        Paced { socket, pace: Pace::new(client, Direction::ToClient), bulk: BulkWrites::default() }
     }
 
     fn write<T>(
@@ -108,7 +110,9 @@ impl<S: Unpin> Paced<S> {
     ) -> Poll<io::Result<T>> {
         match attempt(Pin::new(&mut self.socket), context) {
             Poll::Ready(result) => {
-                self.pace.advance(result.as_ref().map_or(0, bytes));
+                let written = result.as_ref().map_or(0, bytes);
+                self.pace.advance(written);
+                self.bulk.on_written(written);
                 Poll::Ready(result)
             }
             Poll::Pending => {
@@ -137,6 +141,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.bulk.poll_turn(bytes.len(), context));
         self.write(context, |socket, context| socket.poll_write(context, bytes), |written| *written)
     }
 
@@ -145,6 +150,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
         context: &mut Context,
         slices: &[io::IoSlice],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.bulk.poll_turn(slices.iter().map(|slice| slice.len()).sum(), context));
         self.write(context, |socket, context| socket.poll_write_vectored(context, slices), |written| *written)
     }
 

@@ -126,6 +126,10 @@ pub struct Config {
     /// The bytes of memory that all caches on this member may use together. `None` selects a third of the
     /// memory limit.
     pub cache_memory: Option<u64>,
+    /// The same for the indexes of all groups. `None` selects half of the memory limit.
+    pub index_memory: Option<u64>,
+    /// The most connections of each protocol. 0 derives the number from the memory limit.
+    pub max_connections: usize,
     pub listen_client_urls: Vec<Url>,
     pub advertise_client_urls: Vec<Url>,
     /// Separate URLs for plain HTTP (not gRPC). If any are given, the client URLs serve only gRPC. Otherwise
@@ -250,6 +254,8 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     kafka: KafkaSettings::default(),
     memory_limit: None,
     cache_memory: None,
+    index_memory: None,
+    max_connections: 0,
     listen_client_urls: local(2379),
     advertise_client_urls: local(2379),
     listen_client_http_urls: Vec::new(),

@@ -9,6 +9,7 @@ pub(crate) mod detection;
 mod history;
 mod levels;
 mod members;
+mod memory;
 mod recovery;
 mod room;
 mod search;
@@ -200,7 +201,7 @@ impl Cluster {
         self.services.read().iter().map(|(_, service)| Arc::clone(service)).collect()
     }
 
-    fn replicas(&self) -> Vec<Arc<Replica>> {
+    pub fn replicas(&self) -> Vec<Arc<Replica>> {
         self.first.all_others().into_iter().chain([Arc::clone(&self.first)]).collect()
     }
 

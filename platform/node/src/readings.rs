@@ -27,6 +27,7 @@ pub fn of_member(node: &NodeContext) -> Vec<Family> {
 pub fn of_services(cluster: &Cluster) -> Vec<Family> {
     let mut families = workers(&cluster.node);
     families.push(quiescent_replicas(cluster));
+    families.push(memory_holders(cluster));
     families.push(faults(&cluster.node));
     families.extend(assessment::families(cluster));
     families.extend(volumes::families(cluster));
@@ -42,6 +43,17 @@ fn quiescent_replicas(cluster: &Cluster) -> Family {
         "Replicas of idle groups, which send no heartbeats",
         count as i64,
     )
+}
+
+fn memory_holders(cluster: &Cluster) -> Family {
+    let sample = |(group, bytes)| (vec![("group", group)], Value::Number(bytes as i64));
+    let samples = cluster.memory_holders().into_iter().map(sample).collect();
+    Family {
+        name: "quorate_group_memory_bytes",
+        help: "The groups that hold most memory",
+        kind: Gauge,
+        samples,
+    }
 }
 
 fn faults(node: &NodeContext) -> Family {

@@ -33,7 +33,6 @@ mod reads;
 pub mod replay;
 mod snapshots;
 pub mod ticks;
-mod unsaved;
 mod unsaved_log;
 
 use std::collections::BTreeMap;
@@ -42,6 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, RwLock};
+use quorate_budget::{IndexMemory, Unsaved};
 use quorate_group::Replicated;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_kv::{Meta, State};
@@ -61,7 +61,6 @@ pub use error::RequestError;
 use fitness::Fitness;
 use handles::{AnyMachine, AnyOrderer};
 use leadership::Leadership;
-use unsaved::Unsaved;
 use unsaved_log::UnsavedLog;
 use waiters::Waiters;
 
@@ -121,6 +120,7 @@ pub struct Replica {
     pub files: StateFiles,
     /// Held while the state's files are replaced or a checkpoint is written.
     pub files_lock: Mutex<()>,
+    pub index: IndexMemory,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
     checkpointed: Mutex<Progress>,
@@ -159,6 +159,7 @@ impl Replica {
             reads: Waiters::new(1, MAX_REQUESTS),
             files,
             files_lock: Mutex::new(()),
+            index: IndexMemory::new(&node.accounts.indexes),
             unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
             checkpointed: Mutex::new(Progress::of_meta(meta)),

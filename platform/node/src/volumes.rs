@@ -2,8 +2,7 @@
 //! decisions.
 //!
 //! Block I/O has threads of its own, so that hashing and copying uploads never delays a small request. These
-//! threads have a lower priority: when uploads use all processors, this more than halves the latency of a put
-//! to a keyspace.
+//! threads have a lower priority, for the sake of keyspaces when uploads use all processors.
 
 mod disk;
 mod folder;
@@ -25,6 +24,10 @@ pub use folder::{Folder, FolderError, Known};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
 
+/// These threads get half the processor share of normal ones. With less, the busy clients of any other
+/// service would starve those of S3.
+const NICENESS: i32 = 3;
+
 /// How long a block write may take to finish when the member stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,7 +40,7 @@ pub fn runtime(config: &Config) -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(descriptors::for_disk(nodes).min(threads::for_disk(nodes)))
         .thread_name("files")
-        .on_thread_start(threads::lower_priority)
+        .on_thread_start(|| threads::lower_priority_by(NICENESS))
         .enable_all()
         .build()
 }

@@ -50,7 +50,9 @@ pub(super) fn status_of(error: Error) -> Status {
         Error::NoSuchBucket | Error::NoSuchKey => Code::NotFound,
         Error::BucketExists => Code::AlreadyExists,
         Error::Overlap | Error::InvalidKey | Error::TooLarge => Code::InvalidArgument,
-        Error::Full | Error::Overloaded | Error::NoDescriptors | Error::NoThreads => Code::ResourceExhausted,
+        Error::Full | Error::IndexFull | Error::Overloaded | Error::NoDescriptors | Error::NoThreads => {
+            Code::ResourceExhausted
+        }
         Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
         Error::Damaged | Error::UnexpectedResponse => Code::DataLoss,
         _ => Code::FailedPrecondition,

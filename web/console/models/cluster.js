@@ -19,11 +19,12 @@ const MANY_GROUPS = 1000;
 /** @typedef {{ cause: string, members?: string[], failure?: boolean }} Refusal */
 /** @typedef {{ kind: string, name: string, state: GroupState, wanted: number, current: string[], absent: string[], refusals?: Refusal[] }} Group */
 /** @typedef {{ used: number, free: number }} Disk */
+/** @typedef {{ name: string, used_bytes?: string, limit_bytes?: string }} Usage */
 
 /**
  * `disks` has that of the data directory, and that of the blocks if it is another.
  *
- * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[], dropout?: string }} Member
+ * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[], dropout?: string, memory?: Usage[] }} Member
  */
 
 /**
@@ -210,12 +211,12 @@ function toGroup({ kind, name = "", state = "UNKNOWN", wanted = 0, current = [],
  * @param {Answer} member
  * @returns {Member}
  */
-function toMember({ id, name = "", state = "DOWN", data_disk: data, files_disk: files, dropout = "" }) {
+function toMember({ id, name = "", state = "DOWN", data_disk: data, files_disk: files, dropout = "", memory = [] }) {
   const disks = [data, files].filter(Boolean).map((disk) => ({ used: Number(disk.used_bytes ?? 0), free: Number(disk.free_bytes ?? 0) }));
   // The two are measured one after the other, so the figures of one file system can differ a little.
   const [first, second] = disks;
   const isSame = first && second && Math.abs(first.used - second.used) + Math.abs(first.free - second.free) < 10_000_000;
-  return { id, name: name || hex(id), state, dropout, disks: isSame ? [first] : disks };
+  return { id, name: name || hex(id), state, dropout, memory, disks: isSame ? [first] : disks };
 }
 
 /**

@@ -13,6 +13,8 @@ export const en = {
   importing: "an import is open",
   "replica-failed": "a bug has stopped a replica",
   "short-of-memory": "clients have used up their memory",
+  "large-index": "the index nears the limit of its memory",
+  "index-full": "the index is full",
   withdrawn: "a replica lacks disk space",
   "at-limit": "the size limit is nearly reached",
 };
@@ -30,6 +32,8 @@ export const zh = {
   importing: "导入尚未结束",
   "replica-failed": "程序错误使副本停止",
   "short-of-memory": "客户端已用尽其内存份额",
+  "large-index": "索引接近其内存上限",
+  "index-full": "索引已满",
   withdrawn: "副本缺少磁盘空间",
   "at-limit": "接近容量上限",
 };

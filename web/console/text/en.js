@@ -142,6 +142,7 @@ export const en = {
     sureDrain: (name) => `Move all replicas and blocks away from ${name}? It keeps only what every member has.`,
   },
 
+  memory: { title: "Who holds the memory", holder: "Group or budget" },
   chart: {
     /** @param {number} minutes */
     last: (minutes) => (minutes === 1 ? "The last minute" : `The last ${minutes} minutes`),

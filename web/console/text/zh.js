@@ -115,6 +115,7 @@ export const zh = {
     sureDrain: (name) => `迁走 ${name} 上的所有副本和数据块？它只保留每个成员都有的内容。`,
   },
 
+  memory: { title: "内存占用", holder: "组或预算" },
   chart: {
     last: (minutes) => `最近 ${minutes} 分钟`,
     writes: "每秒写入的键",

@@ -5,6 +5,7 @@ import { h } from "../dom.js";
 import { drainState, isAccessKeys, isNearlyFull, isUnavailable, percent } from "../findings.js";
 import { rates, syncTimes, values } from "../models/history.js";
 import { outcome, rowButton } from "./form.js";
+import { memoryView } from "./memory.js";
 import { short, size, table } from "./parts.js";
 import { plot } from "./plot.js";
 import { repairSummary } from "./repairs.js";
@@ -51,7 +52,7 @@ export function clusterView(words, cluster, drain) {
       !assessment && h("p.soft", {}, cluster.isKeyspacePort ? words.space.only : text.needsRoot),
     ),
     assessment && charts(words, cluster),
-    assessment && h("div.services", { key: "services" }, services(words, cluster, assessment.groups)),
+    assessment && h("div.services", { key: "services" }, services(words, cluster, assessment.groups), memoryView(words, members)),
   ];
 }
 

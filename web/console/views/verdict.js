@@ -86,7 +86,7 @@ function ofGroups(text, groups, members) {
 }
 
 /** The causes that concern one member, while the others may serve the group. */
-const AT_ONE_MEMBER = new Set(["replica-failed", "short-of-memory", "withdrawn"]);
+const AT_ONE_MEMBER = new Set(["replica-failed", "short-of-memory", "withdrawn", "large-index"]);
 
 /**
  * Refusals, broken links, and members that have dropped out.

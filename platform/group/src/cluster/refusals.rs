@@ -38,10 +38,14 @@ pub enum Cause {
     ShortOfMemory,
     /// A replica takes no part in its group, because its member is low on space.
     Withdrawn,
+    /// The group's index has most of the memory that it can get on a member.
+    LargeIndex,
+    /// The leader's index has all of it.
+    IndexFull,
 }
 
 impl Cause {
-    pub const ALL: [Cause; 12] = [
+    pub const ALL: [Cause; 14] = [
         Cause::Corrupt,
         Cause::NoSpace,
         Cause::DiskFull,
@@ -54,6 +58,8 @@ impl Cause {
         Cause::ReplicaFailed,
         Cause::ShortOfMemory,
         Cause::Withdrawn,
+        Cause::LargeIndex,
+        Cause::IndexFull,
     ];
 
     /// Returns true if health checks fail for this cause. With the others a group works as it was told to.
@@ -64,7 +70,7 @@ impl Cause {
 
     /// Returns true if the cause concerns one member, which reports it whether or not it leads.
     fn is_local(self) -> bool {
-        matches!(self, Cause::ReplicaFailed | Cause::ShortOfMemory | Cause::Withdrawn)
+        matches!(self, Cause::ReplicaFailed | Cause::ShortOfMemory | Cause::Withdrawn | Cause::LargeIndex)
     }
 
     /// Returns the name in metrics and in JSON.
@@ -82,6 +88,8 @@ impl Cause {
             Cause::ReplicaFailed => "replica-failed",
             Cause::ShortOfMemory => "short-of-memory",
             Cause::Withdrawn => "withdrawn",
+            Cause::LargeIndex => "large-index",
+            Cause::IndexFull => "index-full",
         }
     }
 }
@@ -136,4 +144,5 @@ layout!(struct Refusals { groups, needed_keys, master_keys, closed_ports });
 layout!(enum Cause "cause of a refusal: unknown" {
     1 => Corrupt, 2 => NoSpace, 3 => DiskFull, 4 => NoMasterKey, 5 => NotLoaded, 6 => PortClosed,
     7 => Importing, 8 => AtLimit, 9 => Moved, 10 => ReplicaFailed, 11 => ShortOfMemory, 12 => Withdrawn,
+    13 => LargeIndex, 14 => IndexFull,
 });

@@ -38,7 +38,8 @@ pub struct MemberReport {
     pub is_outdated: bool,
     /// The bytes of `files_disk` that blocks must leave free for topics, in addition to the reserve.
     pub withheld_bytes: u64,
-    /// The resident memory with the memory limit, and then each budget.
+    /// The resident memory with the memory limit, each budget, and then the groups that hold most. These have
+    /// their kind and name as the name, and a limit of 0.
     pub memory: Vec<MemoryUsage>,
 }
 

@@ -94,6 +94,11 @@ pub trait Service: Any + Send + Sync {
     /// the disk, but must not wake a quiescent group.
     fn report_refusals(&self, _leads: &dyn Fn(GroupId) -> bool, _refusals: &mut Refusals) {}
 
+    /// Returns the memory that groups take on this member beside their index and their unsaved changes.
+    fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {
+        Vec::new()
+    }
+
     fn metrics(&self) -> Vec<Family> {
         Vec::new()
     }

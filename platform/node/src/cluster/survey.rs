@@ -16,13 +16,12 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport, MemoryUsage};
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport};
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
 use super::Cluster;
 use crate::node::groups::GroupId;
-use crate::node::process;
 use crate::node::rpc::Interface;
 use probe::Probe;
 
@@ -240,16 +239,6 @@ impl Cluster {
         })
     }
 
-    fn memory_usage(&self) -> Vec<MemoryUsage> {
-        let resident =
-            ("resident_bytes", process::resident_bytes_and_cpu_ms().0, self.node.config.memory_limit().0);
-        let budgets = self.node.memory_budgets().into_iter();
-        let all =
-            [resident].into_iter().chain(budgets.map(|(name, it)| (name, it.used as u64, it.limit as u64)));
-        all.map(|(name, used_bytes, limit_bytes)| MemoryUsage { name: name.into(), used_bytes, limit_bytes })
-            .collect()
-    }
-
     fn deferred<T>(self: &Arc<Self>, measure: fn(&Self) -> T) -> impl FnOnce() -> T + use<T> {
         let cluster = Arc::clone(self);
         move || measure(&cluster)
@@ -266,7 +255,9 @@ impl Cluster {
         let absent = replicas.iter().filter(|it| it.is_withdrawn());
         let absent =
             absent.map(|it| (it.id, if it.has_failed() { Cause::ReplicaFailed } else { Cause::Withdrawn }));
-        let mut refusals = Refusals { groups: absent.collect(), ..Refusals::default() };
+        let large =
+            replicas.iter().filter(|it| it.index.is_nearly_full()).map(|it| (it.id, Cause::LargeIndex));
+        let mut refusals = Refusals { groups: absent.chain(large).collect(), ..Refusals::default() };
         for service in self.services() {
             service.report_refusals(&|group| led.contains(&group), &mut refusals);
         }

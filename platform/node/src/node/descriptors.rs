@@ -55,13 +55,19 @@ pub struct Descriptors {
     /// The number of descriptors shared by the groups and the clients of all services.
     pool: usize,
     of_groups: AtomicUsize,
+    /// The number of connections of one service for which the member has memory.
+    max_connections: usize,
 }
 
 impl Descriptors {
     /// Raises the process's limit of open files as far as allowed, and returns the budget of one member.
     /// Several members in one process get equal shares.
     pub fn of_process(config: &Config) -> Self {
-        Descriptors::within(limit_of_node(config.nodes_in_process))
+        let max_connections = match config.max_connections {
+            0 => config.memory_limit().connections(),
+            max => max.max(MIN_CONNECTIONS),
+        };
+        Descriptors { max_connections, ..Descriptors::within(limit_of_node(config.nodes_in_process)) }
     }
 
     fn within(limit: usize) -> Self {
@@ -73,6 +79,7 @@ impl Descriptors {
             peers: Slots::new("peers", peers),
             pool: limit.saturating_sub(RESERVED + disk_share(limit) + PER_PEER * peers + monitors),
             of_groups: 0.into(),
+            max_connections: usize::MAX,
         }
     }
 
@@ -97,7 +104,7 @@ impl Descriptors {
         let services = self.services.read();
         let listening = services.iter().filter(|budget| budget.is_listening);
         for (others, budget) in listening.collect::<Vec<_>>().into_iter().enumerate().rev() {
-            let share = (left / (others + 1)).max(MIN_CONNECTIONS);
+            let share = (left / (others + 1)).clamp(MIN_CONNECTIONS, self.max_connections);
             budget.connections.set_limit(share);
             left = left.saturating_sub(share);
         }

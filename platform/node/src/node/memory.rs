@@ -1,20 +1,25 @@
 //! The accounts in which a member counts memory, for its status and metrics.
 
 use parking_lot::Mutex;
-use quorate_budget::{Account, MemoryLimit, Share, Usage};
+use quorate_budget::{Account, Share, Usage};
+use quorate_config::Config;
 
 use super::NodeContext;
 
 pub struct Accounts {
     /// The changes of all groups that no checkpoint has saved yet.
     pub unsaved: Account,
+    pub indexes: Account,
     named: Mutex<Vec<(&'static str, Account)>>,
 }
 
 impl Accounts {
-    pub fn new(limit: MemoryLimit) -> Accounts {
+    pub fn new(config: &Config) -> Accounts {
+        let limit = config.memory_limit();
         let unsaved = Account::root(limit.bytes_for(Share::UnsavedChanges));
-        Accounts { named: vec![("unsaved_bytes", unsaved.clone())].into(), unsaved }
+        let indexes = Account::root(config.index_memory.unwrap_or(limit.index_bytes()) as usize);
+        let named = vec![("unsaved_bytes", unsaved.clone()), ("index_bytes", indexes.clone())];
+        Accounts { named: named.into(), unsaved, indexes }
     }
 
     /// Creates an account that the status and the metrics show under this name.

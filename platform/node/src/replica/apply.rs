@@ -5,9 +5,9 @@
 //! are then applied under the state's write lock, a few at a time, so that readers are not stalled. The
 //! machine handles all its other inputs under the read lock. The outputs are carried out without a lock.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -33,6 +33,10 @@ const SLICE: usize = 128;
 /// The thread that runs the orderer applies a batch of up to this many committed entries itself. It leaves a
 /// larger batch to the apply pool.
 const MAX_APPLIED_INLINE: usize = 64;
+
+/// It also leaves a batch to the pool if readers keep the state for this long. That thread may be the log's
+/// or a peer connection's, for which all groups wait.
+const MAX_INLINE_WAIT: Duration = Duration::from_millis(1);
 
 type StateOf<H> = <<H as KindHost>::Kind as Kind>::State;
 type InputOf<H> = <<H as KindHost>::Kind as Kind>::Input;
@@ -111,7 +115,7 @@ impl<H: KindHost> SharedMachine<H> {
     /// dropped.
     pub fn submit(&self, input: InputOf<H>) {
         if let Some(running) = self.applier.get().and_then(Weak::upgrade) {
-            running.applier.submit(Queued::Kind(input));
+            running.submit_or_defer(Queued::Kind(input));
         }
     }
 }
@@ -121,7 +125,7 @@ pub fn start<H: KindHost>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
     let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
     applier.step(Input::Restored);
     let applier = Combiner::new(applier, &host.replica().node.pools.apply);
-    let running = Arc::new(Running { host: Arc::clone(host), applier });
+    let running = Arc::new(Running { host: Arc::clone(host), applier, has_deferred: false.into() });
     assert!(host.machine().applier.set(Arc::downgrade(&running)).is_ok(), "a machine is started once");
     running
 }
@@ -137,20 +141,33 @@ fn fail_lost_proposals<H: KindHost>(host: &Arc<H>, leader: NodeId) {
 struct Running<H: KindHost> {
     host: Arc<H>,
     applier: Arc<Combiner<Applier<H>>>,
+    /// The last input was left to the pool, so the next one could find entries still queued.
+    has_deferred: AtomicBool,
+}
+
+impl<H: KindHost> Running<H> {
+    /// Processes an input on this thread, unless that would take long.
+    fn submit_or_defer(&self, input: Queued<InputOf<H>>) {
+        let state = self.host.state();
+        let entries = if let Queued::Any(ApplyInput::Entries(entries)) = &input { entries.len() } else { 0 };
+        let may_write = entries > 0 || self.has_deferred.load(Ordering::Relaxed);
+        let is_slow = entries > MAX_APPLIED_INLINE
+            || state.is_locked_exclusive()
+            || may_write && state.is_locked() && state.try_write_for(MAX_INLINE_WAIT).is_none();
+        self.has_deferred.store(is_slow, Ordering::Relaxed);
+        if is_slow { self.applier.defer(input) } else { self.applier.submit(input) }
+    }
 }
 
 impl<H: KindHost> AnyMachine for Running<H> {
     fn submit(&self, input: ApplyInput) {
         match &input {
-            ApplyInput::Entries(entries) if entries.len() > MAX_APPLIED_INLINE => {
-                self.applier.defer(Queued::Any(input))
-            }
             // The caller blocks until these inputs are processed. So process them on the calling thread,
             // since the pool may have no free worker.
             ApplyInput::Install(..) | ApplyInput::Checkpoint(_) => {
                 self.applier.run_blocking([Queued::Any(input)])
             }
-            _ => self.applier.submit(Queued::Any(input)),
+            _ => self.submit_or_defer(Queued::Any(input)),
         }
     }
 
@@ -269,10 +286,12 @@ impl<H: KindHost> Applier<H> {
         let state = self.host.state().read();
         let mut machine = self.host.machine().lock();
         let now = self.now();
-        if self.host.replica().contain(|| machine.step(&state, input, now, &mut self.outputs)).is_err() {
-            return;
-        }
-        self.host.replica().set_machine_needs_ticks(machine.is_active(&state));
+        let step = || {
+            machine.step(&state, input, now, &mut self.outputs);
+            machine.is_active(&state)
+        };
+        let Ok(is_active) = self.host.replica().contain(step) else { return };
+        self.host.replica().set_machine_needs_ticks(is_active);
         drop((machine, state));
         self.carry_out();
     }
@@ -292,11 +311,12 @@ impl<H: KindHost> Applier<H> {
             let mut state = self.host.state().write();
             let mut machine = self.host.machine().lock();
             let now = self.now();
-            if replica.contain(|| machine.apply(&mut state, slice.drain(..), now, &mut self.outputs)).is_err()
-            {
-                return Ok(());
-            }
-            replica.set_machine_needs_ticks(machine.is_active(&state));
+            let apply = || {
+                machine.apply(&mut state, slice.drain(..), now, &mut self.outputs);
+                machine.is_active(&state)
+            };
+            let Ok(is_active) = replica.contain(apply) else { return Ok(()) };
+            replica.set_machine_needs_ticks(is_active);
             drop(machine);
             let of_kind = self.outputs.iter().find_map(|output| {
                 if let Output::Kind(outputs) = output { Some(&outputs[..]) } else { None }
@@ -304,7 +324,7 @@ impl<H: KindHost> Applier<H> {
             if replica.contain(|| self.host.on_applied(&state, of_kind.unwrap_or_default())).is_err() {
                 return Ok(());
             }
-            replica.unsaved.set(state.store().storage().unsaved_bytes());
+            replica.count_memory(state.store());
             replica.unsaved_log.add(bytes);
             let applied = state.store().meta().applied_index;
             drop(state);
@@ -349,7 +369,7 @@ impl<H: KindHost> Applier<H> {
         let mut state = self.host.state().write();
         let old = std::mem::replace(&mut *state, new);
         self.host.on_installed(&state);
-        replica.unsaved.set(state.store().storage().unsaved_bytes());
+        replica.count_memory(state.store());
         // The old state, with its file, is freed after the lock is released.
         drop((state, old, no_checkpoint));
         replica.set_applied(index);

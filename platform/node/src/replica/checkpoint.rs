@@ -69,8 +69,21 @@ impl Progress {
     }
 }
 
+impl Replica {
+    /// Counts the memory of the state, whose lock must be held. Returns how long its unsaved changes were at
+    /// their limit, if that has just ended.
+    pub(super) fn count_memory(&self, store: &State<Store>) -> Option<Duration> {
+        let bytes = store.index_bytes(store.storage().saved_records());
+        let compacted = store.meta().finished_compaction;
+        let stuck_bytes = if compacted == store.revision() { store.deleted_index_bytes() } else { 0 };
+        self.index.set(bytes, compacted, stuck_bytes);
+        self.unsaved.set(store.storage().unsaved_bytes())
+    }
+}
+
 /// Starts the replica's checkpoint task.
 pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
+    machine.read(|store| replica.count_memory(store));
     let saved = machine.read(Progress::of);
     let mut checkpointer = Checkpointer {
         replica: Arc::clone(replica),
@@ -198,8 +211,7 @@ pub fn checkpoint(replica: &Replica) -> Result<u64, StorageError> {
     *replica.checkpointed.lock() = Progress::of_meta(committed.meta());
     let retired = machine.write(false, |store| {
         let (locked, retired) = (Instant::now(), store.storage_mut().finish_checkpoint(committed));
-        held_up +=
-            replica.unsaved.set(store.storage().unsaved_bytes()).unwrap_or_default() + locked.elapsed();
+        held_up += replica.count_memory(store).unwrap_or_default() + locked.elapsed();
         replica.unsaved.set_progress(0, 1.0);
         retired
     });

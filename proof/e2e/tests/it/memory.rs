@@ -1,4 +1,4 @@
-//! What the clients of keyspaces may make a member hold.
+//! What clients may make a member hold.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -201,19 +201,41 @@ fn relayed_calls_that_are_not_read_hold_up_no_others() {
 }
 
 #[test]
-fn paused_watches_and_json_uploads_stay_within_their_shares() {
+fn paused_uploads_stay_within_their_share() {
+    let (cluster, _) = start(1);
+    let post =
+        |path| format!("POST /v3/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1900000\r\n\r\n{{");
+    let websocket = "GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+                     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: a\r\n\r\n";
+    let text_frame = [&[0x81, 0xff][..], &1_900_000_u64.to_be_bytes(), &[0; 4]].concat();
+    let grpc = "POST /etcdserverpb.Watch/Watch HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/grpc\r\n\
+                Content-Length: 1900005\r\n\r\n\0";
+    for head in [
+        post("kv/put").into_bytes(),
+        post("watch").into_bytes(),
+        [websocket.as_bytes(), &text_frame].concat(),
+        [grpc.as_bytes(), &1_900_000_u32.to_be_bytes()].concat(),
+    ] {
+        let of = |name| metric(&cluster, 0, name, "keyspace_request_bytes");
+        let refusals = of("refusals_total");
+        let request = [head, vec![b' '; 1_800_000]].concat();
+        let uploads = Vec::from_iter((0..150).map(|_| {
+            let mut socket = TcpStream::connect(("127.0.0.1", cluster.client_port(0))).expect("a connection");
+            // A refused upload is closed.
+            _ = socket.write_all(&request);
+            socket
+        }));
+        let path = request[..20].escape_ascii();
+        wait_until!(of("refusals_total") >= refusals + 100, TIMEOUT, "{path} does not count");
+        assert!(cluster.member(0).peak_memory_bytes() < LIMIT_BYTES, "{path}");
+        drop(uploads);
+        wait_until!(of("used") == 0, TIMEOUT, "{path} still counts");
+    }
+}
+
+#[test]
+fn paused_watches_stay_within_their_share() {
     let (cluster, runtime) = start(1);
-    let request = "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1900000\r\n\r\n".to_owned()
-        + &" ".repeat(1_800_000);
-    let uploads = Vec::from_iter((0..150).map(|_| {
-        let mut socket = TcpStream::connect(("127.0.0.1", cluster.client_port(0))).expect("a connection");
-        // A refused upload is closed.
-        _ = socket.write_all(request.as_bytes());
-        socket
-    }));
-    assert!(cluster.member(0).peak_memory_bytes() < LIMIT_BYTES);
-    drop(uploads);
-    wait_until!(metric(&cluster, 0, "used", "keyspace_request_bytes") == 0, TIMEOUT, "the uploads count");
     runtime.block_on(async {
         let careless = with_small_windows(&cluster, 0);
         let mut unread = Vec::new();
@@ -233,4 +255,43 @@ fn paused_watches_and_json_uploads_stay_within_their_shares() {
         let mut healthy = Watching::open(&careless, request).await.expect("a stream");
         assert!(healthy.next().await.expect("stalled streams make room on their connection").created);
     });
+}
+
+fn findings(cluster: &Cluster) -> String {
+    String::from_utf8_lossy(&cluster.run(&[0], &["status"]).stderr).into_owned()
+}
+
+#[tokio::test]
+async fn ever_new_keys_stop_only_their_keyspace_and_only_until_it_is_compacted() {
+    let cluster = Cluster::start(setup(1).flag("--index-memory=4MiB"));
+    cluster.ok(0, &["keyspace", "create", "t"]);
+    let careless = cluster.raw(0).with_keyspace("t");
+    let put = |number| careless.call(raw::put(format!("k{number}") + &".".repeat(100_000), ""));
+    for short in 0..200 {
+        careless.call(raw::put(format!("a{short}"), "")).await.expect("a put");
+    }
+    for number in 0..32 {
+        put(number).await.expect("there is room");
+        if number == 25 {
+            wait_until!(findings(&cluster).contains("the index on m0: keyspace t"), TIMEOUT, "no warning");
+        }
+    }
+    let refusal = put(32).await.expect_err("the index is full");
+    assert!(refusal.message().contains("--index-memory"), "{refusal}");
+    wait_until!(findings(&cluster).contains("The keyspace t holds most memory"), TIMEOUT, "no holder");
+    wait_until!(!cluster.run(&[0], &["status"]).status.success(), TIMEOUT, "the status sees no refusal");
+    cluster.raw(0).call(raw::put("a", "1")).await.expect("another keyspace has room");
+    cluster.ok(0, &["del", "k", "--prefix", "--keyspace=t"]);
+    cluster.ok(0, &["compact", "234", "--keyspace=t"]);
+    wait_until!(put(32).await.is_ok(), TIMEOUT, "the compaction has made no room");
+    put(33).await.expect("room until the next compaction");
+}
+
+#[test]
+fn the_connections_follow_the_memory_or_their_flag_and_the_status_warns_of_them() {
+    let (cluster, _) = start(1);
+    assert!(metric(&cluster, 0, "limit", "client_connections") <= 1_024);
+    let cluster = Cluster::start(setup(1).flag("--max-connections=40"));
+    let _idle = [(); 30].map(|()| TcpStream::connect(("127.0.0.1", cluster.client_port(0))).expect("room"));
+    wait_until!(findings(&cluster).contains("of 40 (client_connections)"), TIMEOUT, "no warning");
 }

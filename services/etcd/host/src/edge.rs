@@ -16,7 +16,6 @@ pub mod connection;
 mod console;
 mod content_type;
 mod counting;
-mod first_message;
 mod forward;
 pub mod frontend;
 mod gateway;

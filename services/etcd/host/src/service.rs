@@ -194,6 +194,11 @@ impl Service for EtcdService {
         self.ports.lock().as_ref().map_or(0, |(ports, _)| ports.sockets())
     }
 
+    fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {
+        let held = |id| Some((id, self.cluster.host::<KeyspaceReplica>(id)?.memory.used() as u64));
+        self.cluster.replicas().iter().filter_map(|replica| held(replica.id)).collect()
+    }
+
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
         let directory = self.cluster.directory();
         let ids = directory.of_kind(GroupKind::Keyspace).map(|(_, entry)| entry.id).chain([FIRST_GROUP]);
@@ -205,6 +210,7 @@ impl Service for EtcdService {
             if !leads(id) {
                 continue;
             }
+            refusals.groups.extend(keyspace.replica.index.is_full().then_some((id, Cause::IndexFull)));
             refusals.groups.extend(keyspace.maintenance().alarms.keys().map(|alarm| match alarm.kind {
                 AlarmKind::NoSpace => (id, Cause::NoSpace),
                 AlarmKind::Corrupt if alarm.member == quorate_api::MOVED => (id, Cause::Moved),

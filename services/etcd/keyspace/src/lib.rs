@@ -24,6 +24,6 @@ pub use executor::{Config, Executor, Input, Output, Proposal};
 pub use lessor::Lessor;
 pub use lock_wait::LockWait;
 pub use quorate_group::transactions;
-pub use quota::{Quota, READ_ONLY_LEVEL, Refusal};
+pub use quota::{Quota, READ_ONLY_LEVEL, Refusal, growth};
 pub use resource::{decode_result, encode_work};
 pub use state::{Executed, Keyspace};

@@ -121,7 +121,7 @@ impl Quota {
 }
 
 /// Returns about how many bytes a command can add to the store; 0 if it cannot add any.
-fn growth(command: &Command) -> u64 {
+pub fn growth(command: &Command) -> u64 {
     match command {
         Command::Put(put) => OVERHEAD_BYTES + (put.key.len() + put.value.len()) as u64,
         Command::LeaseGrant { .. } => OVERHEAD_BYTES,

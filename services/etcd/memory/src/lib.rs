@@ -10,6 +10,8 @@
 //! | events that wait for watch streams | history is not read; streams that are not read are ended |
 #![forbid(unsafe_code)]
 
+mod messages;
+mod request_buffer;
 mod reservation;
 mod sliced;
 
@@ -24,6 +26,8 @@ use quorate_budget::{Account, Charge, Share};
 use quorate_node::NodeContext;
 use tokio::sync::Notify;
 
+pub use messages::{Messages, PREFIX_BYTES};
+pub use request_buffer::{CountedInput, RequestBuffer};
 pub use reservation::Reservation;
 pub use sliced::Sliced;
 

@@ -19,6 +19,8 @@ use super::{ClientMemory, GUARANTEED_BYTES};
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
+const LARGE_BYTES: usize = 4 << 20;
+
 /// See the [module](self).
 pub struct Reservation {
     client: Arc<ClientMemory>,
@@ -107,6 +109,11 @@ impl Reservation {
         charge.resize(charge.bytes().min(unused.max(least)));
         self.charge = charge;
         true
+    }
+
+    /// Returns true if so much is reserved that the next attempt will take milliseconds.
+    pub fn is_large(&self) -> bool {
+        self.charge.bytes() >= LARGE_BYTES
     }
 
     /// Returns the memory that the successful attempt has needed.

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BufMut;
-use quorate_budget::{Busy, Client, Standing};
+use quorate_budget::{BulkWrites, Busy, Client, Standing};
 use quorate_node::ports::socket::Socket;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -34,6 +34,7 @@ struct Served {
     socket: Socket,
     session: Session,
     client: Client,
+    bulk: BulkWrites,
     /// Keeps a client that has logged in from being evicted, however long it is idle.
     login: Option<Busy>,
     /// The time by which the client of a closed session must read more of its output.
@@ -41,7 +42,14 @@ struct Served {
 }
 
 pub async fn serve(socket: Socket, session: Session, client: Client) -> io::Result<()> {
-    let mut served = Served { socket: socket.adopt()?, session, client, login: None, deadline_ms: None };
+    let mut served = Served {
+        socket: socket.adopt()?,
+        session,
+        client,
+        bulk: BulkWrites::default(),
+        login: None,
+        deadline_ms: None,
+    };
     poll_fn(|context| served.poll(context)).await?;
     drop(served.session);
     let linger = async {
@@ -98,6 +106,8 @@ impl Served {
 
     fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let output = self.session.connection.output();
+        let bytes = output.iter().take(MAX_SLICES).map(|bytes| bytes.len()).sum();
+        std::task::ready!(self.bulk.poll_turn(bytes, context));
         let socket = Pin::new(&mut self.socket);
         let written = if output.len() == 1 {
             socket.poll_write(context, &output[0])
@@ -107,6 +117,7 @@ impl Served {
         };
         let count = std::task::ready!(written)?;
         self.session.connection.on_written(count);
+        self.bulk.on_written(count);
         self.deadline_ms = None;
         Poll::Ready(if count == 0 { Err(ErrorKind::WriteZero.into()) } else { Ok(()) })
     }

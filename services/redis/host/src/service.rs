@@ -261,6 +261,11 @@ impl Service for RedisService {
         self.shared.all_routes().iter().filter(|route| !is_ready(route)).map(|route| route.group).collect()
     }
 
+    fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {
+        let data_bytes = |route: &Route| route.runner().map_or(0, |it| it.figures().used_bytes);
+        self.shared.all_routes().iter().map(|it| (it.group, data_bytes(it) + it.buffer_bytes())).collect()
+    }
+
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
         let congested =
             self.shared.all_routes().into_iter().filter(|it| leads(it.group) && it.is_congested());

@@ -266,6 +266,19 @@ pub enum Command {
 }
 
 impl Command {
+    pub fn deletes(&self) -> Vec<&Delete> {
+        match self {
+            Command::DeleteEach(deletes) => deletes.iter().collect(),
+            Command::Change(operations) | Command::ChangeOnce { operations, .. } => {
+                Vec::from_iter(operations.iter().filter_map(|operation| match operation {
+                    Operation::Delete(delete) | Operation::DeleteRetained { delete, .. } => Some(delete),
+                    _ => None,
+                }))
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns true if the command may stamp a record of the bucket with the time of its proposal.
     pub(crate) fn is_dated(&self) -> bool {
         matches!(

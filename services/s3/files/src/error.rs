@@ -63,6 +63,8 @@ pub enum Error {
     TokenReused,
     /// The command may not change the document or attribute of this name.
     ReservedName,
+    /// The bucket's index has all the memory that it can get. Members send this from level 7 on.
+    IndexFull,
 }
 
 impl fmt::Display for Error {
@@ -104,6 +106,9 @@ impl fmt::Display for Error {
             Error::QuotaExceeded => "the bucket would exceed its quota: delete versions and uploads, or raise the quota",
             Error::TokenReused => "the client token has been used for a request with other parameters",
             Error::ReservedName => "the name of the document or attribute is reserved",
+            Error::IndexFull => {
+                "the bucket has too many objects, versions and uploads for a member's --index-memory"
+            }
             Error::Damaged => "a record of the bucket cannot be decoded",
             Error::UploadExpired
             | Error::Full
@@ -157,7 +162,7 @@ impl From<Error> for quorate_volumes::Error {
             Error::NoThreads => Self::NoThreads,
             Error::TooLarge => Self::TooLarge,
             Error::UploadExpired => Self::UploadExpired,
-            Error::Full => Self::Full,
+            Error::Full | Error::IndexFull => Self::Full,
             Error::Unreadable => Self::Unreadable,
             Error::Unavailable => Self::Unavailable,
             Error::Overloaded => Self::Overloaded,
@@ -221,4 +226,5 @@ layout!(enum Error "error: unknown kind" {
     43 => QuotaExceeded,
     44 => TokenReused,
     45 => ReservedName,
+    46 => IndexFull,
 });

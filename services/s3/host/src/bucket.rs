@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quorate_files::bucket::{self, Applied, BucketKind};
-use quorate_files::{Answer, Command, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query};
+use quorate_files::{
+    Answer, Command, Delete, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query, Versioning,
+};
 use quorate_kv::{GroupKind, State};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::layout;
@@ -19,6 +21,9 @@ use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::volumes::unavailable;
+
+/// The cluster level that introduced [`Error::IndexFull`].
+const INDEX_FULL_LEVEL: u32 = 7;
 
 /// What the last [comparison](crate::comparison) has found about a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +115,23 @@ impl BucketReplica {
         })
     }
 
+    pub fn is_index_full(&self) -> bool {
+        self.replica.index.is_full()
+    }
+
+    /// Returns true if most deletions of a command would add a delete marker where there is no object.
+    /// Refusing such commands bounds the markers by the number of objects.
+    fn marks_absent_objects(&self, command: &Command) -> bool {
+        let is_absent = |delete: &&Delete| {
+            let latest = Query::Object { key: delete.key.clone(), version: None };
+            delete.version.is_none()
+                && !matches!(bucket::query(&self.state.read(), &latest), Ok(Answer::Object(it)) if !it.summary.is_delete_marker)
+        };
+        let (absent, others): (Vec<_>, Vec<_>) = command.deletes().into_iter().partition(is_absent);
+        self.local_info().is_some_and(|info| info.versioning != Versioning::Off)
+            && absent.len() > others.len()
+    }
+
     pub fn local_changes(&self) -> Option<u64> {
         match bucket::query(&self.state.read(), &Query::Changes) {
             Ok(Answer::Changes { changes, .. }) => Some(changes),
@@ -122,10 +144,12 @@ impl BucketReplica {
             return Err(Error::NotHere);
         }
         self.proposer.check().map_err(unavailable)?;
-        // A command that adds data must wait if checkpoints lag behind. Passing `Some` makes `reserve` do
-        // that. The number is the bytes to charge to the quota, and is 0 because a bucket checks its
-        // quota when it applies the command.
-        let growth = command.is_growth().then_some(0);
+        let growth = command.is_growth().then(|| Writer::whole(&command).len() as u64);
+        let adds_names = growth.is_some() || self.is_index_full() && self.marks_absent_objects(&command);
+        if adds_names && !self.replica.index.admit(matches!(command, Command::Import { .. })) {
+            let is_understood = self.replica.node.level.get() >= INDEX_FULL_LEVEL;
+            return Err(if is_understood { Error::IndexFull } else { Error::Full });
+        }
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;
         let entry = encode(ticket.origin(), time_ms, command);
         if entry.len() > MAX_COMMAND_BYTES {

@@ -157,6 +157,15 @@ impl Service for S3Service {
         Ok(Hosted::new(&Arc::new(BucketReplica::new(new.replica, new.store))))
     }
 
+    fn memory_of_groups(&self) -> Vec<(GroupId, u64)> {
+        let memory = &self.cluster.node.memory;
+        let directory = self.cluster.directory();
+        let of_bucket = |(name, bytes): (String, usize)| {
+            Some((directory.get(&GroupKind::Bucket.name(&name))?.id, bytes as u64))
+        };
+        memory.bodies.tenants().into_iter().chain(memory.blocks.tenants()).filter_map(of_bucket).collect()
+    }
+
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
         let has_port = !self.cluster.node.config.files.listen_s3_urls.is_empty();
         refusals.master_keys = has_port.then(|| self.master_keys.ids());
@@ -166,6 +175,7 @@ impl Service for S3Service {
             let key = Envelope::master_key_in(|name| bucket.local_document(name));
             refusals.needed_keys.extend(key.map(|key| (entry.id, key)));
             refusals.groups.extend(bucket.is_nearly_at_quota().then_some((entry.id, Cause::AtLimit)));
+            refusals.groups.extend(bucket.is_index_full().then_some((entry.id, Cause::IndexFull)));
             if !self.files.volumes().has_space_in(entry) {
                 refusals.groups.insert((entry.id, Cause::DiskFull));
             }

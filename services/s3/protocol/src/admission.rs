@@ -12,7 +12,7 @@
 //! | an upload, a form, a copy | blocks | the blocks in flight |
 //! | a download | blocks | the blocks that it reads ahead, or one small piece if memory is short |
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::{Extensions, Response};
@@ -50,6 +50,8 @@ pub struct Ticket(Arc<Held>);
 struct Held {
     client: Client,
     memory: Memory,
+    /// The bucket whose share of the memory the request takes, once it is admitted.
+    bucket: OnceLock<String>,
     leases: Mutex<Leases>,
     _busy: Busy,
 }
@@ -116,6 +118,7 @@ pub async fn admit(
             if caller.is_some() || demand.kind == Kind::Transaction { Access::Read } else { Access::Write };
         gate.rights(Caller::new(caller, extensions), &demand.bucket).await?.check_any(least)?;
     }
+    ticket.0.bucket.get_or_init(|| demand.bucket);
     let options = gate.options();
     let upload = |bytes: usize| {
         bytes.min(Writer::MAX_BLOCKS * options.block_bytes as usize)
@@ -146,11 +149,21 @@ impl Ticket {
     pub fn new(client: &Client, memory: &Memory) -> Ticket {
         let (_busy, leases) = (client.begin_request(), Mutex::default());
         client.set_standing(Standing::Stranger);
-        Ticket(Arc::new(Held { client: client.clone(), memory: memory.clone(), leases, _busy }))
+        Ticket(Arc::new(Held {
+            client: client.clone(),
+            memory: memory.clone(),
+            bucket: OnceLock::new(),
+            leases,
+            _busy,
+        }))
     }
 
     pub fn client(&self) -> &Client {
         &self.0.client
+    }
+
+    fn share_of(&self, budget: &Budget) -> Budget {
+        self.0.bucket.get().map_or_else(|| budget.clone(), |bucket| budget.tenant(bucket))
     }
 
     async fn acquire(&self, budget: &Budget, bytes: usize) -> S3Result<Option<Lease>> {
@@ -158,7 +171,7 @@ impl Ticket {
             return Ok(None);
         }
         // Box the wait, so that it does not enlarge the future of a small request, which never gets here.
-        Box::pin(budget.acquire(self.client(), bytes)).await.map(Some).map_err(slow_down)
+        Box::pin(self.share_of(budget).acquire(self.client(), bytes)).await.map(Some).map_err(slow_down)
     }
 
     pub async fn hold_blocks(&self, bytes: usize) -> S3Result {
@@ -169,7 +182,7 @@ impl Ticket {
 
     /// Reserves memory for blocks without waiting, if the budget has some to spare. Returns false otherwise.
     pub fn hold_spare_blocks(&self, bytes: usize) -> bool {
-        let lease = self.0.memory.blocks.acquire_spare(self.client(), bytes);
+        let lease = self.share_of(&self.0.memory.blocks).acquire_spare(self.client(), bytes);
         lease.map(|lease| self.0.leases.lock().blocks.push(lease)).is_some()
     }
 
@@ -181,7 +194,8 @@ impl Ticket {
         }
         let mut leases = self.0.leases.lock();
         if bytes > leases.body_bytes {
-            let lease = self.0.memory.bodies.try_acquire(self.client(), bytes - leases.body_bytes);
+            let lease =
+                self.share_of(&self.0.memory.bodies).try_acquire(self.client(), bytes - leases.body_bytes);
             leases.bodies.push(lease.map_err(slow_down)?);
             leases.body_bytes = bytes;
         }

@@ -22,7 +22,7 @@ pub fn from_files(error: Error) -> S3Error {
         Error::PreconditionFailed => Code::PreconditionFailed,
         Error::Overlap | Error::TooLarge => Code::InvalidRequest,
         Error::InvalidKey => Code::InvalidArgument,
-        Error::Full => {
+        Error::Full | Error::IndexFull => {
             return custom("InsufficientStorage", StatusCode::INSUFFICIENT_STORAGE, error.to_string());
         }
         Error::Locked => Code::AccessDenied,

@@ -53,6 +53,8 @@ const SECTIONS: [(&str, &[&str]); 14] = [
         "Store and limits",
         &[
             "memory-limit",
+            "index-memory",
+            "max-connections",
             "quota-backend-bytes",
             "auto-compaction-mode",
             "auto-compaction-retention",

@@ -159,6 +159,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "memory that the services share, such as 6GiB [default: three quarters of the machine's or cgroup's]",
     ),
     honoured(
+        "max-connections",
+        Number,
+        "0",
+        "connections of each protocol, at most; 0 follows --memory-limit",
+    ),
+    honoured(
+        "index-memory",
+        Text,
+        "",
+        "memory for the names of all keys and objects, such as 4GB [default: half of --memory-limit]",
+    ),
+    honoured(
         "cache-memory",
         Text,
         "",

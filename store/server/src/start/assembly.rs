@@ -177,7 +177,7 @@ fn context(
         )),
         removal: Removal::read(&config.data_dir).map_err(io("cannot look for the record of a removal"))?,
         pools: Pools::start(&config).map_err(io("cannot start the threads of the replicas"))?,
-        accounts: Accounts::new(config.memory_limit()),
+        accounts: Accounts::new(&config),
         config,
         identity,
         level,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_harness::s3::{Client, Failure, Request};
-use quorate_harness::{Cluster, TIMEOUT};
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
 use rustix::process::Signal;
 
 use super::store::{BLOCK_BYTES, Store, content, scaled};
@@ -245,4 +245,50 @@ fn a_group_is_refused_if_another_member_has_no_descriptor() {
     assert!(create_until_refused(&cluster, "limit of open files") > 0);
     cluster.s3(2).put("bucket0", "a", b"b").expect("it serves");
     assert!(limited.ended().is_none());
+}
+
+fn two_buckets(flag: &str) -> (Cluster, Client) {
+    let cluster = Cluster::start(setup(1).with_s3().flag(flag));
+    cluster.create_s3_key(0);
+    let mut client = cluster.s3(0);
+    for bucket in ["careless", "modest"] {
+        client.create_bucket(bucket).expect("a bucket");
+    }
+    (cluster, client)
+}
+
+#[test]
+fn ever_new_names_stop_only_their_bucket() {
+    let (cluster, mut client) = two_buckets("--index-memory=1MiB");
+    let name = |number: usize| format!("{number:-<1000}");
+    let refusal = (0..1_100).find_map(|number| client.put("careless", &name(number), b"").err());
+    assert!(format!("{refusal:?}").contains("--index-memory"), "{refusal:?}");
+    client.put("modest", "a", b"").expect("another bucket has room");
+    let versioning = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    client
+        .send(&Request::new("PUT", "/careless").query("versioning", "").body(versioning))
+        .expect("versioning");
+    let delete = |number| Request::new("DELETE", &format!("/careless/{}", name(number)));
+    assert_eq!([30, 30, 2_000].map(|number| client.send(&delete(number)).is_ok()), [true, false, false]);
+    for number in 0..20 {
+        client.send(&delete(number).query("versionId", "null")).expect("a deletion");
+    }
+    (0..4).for_each(|_| _ = cluster.ok(0, &["files", "sweep"]));
+    wait_until!(client.put("careless", "a", b"").is_ok(), TIMEOUT, "deletions make no room");
+}
+
+#[test]
+fn unread_downloads_leave_a_quarter_of_the_memory_to_other_buckets() {
+    let (cluster, mut client) = two_buckets("--request-memory-bytes=4194304");
+    client.put("careless", "large", &vec![0; 8 << 20]).expect("an object");
+    let request = Request::new("GET", "/careless/large");
+    let _unread = [(); 14].map(|()| cluster.s3(0).send_unread(&request, 1).expect("sent"));
+    // The waiting downloads displace others of their own bucket, although all would fit into the budget.
+    let is_displaced = || {
+        let metrics = quorate_harness::cluster::metrics(&cluster.endpoint(0)).expect("metrics");
+        let (_, count) = metrics.split_once(r#"evictions_total{budget="block_bytes"} "#).expect("the metric");
+        !count.starts_with('0')
+    };
+    client.put("modest", "a", &[0; 20_000]).expect("another bucket has room");
+    wait_until!(is_displaced(), TIMEOUT, "one bucket has the whole budget");
 }

@@ -1392,7 +1392,8 @@ pub struct MemberHealth {
     /// `disk-stalled` or `disk-full` if the member runs but its replicas take no part, and otherwise empty.
     #[prost(string, tag = "6")]
     pub dropout: ::prost::alloc::string::String,
-    /// First `resident_bytes` with the member's `--memory-limit`, and then its budgets.
+    /// First `resident_bytes` with the member's `--memory-limit`, then its budgets, and then the groups that
+    /// hold most. These have their kind and name as the name, and a limit of 0.
     #[prost(message, repeated, tag = "7")]
     pub memory: ::prost::alloc::vec::Vec<MemoryUsage>,
 }

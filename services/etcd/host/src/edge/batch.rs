@@ -30,6 +30,7 @@ use http::{Extensions, HeaderMap};
 use prost::Message;
 use quorate_api::ApiError;
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_budget::FairQueue;
 pub use quorate_egress::Rope;
 use quorate_egress::encode;
 use quorate_keyspace::LockWait;
@@ -52,13 +53,11 @@ use crate::grpc::operation::{KvRequest, KvResponse, Operation, Read, written};
 use crate::keyspace::requests::Proposed;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 use crate::metrics::rpcs::Rpc;
+pub use quorate_etcd_memory::PREFIX_BYTES;
 use quorate_etcd_memory::Reservation;
 use quorate_node::panics::contain;
 use quorate_node::replica::conditions::{Deadline, Waited};
 use quorate_node::replica::waiters::{Arrival, ByNumber, Inbox};
-
-/// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
-pub const PREFIX_BYTES: usize = 5;
 
 /// The maximum number of reads in progress in one `Batch`.
 const MAX_READS: usize = 20_000;
@@ -114,7 +113,7 @@ pub struct Batch<R: Reply> {
     /// The metrics of each `Method`.
     rpcs: [Arc<Rpc>; Method::ALL.len()],
     /// Encoded writes, to be proposed by the next call of `run`.
-    proposals: Vec<Bytes>,
+    proposals: FairQueue<Bytes>,
     /// Linearizable reads for which the next call of `run` will ask the leader to confirm its commit index.
     unconfirmed: Vec<(Call<R>, Read)>,
     /// Reads that need no confirmation, to be answered by the next call of `run`.
@@ -144,7 +143,7 @@ impl<R: Reply> Batch<R> {
             service: Service::new(Arc::clone(&group)),
             rpcs,
             group,
-            proposals: Vec::new(),
+            proposals: FairQueue::default(),
             unconfirmed: Vec::new(),
             serializable: Vec::new(),
             writing: ByNumber::default(),
@@ -218,7 +217,7 @@ impl<R: Reply> Batch<R> {
         match self.group.prepare_proposal(&call.principal, &command, &self.proposed) {
             Ok((number, data)) => {
                 self.group.node.metrics.pending.inc();
-                self.proposals.push(data);
+                self.proposals.push(data, call.reply.memory().accounts.requests.used() as u64);
                 self.writing.insert(number, call);
             }
             Err(error) => call.reply.send(Err(error.into())),
@@ -268,14 +267,12 @@ impl<R: Reply> Batch<R> {
     }
 
     /// Submits new calls and answers completed ones. New writes stay queued while they are too far ahead of
-    /// the replica's checkpoints. Small ones may then overtake large ones.
+    /// the replica's checkpoints. The connections then take turns.
     pub fn run(&mut self) {
         if !self.proposals.is_empty() {
             let replica = &self.group.replica;
             let now_ms = self.group.node.now_ms();
-            let mut admitted = Vec::with_capacity(self.proposals.len());
-            admitted
-                .extend(self.proposals.extract_if(.., |it| replica.unsaved.admit(it.len() as u64, now_ms)));
+            let admitted = self.proposals.take(|it| replica.unsaved.admit(it.len() as u64, now_ms));
             if !admitted.is_empty() {
                 replica.orderer().propose(admitted);
             }

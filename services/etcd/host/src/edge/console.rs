@@ -90,6 +90,7 @@ const FILES: &[File] = files! {
     "views/lists.js" SCRIPT "console/views/lists.js"
     "views/live.js" SCRIPT "console/views/live.js"
     "views/login.js" SCRIPT "console/views/login.js"
+    "views/memory.js" SCRIPT "console/views/memory.js"
     "views/objects.js" SCRIPT "console/views/objects.js"
     "views/page.js" SCRIPT "console/views/page.js"
     "views/parts.js" SCRIPT "console/views/parts.js"

@@ -35,7 +35,7 @@ use tower::ServiceExt;
 
 use answers::{Answers, error_response, json_response, stream_error_response};
 use quorate_config::Config;
-use quorate_etcd_memory::{CallMemory, MESSAGE_TIMEOUT};
+use quorate_etcd_memory::{CallMemory, MESSAGE_TIMEOUT, RequestBuffer};
 use requests::{Requests, frame};
 
 /// A response exists as a message, as its copy, and as JSON of up to twice the size.
@@ -92,9 +92,10 @@ impl Gateway {
         // to encode it as JSON.
         let has_raw_data = method.name == "ObjectPut"
             && parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
+        let memory = RequestBuffer::new(parts.extensions.get());
         let body = match method.client_streaming {
-            true => Requests::start(method.input, body, self.max_body_bytes, has_raw_data).await?,
-            false => frame(method.input, &self.read(body, parts.extensions.get()).await?)?.into(),
+            true => Requests::start(method.input, body, memory, self.max_body_bytes, has_raw_data).await?,
+            false => frame(method.input, &self.read(body, memory).await?)?.into(),
         };
         let mut call = http::Request::new(body);
         *call.method_mut() = Method::POST;
@@ -110,9 +111,7 @@ impl Gateway {
         if method.server_streaming { stream(method, response).await } else { unary(method, response).await }
     }
 
-    async fn read(&self, mut body: Body, memory: Option<&CallMemory>) -> Result<Vec<u8>, Status> {
-        let client = memory.map(|memory| Arc::clone(&memory.client)).unwrap_or_default();
-        let mut charge = client.accounts.requests.charge(0);
+    async fn read(&self, mut body: Body, memory: RequestBuffer) -> Result<Vec<u8>, Status> {
         let mut text = Vec::new();
         let ended_early = || Status::cancelled("the request ended early");
         while let Some(frame) = timeout(MESSAGE_TIMEOUT, body.frame()).await.map_err(|_| ended_early())? {
@@ -120,7 +119,7 @@ impl Gateway {
             if text.len() + data.len() > self.max_body_bytes {
                 return Err(requests::too_large(self.max_body_bytes));
             }
-            client.grow(&mut charge, data.len())?;
+            memory.grow_to(text.len() + data.len())?;
             text.extend_from_slice(&data);
         }
         Ok(text)

@@ -24,12 +24,13 @@ use axum::routing::any;
 use http::{Method, StatusCode, header};
 use quorate_api::limits::unknown_path;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
+use quorate_etcd_memory::{Messages, RequestBuffer};
 use quorate_node::readings::MAX_SURVEY_AGE;
 
 use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::port_kind::PortKind;
-use super::{closing, console, counting, first_message, gateway, health, metrics, websocket};
+use super::{closing, console, counting, gateway, health, metrics, websocket};
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
 
@@ -60,8 +61,17 @@ fn services(group: &Arc<KeyspaceReplica>) -> Router {
     let services = grpc::routes(group).layer(from_fn_with_state(Arc::clone(group), catch_up));
     services
         .merge(grpc::common_routes(group))
-        .layer(from_fn_with_state(Arc::clone(group), first_message::end_after))
+        .layer(from_fn_with_state(Arc::clone(group), count_messages))
         .layer(from_fn_with_state(Arc::clone(group), counting::count))
+}
+
+/// Makes the body of a call [`Messages`]. This is a middleware for the gRPC services' routes.
+async fn count_messages(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
+    let is_stream =
+        group.shared.metrics.rpcs.get(request.uri().path()).is_none_or(|it| it.method.client_streaming);
+    // The body is dropped once it is decoded, but its message stays until the call is answered.
+    let buffer = Arc::new(RequestBuffer::new(request.extensions().get()));
+    next.run(request.map(|body| Body::new(Messages::new(body, is_stream, Arc::clone(&buffer))))).await
 }
 
 /// Delays calls until the replica has caught up. This is a middleware for the gRPC services' routes.

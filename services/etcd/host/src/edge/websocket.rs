@@ -10,6 +10,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -27,6 +28,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use quorate_api::schema::Method;
 use sha1::{Digest, Sha1};
+use tokio::io::{Join, ReadHalf, WriteHalf, join, split};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,14 +37,18 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use super::gateway;
+use quorate_etcd_memory::{CountedInput, RequestBuffer};
 use quorate_node::NodeContext;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+type Socket = WebSocketStream<Join<CountedInput<ReadHalf<TokioIo<Upgraded>>>, WriteHalf<TokioIo<Upgraded>>>>;
 
 /// The text that is appended to a client's `Sec-WebSocket-Key` before it is hashed (RFC 6455, section 1.3).
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 const BUFFER_BYTES: usize = 8 << 10;
+
+/// What a client's ping or pong has before its payload.
+const CONTROL_HEAD_BYTES: usize = 6;
 
 /// How long closing the WebSocket may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -98,14 +104,18 @@ async fn talk(node: &NodeContext, method: &Method, upgraded: Upgraded, mut reque
     let mut config = WebSocketConfig::default();
     (config.read_buffer_size, config.write_buffer_size) = (BUFFER_BYTES, BUFFER_BYTES);
     (config.max_message_size, config.max_frame_size) = (Some(max_bytes), Some(max_bytes));
-    let socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+    let (input, output) = split(TokioIo::new(upgraded));
+    let received = Arc::default();
+    let buffer = RequestBuffer::new(request.extensions().get());
+    let input = CountedInput { input, buffer, received: Arc::clone(&received) };
+    let socket = Socket::from_raw_socket(join(input, output), Role::Server, Some(config)).await;
     let (mut answers, messages) = socket.split();
     // The channel holds one message. Further messages stay in the socket until the gateway takes that one.
     let (sender, requests) = mpsc::channel(1);
     let held = request.extensions_mut().remove::<ConnectionGuard>();
     let request = to_post(request, Body::from_stream(ReceiverStream::new(requests)));
     tokio::select! {
-        () = receive(messages, sender, method.client_streaming) => {}
+        () = receive(messages, &received, sender, method.client_streaming) => {}
         () = async { send(next.run(request).await, &mut answers).await } => {}
         () = node.shutdown.draining() => {}
     }
@@ -145,11 +155,16 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 /// message is passed on.
 async fn receive(
     mut messages: SplitStream<Socket>,
+    received: &AtomicUsize,
     requests: mpsc::Sender<Result<Bytes, Infallible>>,
     is_stream: bool,
 ) {
     let mut requests = Some(requests);
     while let Some(Ok(message)) = messages.next().await {
+        // Pings may come between the fragments of a message.
+        let is_control = message.is_ping() || message.is_pong();
+        let done = if is_control { CONTROL_HEAD_BYTES + message.len() } else { usize::MAX };
+        received.store(received.load(Ordering::Relaxed).saturating_sub(done), Ordering::Relaxed);
         let json: Bytes = match message {
             Message::Text(text) => text.into(),
             Message::Binary(bytes) => bytes,

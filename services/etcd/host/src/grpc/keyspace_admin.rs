@@ -54,7 +54,7 @@ impl Condition {
             leader: group.replica.leadership.leader().unwrap_or(0),
             revision: group.revision(),
             in_use_bytes: group.capacity.get().in_use,
-            is_full: group.capacity.get().is_full(),
+            is_full: group.capacity.get().is_full() || group.replica.index.is_full(),
         }
     }
 }

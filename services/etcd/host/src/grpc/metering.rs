@@ -27,7 +27,10 @@ impl Read {
         loop {
             let attempt = |state: &StateMachine| {
                 let is_blocked = locks.as_mut().is_some_and(|wait| self.is_blocked(wait, state));
-                (!is_blocked).then(|| self.answer_within(principal, group, state, reservation))
+                let is_large = reservation.is_large();
+                let mut read = || self.answer_within(principal, group, state, reservation);
+                // The other tasks of this thread need not wait. The memory bounds the number of such reads.
+                (!is_blocked).then(|| if is_large { tokio::task::block_in_place(read) } else { read() })
             };
             match group.read_unlocked(deadline, attempt).await?? {
                 Some(response) => return Ok(response),

@@ -62,7 +62,7 @@ impl Caller<'_> {
     /// for `command`.
     async fn group_for(&self, name: &str, command: &Command) -> Result<(GroupId, bool), ApiError> {
         let check = |group: &KeyspaceReplica| {
-            group.capacity.check(command, group.proposer.bytes())?;
+            group.check_room(command)?;
             Ok((group.replica.id, group.replica.leadership.is_leader()))
         };
         match name {
@@ -70,7 +70,9 @@ impl Caller<'_> {
             name => match self.keyspaces().route(name).ok_or(ApiError::KeyspaceNotFound)? {
                 Route::Here(group) => check(&group),
                 Route::RemoteKeyspace(remote) => match self.ask_remote(remote.id, &remote.members).await {
-                    Some(found) if found.is_full => Err(ApiError::NoSpace),
+                    Some(found) if found.is_full && quorate_keyspace::growth(command) > 0 => {
+                        Err(ApiError::NoSpace)
+                    }
                     Some(_) => Ok((remote.id, false)),
                     None => Err(ApiError::KeyspaceUnreachable),
                 },

@@ -172,6 +172,19 @@ impl KeyspaceReplica {
         if !self.write_limit.allows(command, self.node.started.elapsed()) {
             return Err(ApiError::TooManyRequests);
         }
-        self.capacity.check(command, self.proposer.bytes())
+        self.check_room(command)
+    }
+
+    /// Returns the number of bytes that a write counts against the quota.
+    ///
+    /// # Errors
+    /// Fails if the quota, an alarm or the limit on the index forbids the write.
+    pub fn check_room(&self, command: &Command) -> Result<u64, ApiError> {
+        let growth = self.capacity.check(command, self.proposer.bytes())?;
+        if growth == 0 || self.replica.index.admit(matches!(command, Command::Load(_))) {
+            Ok(growth)
+        } else {
+            Err(ApiError::IndexFull)
+        }
     }
 }

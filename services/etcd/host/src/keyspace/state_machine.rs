@@ -138,7 +138,7 @@ impl KindHost for KeyspaceReplica {
                 leader: self.replica.leadership.leader().unwrap_or(0),
                 revision: self.revision(),
                 in_use_bytes: self.capacity.get().in_use,
-                is_full: self.capacity.get().is_full(),
+                is_full: self.capacity.get().is_full() || self.replica.index.is_full(),
             },
             PeerRequest::Retire => self.retire_here(),
             PeerRequest::HashKv { applied, revision } => self.replica.hash_here(applied, revision),

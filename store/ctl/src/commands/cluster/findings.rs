@@ -74,6 +74,8 @@ fn explain(cause: &str) -> (&str, &str) {
         "short-of-memory" => {
             ("Short of memory for clients", "Ask for less at a time, or raise --memory-limit")
         }
+        "large-index" => ("Near or at the limit of the index", "Delete and compact, or raise --index-memory"),
+        "index-full" => ("Refusing new data, the index is full", "Make room, or raise --index-memory"),
         "withdrawn" => ("Withdrawn for lack of disk space", "Free some space there"),
         "at-limit" => ("Full, and may refuse new data", "Delete data, or raise the limit"),
         "at-limit of a shard" => ("Near a limit of topics", "The metric quorate_streams_limit_used names it"),

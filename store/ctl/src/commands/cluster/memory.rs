@@ -19,16 +19,23 @@ pub(super) fn to_json(member: &pb::MemberHealth) -> Value {
 /// Returns a sentence if the member's memory, or one of its budgets, is nearly used up.
 pub(super) fn warning(member: &pb::MemberHealth, names: &Names) -> Option<String> {
     let size = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
-    let scarce = member.memory.iter().filter_map(|usage| {
+    let (holders, budgets): (Vec<_>, Vec<_>) = member.memory.iter().partition(|it| it.limit_bytes == 0);
+    let scarce = budgets.into_iter().filter_map(|usage| {
         let (what, percent) = match usage.name.as_str() {
             "resident_bytes" => ("--memory-limit", RESIDENT_PERCENT),
             budget => (budget, BUDGET_PERCENT),
         };
-        (usage.used_bytes > usage.limit_bytes / 100 * percent)
-            .then(|| format!("{} of {} ({what})", size(usage.used_bytes), size(usage.limit_bytes)))
+        let amount =
+            |count: u64| if usage.name.ends_with("_bytes") { size(count) } else { count.to_string() };
+        (usage.used_bytes.saturating_mul(100) > usage.limit_bytes.saturating_mul(percent))
+            .then(|| format!("{} of {} ({what})", amount(usage.used_bytes), amount(usage.limit_bytes)))
     });
     let scarce = Vec::from_iter(scarce).join(", ");
-    (!scarce.is_empty()).then(|| format!("{} uses much of its memory: {scarce}.", names.of(member.id)))
+    let most = holders
+        .first()
+        .map(|it| format!(" The {} holds most memory, {} in all.", it.name, size(it.used_bytes)));
+    let most = most.unwrap_or_default();
+    (!scarce.is_empty()).then(|| format!("{} is near or over a limit: {scarce}.{most}", names.of(member.id)))
 }
 
 #[cfg(test)]
@@ -46,7 +53,7 @@ mod tests {
         assert_eq!(warning_at(70), None);
         assert_eq!(
             warning_at(80).as_deref(),
-            Some("m0 uses much of its memory: 80 B of 100 B (body_bytes).")
+            Some("m0 is near or over a limit: 80 B of 100 B (body_bytes).")
         );
         assert!(warning_at(95).is_some_and(|text| text.contains("--memory-limit")));
     }

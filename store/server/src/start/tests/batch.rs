@@ -275,6 +275,26 @@ fn deadlines_and_cancellation_end_waiting() {
 }
 
 #[test]
+fn a_long_read_does_not_stop_the_log() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = node(directory.path(), 1);
+    let group = &node.first();
+    let mut client = Client::new(group);
+    wait_until("the level rises", || node.node.level.get() == node.cluster.levels().max);
+    let reading = group.state.read();
+    for number in 0..3 {
+        let committed = group.replica.committed.load(Ordering::Relaxed);
+        client.call(number, Method::Put, &HeaderMap::new(), put("a", 1).encode_to_vec().into());
+        client.batch.run();
+        wait_until("the put is committed", || group.replica.committed.load(Ordering::Relaxed) > committed);
+    }
+    drop(reading);
+    assert!((0..3).all(|_| client.answer().1.is_ok()));
+    drop(client);
+    node.shutdown();
+}
+
+#[test]
 fn writes_wait_for_a_checkpoint_that_is_behind() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), 1);

@@ -44,6 +44,7 @@ pub async fn read<R: Reply>(
     let mut reservation = Reservation::new(reply.memory(), copies(&read));
     let locks = (!read.is_serializable()).then_some(wait);
     let work = async move {
+        quorate_budget::bulk_turn().await;
         Ok((read.answer_reserving(&principal, &group, locks, deadline, &mut reservation).await?, reservation))
     };
     answer(reply, work).await;

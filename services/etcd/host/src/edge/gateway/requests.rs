@@ -8,8 +8,9 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
 use prost::encoding::{WireType, encode_key, encode_varint};
-use quorate_api::json;
 use quorate_api::schema::TypeId;
+use quorate_api::{ApiError, json};
+use quorate_etcd_memory::RequestBuffer;
 use tonic::Status;
 
 use crate::edge::batch::PREFIX_BYTES;
@@ -52,6 +53,7 @@ pub fn too_large(limit: usize) -> Status {
 pub struct Requests {
     message: TypeId,
     body: Body,
+    memory: RequestBuffer,
     values: Values,
     max_value_bytes: usize,
     first: Option<Bytes>,
@@ -71,12 +73,14 @@ impl Requests {
     pub async fn start(
         message: TypeId,
         body: Body,
+        memory: RequestBuffer,
         max_value_bytes: usize,
         has_raw_data: bool,
     ) -> Result<Body, Status> {
         let mut requests = Requests {
             message,
             body,
+            memory,
             values: Values::default(),
             max_value_bytes,
             first: None,
@@ -100,6 +104,7 @@ impl Requests {
             if self.values.buffer.len() > self.max_value_bytes {
                 return Poll::Ready(Some(Err(too_large(self.max_value_bytes))));
             }
+            self.memory.grow_to(self.values.buffer.len())?;
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
@@ -132,6 +137,9 @@ impl http_body::Body for Requests {
         }
         match ready!(self.poll_request(context)) {
             Some(Ok(request)) => Poll::Ready(Some(Ok(Frame::data(request)))),
+            Some(Err(status)) if status.message() == ApiError::NoMemory.text() => {
+                Poll::Ready(Some(Err(status)))
+            }
             // As in etcd, an invalid request only ends the input: the earlier requests are still served.
             Some(Err(status)) => {
                 tracing::debug!("a stream of JSON requests ends: {}", status.message());

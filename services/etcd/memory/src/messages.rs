@@ -1,53 +1,54 @@
-//! Lets a call with a single request be answered as soon as that request has arrived, even if the client
-//! leaves its stream open.
-//!
-//! The gRPC library reads the request stream to its end before it calls the service, but a client may leave
-//! the stream open until it has the answer. The library and the client would then wait for each other, so
-//! this module ends the stream after its first message. It also counts the memory of that message.
+//! Counts the gRPC messages of a request while they arrive.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use http_body::Frame;
-use parking_lot::Mutex;
-use quorate_budget::Charge;
 
-use super::batch::PREFIX_BYTES;
-use crate::keyspace::KeyspaceReplica;
-use quorate_etcd_memory::{CallMemory, ClientMemory, REQUEST_COPIES};
+use crate::{REQUEST_COPIES, RequestBuffer};
 
-/// A middleware for the gRPC services' routes. If a call's method takes a single request, it ends the call's
-/// body after the first message.
-pub async fn end_after(State(group): State<Arc<KeyspaceReplica>>, request: Request, next: Next) -> Response {
-    let rpc = group.shared.metrics.rpcs.get(request.uri().path());
-    let has_one_request = rpc.is_some_and(|rpc| !rpc.method.client_streaming);
-    if !has_one_request {
-        return next.run(request).await;
-    }
-    let client =
-        request.extensions().get().cloned().unwrap_or_else(|| CallMemory::alone(&group.memory)).client;
-    // The body is dropped once it is decoded, but its message stays until the call is answered.
-    let charge = Arc::new(Mutex::new(client.accounts.requests.charge(0)));
-    let first =
-        |body| FirstMessage { body, message: Message::default(), client, charge: Arc::clone(&charge) };
-    next.run(request.map(|body| Body::new(first(body)))).await
-}
+/// The size of a gRPC message's prefix: one byte for the compression flag, and four for the length.
+pub const PREFIX_BYTES: usize = 5;
 
-/// A request body that ends after its first gRPC message.
-struct FirstMessage {
+/// The body of a gRPC request, which fails if there is no memory for a message.
+///
+/// Unless the method takes a stream, the body ends after the first message. The gRPC library reads it to its
+/// end before it calls the service, but a client may leave it open until it has the answer.
+pub struct Messages {
     body: Body,
+    is_stream: bool,
     message: Message,
-    client: Arc<ClientMemory>,
-    charge: Arc<Mutex<Charge>>,
+    buffer: Arc<RequestBuffer>,
 }
 
-impl http_body::Body for FirstMessage {
+impl Messages {
+    pub fn new(body: Body, is_stream: bool, buffer: Arc<RequestBuffer>) -> Self {
+        Messages { body, is_stream, message: Message::default(), buffer }
+    }
+
+    /// Consumes the next piece of the body, and returns the most that has arrived of any of its messages.
+    fn measure(&mut self, data: &mut Bytes) -> usize {
+        if !self.is_stream {
+            *data = self.message.take(std::mem::take(data));
+            return self.message.received;
+        }
+        let mut rest = data.clone();
+        let mut most = 0;
+        while !rest.is_empty() {
+            rest.advance(self.message.take(rest.clone()).len());
+            most = most.max(self.message.received);
+            if self.message.is_complete() {
+                self.message = Message::default();
+            }
+        }
+        most
+    }
+}
+
+impl http_body::Body for Messages {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -60,11 +61,9 @@ impl http_body::Body for FirstMessage {
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         Poll::Ready(frame.map(|frame| {
-            let frame = frame?.map_data(|data| self.message.take(data));
-            let bytes = REQUEST_COPIES * frame.data_ref().map_or(0, Bytes::len);
-            self.client
-                .grow(&mut self.charge.lock(), bytes)
-                .map_err(|error| axum::Error::new(error.status()))?;
+            let mut frame = frame?;
+            let bytes = frame.data_mut().map_or(0, |data| self.measure(data));
+            self.buffer.grow_to(REQUEST_COPIES * bytes).map_err(|error| axum::Error::new(error.status()))?;
             Ok(frame)
         }))
     }

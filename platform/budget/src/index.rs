@@ -1,0 +1,90 @@
+//! Limits the memory of a group's index, which grows with the number and the length of its keys.
+
+use parking_lot::Mutex;
+
+use crate::{Account, Charge};
+
+/// A group's index may have this size whatever others have.
+const GUARANTEED_BYTES: usize = 1 << 20;
+
+#[derive(Debug)]
+pub struct IndexMemory {
+    all_groups: Account,
+    account: Account,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    charge: Charge,
+    compact_revision: i64,
+    /// The bytes that do not count until the next compaction.
+    exempt_bytes: u64,
+}
+
+impl IndexMemory {
+    /// `all_groups` is the account for the indexes of the whole member.
+    pub fn new(all_groups: &Account) -> Self {
+        let account = all_groups.child(GUARANTEED_BYTES);
+        let state = State { charge: account.charge(0), compact_revision: 0, exempt_bytes: 0 };
+        IndexMemory { all_groups: all_groups.clone(), account, state: state.into() }
+    }
+
+    /// Sets the size of the index. `stuck_bytes` are those of keys that were deleted at the compaction's own
+    /// revision, if that is the newest. Only a compaction after a further write removes them, so up to an
+    /// eighth of the index stops counting, to let that write in.
+    pub fn set(&self, bytes: u64, compact_revision: i64, stuck_bytes: u64) {
+        let state = &mut *self.state.lock();
+        if std::mem::replace(&mut state.compact_revision, compact_revision) != compact_revision {
+            state.exempt_bytes = 0;
+        }
+        state.exempt_bytes = state.exempt_bytes.max(stuck_bytes.min(bytes / 8));
+        // An index that is far beyond a lowered limit needs that write, too.
+        let exempt_bytes = state.exempt_bytes.max(stuck_bytes);
+        state.charge.resize(bytes.saturating_sub(exempt_bytes) as usize);
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.account.used() as u64
+    }
+
+    /// Returns true if the index has over three quarters of what it can get.
+    pub fn is_nearly_full(&self) -> bool {
+        self.account.room() < self.account.used() / 3
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.account.room() == 0
+    }
+
+    /// Returns true if a write that adds to the index may be proposed. Otherwise counts a refusal.
+    ///
+    /// A group's share depends on the order in which the groups have grown. So that a backup fits where it
+    /// was made, a restore is refused only if its group alone exceeds the member's limit.
+    pub fn admit(&self, is_restore: bool) -> bool {
+        let is_full = self.is_full() && !(is_restore && self.account.used() < self.all_groups.limit());
+        if is_full {
+            self.account.count_refusal();
+        }
+        !is_full
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_group_can_be_restored_last() {
+        let member = Account::root(4 << 20);
+        let groups = [1, 1, 3, 4].map(|mebibytes| {
+            let index = IndexMemory::new(&member);
+            index.set(mebibytes << 20, 0, 0);
+            index
+        });
+        assert_eq!(
+            [groups[2].admit(false), groups[2].admit(true), groups[3].admit(true)],
+            [false, true, false]
+        );
+    }
+}
