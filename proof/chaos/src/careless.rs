@@ -3,16 +3,18 @@
 //! Three members with a memory limit serve the usual clients, which are called *modest* here. Careless
 //! clients use the same keyspace, bucket, shards and cache: first each alone, and then all together.
 
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_checker::Violation;
 use quorate_protocol::Random;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 
-use crate::history::{History, Span, StreamEvent};
+use crate::history::{History, Operation, Span, StreamEvent};
 use crate::load::Load;
 use crate::services::{self, Service};
 use crate::testbed::Testbed;
@@ -23,8 +25,16 @@ const MEMBERS: usize = 3;
 /// A member is killed once its resident memory has exceeded this, as by the limit of a control group.
 const CAP_BYTES: u64 = 1 << 30;
 
-/// It is set in the environment, which a release without `--memory-limit` ignores.
-const MEMORY_LIMIT: &str = "ETCD_MEMORY_LIMIT=768MiB";
+/// A session of its own gives each member an equal share of the processors (sched(7), "autogroup"), however
+/// many threads the clients have. The limit is in the environment, which a release without it ignores.
+const LAUNCHER: &str = "setsid setpriv --pdeathsig=KILL env --unset=MALLOC_ARENA_MAX ETCD_MEMORY_LIMIT=768MiB \
+    ETCD_AUTO_COMPACTION_RETENTION=20s";
+
+/// Some careless clients have hundreds of threads, which must not starve the other clients.
+const NICENESS: i32 = 8;
+
+/// The keyspace and the bucket for ever new names. All clients of one share its limit on the index.
+pub const TENANT: &str = "careless";
 
 /// The longest that a modest client may take for a write and a read.
 const MAX_WAIT: Duration = Duration::from_secs(2);
@@ -79,12 +89,22 @@ struct Offender {
     member: usize,
 }
 
+/// Starts this program anew, with an arena of the C library's allocator for each thread. Otherwise a modest
+/// client would wait for the lock of a careless one's thread, and count that against the cluster.
+pub fn separate_arenas() -> std::io::Result<()> {
+    if std::env::var_os("MALLOC_ARENA_MAX").is_some() {
+        return Ok(());
+    }
+    let mut again = Command::new(std::env::current_exe()?);
+    Err(again.args(std::env::args_os().skip(1)).env("MALLOC_ARENA_MAX", "4096").exec())
+}
+
 /// Runs careless clients instead of the plan's faults. Its seed draws their order and their members.
 pub fn run(options: &Options, careless: &Careless, mut print: impl FnMut(&str)) -> Vec<Violation> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
         .expect("the limit of open files is raised");
-    let mut testbed = Testbed::start(options, MEMBERS, &[MEMORY_LIMIT, "ETCD_AUTO_COMPACTION_RETENTION=20s"]);
+    let mut testbed = Testbed::start(options, MEMBERS, &Vec::from_iter(LAUNCHER.split(' ')));
     let services = services::create(&testbed).expect("the services are created");
     let mut random = Random::new(options.plan.seed);
     let mut offenders = Vec::new();
@@ -99,15 +119,21 @@ pub fn run(options: &Options, careless: &Careless, mut print: impl FnMut(&str)) 
         }
     }
     let load = Load::start(&testbed, &services);
+    // The modest clients log in first.
+    thread::sleep(MAX_WAIT);
     let mut violations = Vec::new();
+    let mut log = String::new();
     let phases =
         offenders.chunks(1).map(|one| (one, careless.alone)).chain([(&offenders[..], careless.together)]);
     for (offenders, duration) in phases.filter(|(_, duration)| !duration.is_zero()) {
         let from = load.now();
-        let (peak_bytes, ended) = endure(&mut testbed, offenders, &|| load.now() >= from + duration);
+        let Phase { peak_bytes, ended, summaries } = endure(&mut testbed, offenders, duration);
         let history = load.history();
         let span = load.since(from);
+        log.extend(summaries.iter().map(Summary::line).chain([quantiles(&history, span)]));
+        testbed.save("careless.log", &log);
         let mut found = harm(&history, span);
+        found.extend(summaries.iter().filter_map(Summary::check));
         found.extend(ended.iter().map(|what| Violation::new("Memory", what.clone())));
         print(&(describe(offenders, peak_bytes, &history, span) + &report::violations(&found)));
         testbed.save("clients.log", &report::errors(&history));
@@ -120,13 +146,45 @@ pub fn run(options: &Options, careless: &Careless, mut print: impl FnMut(&str)) 
     violations
 }
 
-/// Runs careless clients. Returns the highest resident memory of a member, and how members have ended.
-fn endure(testbed: &mut Testbed, offenders: &[Offender], is_due: &dyn Fn() -> bool) -> (u64, Vec<String>) {
+struct Phase {
+    /// The highest resident memory of a member.
+    peak_bytes: u64,
+    /// How members have ended.
+    ended: Vec<String>,
+    summaries: Vec<Summary>,
+}
+
+/// How a careless client was served.
+struct Summary {
+    name: String,
+    served: usize,
+    errors: Vec<String>,
+    has_kept_busy: bool,
+}
+
+impl Summary {
+    fn line(&self) -> String {
+        let last = self.errors.last().map(|error| format!(", the last with: {error}")).unwrap_or_default();
+        format!("{}: {} rounds ended well, and {} failed{last}\n", self.name, self.served, self.errors.len())
+    }
+
+    /// Finds a client that caused no load, such as one without rights. A refusal that names a limit is fine.
+    fn check(&self) -> Option<Violation> {
+        let is_limited = self.errors.iter().any(|error| error.contains("memory"));
+        (self.served == 0 && !self.has_kept_busy && !is_limited).then(|| Violation::new("Load", self.line()))
+    }
+}
+
+/// Idle connections are opened first, because beside the other clients that would take most of the time.
+fn endure(testbed: &mut Testbed, offenders: &[Offender], duration: Duration) -> Phase {
+    let connecting = &AtomicUsize::new(offenders.len());
+    let mut begun = Instant::now();
     let is_over = &AtomicBool::new(false);
     let mut peak_bytes = 0;
     let mut ended = Vec::new();
-    thread::scope(|scope| {
-        let threads = Vec::from_iter(offenders.iter().map(|it| scope.spawn(move || it.run(is_over))));
+    let summaries = thread::scope(|scope| {
+        let threads =
+            Vec::from_iter(offenders.iter().map(|it| scope.spawn(move || it.run(connecting, is_over))));
         while !threads.iter().all(|thread| thread.is_finished()) {
             thread::sleep(POLL_INTERVAL);
             for at in Vec::from_iter((0..MEMBERS).filter(|at| testbed.cluster.runs(*at))) {
@@ -139,34 +197,69 @@ fn endure(testbed: &mut Testbed, offenders: &[Offender], is_due: &dyn Fn() -> bo
                     testbed.cluster.bury(at);
                 }
             }
-            is_over.store(is_due() || !ended.is_empty(), Ordering::Relaxed);
+            if connecting.load(Ordering::Relaxed) > 0 {
+                begun = Instant::now();
+            }
+            let has_one_ended = threads.iter().any(|thread| thread.is_finished());
+            is_over
+                .store(begun.elapsed() >= duration || has_one_ended || !ended.is_empty(), Ordering::Relaxed);
         }
+        threads.into_iter().map(|thread| thread.join().expect("no client panics")).collect()
     });
-    (peak_bytes, ended)
+    Phase { peak_bytes, ended, summaries }
 }
 
 impl Offender {
     const CONNECTIONS: usize = 2_000;
 
-    fn run(&self, is_over: &AtomicBool) {
-        let mut idle = Vec::new();
-        for round in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            let result = match self.habit {
-                Habit::Connections if idle.len() == Self::CONNECTIONS => Err("enough are open".into()),
-                Habit::Connections => self.service.connect_idle(self.member).map(|it| idle.push(it)),
-                habit => self.service.misbehave(habit, self.member, round),
-            };
-            // Refusals are what a careless client should get.
-            if result.is_err() {
+    fn name(&self) -> String {
+        format!("{}:{} at m{}", self.service.describe().name, self.habit.name(), self.member)
+    }
+
+    fn run(&self, connecting: &AtomicUsize, is_over: &AtomicBool) -> Summary {
+        let rounds = || (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
+        let mut errors = Vec::new();
+        let count = if self.habit == Habit::Connections { Self::CONNECTIONS } else { 0 };
+        let connect =
+            |_| self.service.connect_idle(self.member).map_err(|error| errors.push(error.to_string())).ok();
+        let idle = Vec::from_iter(rounds().take(count).map_while(connect));
+        connecting.fetch_sub(1, Ordering::Relaxed);
+        let mut served = idle.len();
+        let mut has_kept_busy = false;
+        for round in rounds() {
+            if self.habit == Habit::Connections || connecting.load(Ordering::Relaxed) > 0 {
                 thread::sleep(POLL_INTERVAL);
+                continue;
+            }
+            let begun = Instant::now();
+            match self.service.misbehave(self.habit, self.member, round) {
+                Ok(()) => served += 1,
+                Err(error) => {
+                    has_kept_busy |= begun.elapsed() > ROUND / 5;
+                    errors.push(error.to_string());
+                    thread::sleep(POLL_INTERVAL);
+                }
             }
         }
+        Summary { name: self.name(), served, errors, has_kept_busy }
     }
+}
+
+/// Repeats `work` for one [`ROUND`], or until it fails.
+pub fn repeat<T, E>(mut work: impl FnMut() -> Result<T, E>) -> Result<(), E> {
+    let begun = Instant::now();
+    while begun.elapsed() < ROUND {
+        work()?;
+    }
+    Ok(())
 }
 
 /// Runs `work` on this many threads at once. Fails if one of them does.
 pub fn in_parallel(count: usize, work: impl Fn(usize) -> crate::Result<()> + Sync) -> crate::Result<()> {
-    let work = &work;
+    let work = &|number| {
+        _ = setpriority_process(None, NICENESS);
+        work(number)
+    };
     thread::scope(|scope| {
         let threads = Vec::from_iter((0..count).map(|number| scope.spawn(move || work(number))));
         threads.into_iter().try_for_each(|thread| thread.join().expect("no client panics"))
@@ -180,6 +273,22 @@ fn longest_waits(history: &History, span: Span) -> impl Iterator<Item = (Duratio
         let waits = operations.filter(|it| it.span.to >= span.from).map(|it| it.span.to - it.span.from);
         (waits.max().unwrap_or(span.to - span.from), service.description.name)
     })
+}
+
+/// Returns a line for each service, with the waits of its modest client at each member.
+fn quantiles(history: &History, span: Span) -> String {
+    let of_client = |operations: &[Operation]| {
+        let spans = operations.iter().map(|it| it.span).filter(|it| it.to >= span.from);
+        let mut waits = Vec::from_iter(spans.map(|it| ((it.to - it.from).as_millis(), it.from.as_secs())));
+        waits.sort_unstable();
+        let (longest, at) = waits.last()?;
+        let [p50, p99] = [50, 99].map(|percent| waits[waits.len() * percent / 100].0);
+        Some(format!("p50 {p50}, p99 {p99}, max {longest} ms at {at} s"))
+    };
+    String::from_iter(history.services.iter().map(|service| {
+        let clients = Vec::from_iter(service.clients.iter().filter_map(|it| of_client(&it.operations)));
+        format!("  {}: {}\n", service.description.name, clients.join("; "))
+    }))
 }
 
 /// Finds the modest clients that got an error, or waited too long, since the span began.
@@ -202,9 +311,7 @@ fn harm(history: &History, span: Span) -> Vec<Violation> {
 
 fn describe(offenders: &[Offender], peak_bytes: u64, history: &History, span: Span) -> String {
     let who = match offenders {
-        [Offender { service, habit, member }] => {
-            format!("{}:{} at m{member}", service.describe().name, habit.name())
-        }
+        [one] => one.name(),
         _ => format!("{} together", offenders.len()),
     };
     let (wait, name) = longest_waits(history, span).max().unwrap_or_default();
@@ -219,6 +326,18 @@ fn describe(offenders: &[Offender], peak_bytes: u64, history: &History, span: Sp
 mod tests {
     use super::*;
     use crate::checks::tests::Run;
+
+    #[test]
+    fn a_careless_client_that_causes_no_load_is_found() {
+        let summary = |error: &str| Summary {
+            name: String::new(),
+            served: 0,
+            errors: vec![error.into()],
+            has_kept_busy: false,
+        };
+        assert!(summary("permission denied").check().is_some());
+        assert!(summary("raise --index-memory").check().is_none());
+    }
 
     #[test]
     fn an_error_a_long_wait_and_an_ended_stream_are_found() {

@@ -41,8 +41,8 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Starts at most [`MEMBERS`] members, with these further environment variables.
-    pub fn start(options: &Options, members: usize, environment: &[&str]) -> Testbed {
+    /// Starts at most [`MEMBERS`] members, with the words of `launcher` before their program.
+    pub fn start(options: &Options, members: usize, launcher: &[&str]) -> Testbed {
         let mut setup = Setup {
             client_scheme: "https",
             peer_scheme: "https",
@@ -73,7 +73,7 @@ impl Testbed {
                 options.isolation.as_ref().map(|it| Machine::create(it, testbed.cluster.home(), at));
             let local = || Host { address: Ipv4Addr::LOCALHOST, launcher: Vec::new() };
             let mut host = machine.as_ref().map_or_else(local, |machine| machine.host(has_own_clocks));
-            host.launcher.extend(["env"].iter().chain(environment).map(|word| word.to_string()));
+            host.launcher.extend(launcher.iter().map(|word| word.to_string()));
             testbed.cluster.set_host(at, host);
             testbed.machines.extend(machine);
         }

@@ -82,6 +82,9 @@ impl Chaos {
     fn try_run(&self) -> Result<u8, Box<dyn Error>> {
         let plan = self.plan()?;
         let careless = self.careless.as_deref().map(|words| self.careless_clients(words)).transpose()?;
+        if careless.is_some() {
+            careless::separate_arenas()?;
+        }
         let binary = self.binary()?;
         let isolation = (!self.no_namespaces && careless.is_none()).then(quorate_chaos::isolate).transpose();
         let isolation = isolation

@@ -71,8 +71,8 @@ impl Service for Objects {
         Description { name: self.name, groups, partitions: 1, streaming: Streaming::None }
     }
 
-    fn store_bulk(&self, _: &Testbed) -> Result<()> {
-        careless::store_bulk(self)
+    fn store_bulk(&self, testbed: &Testbed) -> Result<()> {
+        careless::store_bulk(self, testbed)
     }
 
     fn misbehave(&self, habit: Habit, member: usize, round: u64) -> Result<()> {

@@ -1,10 +1,8 @@
 //! The careless clients of Redis's protocol.
 
-use std::time::Instant;
-
 use super::{Cache, call};
 use crate::Result;
-use crate::careless::{Habit, ROUND, in_parallel};
+use crate::careless::{Habit, ROUND, in_parallel, repeat};
 
 /// Stores a string of 8 MB.
 pub fn store_bulk(cache: &Cache) -> Result<()> {
@@ -19,15 +17,14 @@ pub fn misbehave(cache: &Cache, habit: Habit, member: usize, round: u64) -> Resu
             std::thread::sleep(ROUND);
             Ok(())
         }),
-        Habit::Everything => in_parallel(40, |_| call(&mut cache.log_in(member)?, "GET bulk").map(drop)),
+        Habit::Everything => in_parallel(40, |_| {
+            let mut redis = cache.log_in(member)?;
+            repeat(|| call(&mut redis, "GET bulk"))
+        }),
         Habit::Pipelining => {
             let mut redis = cache.log_in(member)?;
             let line = format!("SET hot {}", "x".repeat(4_000));
-            let begun = Instant::now();
-            while begun.elapsed() < ROUND {
-                redis.send(&line)?;
-            }
-            Ok(())
+            Ok(repeat(|| redis.send(&line))?)
         }
         Habit::Names | Habit::Connections => {
             let mut redis = cache.log_in(member)?;

@@ -7,15 +7,17 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_harness::raw::{self, Watching};
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
+use tonic::Status;
 
 use super::Keyspace;
 use crate::Result;
-use crate::careless::{Habit, ROUND};
+use crate::careless::{Habit, ROUND, TENANT};
 use crate::testbed::Testbed;
 
 /// Stores 20 MB.
 pub fn store_bulk(keyspace: &Keyspace, testbed: &Testbed) -> Result<()> {
     testbed.grant("careless/")?;
+    testbed.operate(&format!("keyspace create {TENANT}"))?;
     let client = keyspace.log_in(0, &keyspace.runtime)?;
     (0..200).try_for_each(|at| {
         client.wait(client.raw.call(raw::put(format!("careless/bulk/{at}"), vec![7; 100_000]))).map(drop)
@@ -42,7 +44,7 @@ pub fn misbehave(keyspace: &Keyspace, habit: Habit, member: usize, round: u64) -
                     let _watch =
                         Watching::open(&raw, pb::WatchCreateRequest { key, range_end, ..Default::default() })
                             .await;
-                    std::future::pending::<()>().await;
+                    std::future::pending::<Answer<()>>().await
                 });
             }
             Habit::Everything => start(&mut calls, raw.call(everything())),
@@ -50,8 +52,9 @@ pub fn misbehave(keyspace: &Keyspace, habit: Habit, member: usize, round: u64) -
                 (0..5_000).for_each(|_| start(&mut calls, raw.call(raw::put("careless/hot", vec![7; 4_000]))))
             }
             Habit::Names | Habit::Connections => {
+                let raw = raw.with_keyspace(TENANT);
                 (0..500).for_each(|at| {
-                    start(&mut calls, raw.call(raw::put(format!("careless/{round}/{at}"), "")))
+                    start(&mut calls, raw.call(raw::put(format!("careless/{round}/{at:.<900}"), "")))
                 });
             }
         }
@@ -60,11 +63,16 @@ pub fn misbehave(keyspace: &Keyspace, habit: Habit, member: usize, round: u64) -
         runtime.block_on(tokio::time::sleep(Duration::from_millis(200)));
         std::thread::sleep(ROUND);
     } else {
-        runtime.block_on(tokio::time::timeout(ROUND, calls.join_all()))?;
+        runtime
+            .block_on(tokio::time::timeout(ROUND, calls.join_all()))?
+            .into_iter()
+            .collect::<Answer<()>>()?;
     }
     Ok(())
 }
 
-fn start(calls: &mut JoinSet<()>, call: impl Future + Send + 'static) {
-    calls.spawn(async { drop(call.await) });
+type Answer<T> = std::result::Result<T, Status>;
+
+fn start<T>(calls: &mut JoinSet<Answer<()>>, call: impl Future<Output = Answer<T>> + Send + 'static) {
+    calls.spawn(async { call.await.map(drop) });
 }

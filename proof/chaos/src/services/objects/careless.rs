@@ -4,12 +4,14 @@ use quorate_harness::s3::Request;
 
 use super::{BUCKETS, Objects};
 use crate::Result;
-use crate::careless::{Habit, ROUND, in_parallel};
+use crate::careless::{Habit, ROUND, TENANT, in_parallel};
+use crate::testbed::Testbed;
 
 const BUCKET: &str = BUCKETS[0];
 
 /// Stores an object of 20 MB.
-pub fn store_bulk(objects: &Objects) -> Result<()> {
+pub fn store_bulk(objects: &Objects, testbed: &Testbed) -> Result<()> {
+    testbed.operate(&format!("files bucket create {TENANT}"))?;
     Ok(objects.client(0).put(BUCKET, "bulk", &vec![7; 20_000_000]).map(drop)?)
 }
 
@@ -31,8 +33,9 @@ pub fn misbehave(objects: &Objects, habit: Habit, member: usize, round: u64) -> 
         Habit::Names | Habit::Connections => {
             let mut client = objects.client(member);
             for at in 0..100 {
-                client
-                    .send(&Request::new("POST", &format!("/{BUCKET}/{round}-{at}")).query("uploads", ""))?;
+                client.send(
+                    &Request::new("POST", &format!("/{TENANT}/{round}-{at:.<900}")).query("uploads", ""),
+                )?;
             }
             Ok(())
         }

@@ -1,13 +1,11 @@
 //! The careless clients of Kafka's protocol. They have topics of their own, which share the shards.
 
-use std::time::Instant;
-
 use quorate_harness::kafka;
 use quorate_kafka::Code;
 use quorate_kafka::messages::fetch;
 
 use super::Topic;
-use crate::careless::{Habit, ROUND, in_parallel};
+use crate::careless::{Habit, ROUND, in_parallel, repeat};
 use crate::testbed::Testbed;
 use crate::{Result, retry};
 
@@ -43,17 +41,14 @@ pub fn misbehave(topic: &Topic, habit: Habit, member: usize, round: u64) -> Resu
             std::thread::sleep(ROUND);
             Ok(())
         }),
-        Habit::Everything => {
-            in_parallel(40, |_| Ok(topic.log_in(member)?.call(12, &everything()).map(drop)?))
-        }
+        Habit::Everything => in_parallel(40, |_| {
+            let mut connection = topic.log_in(member)?;
+            Ok(repeat(|| connection.call(12, &everything()))?)
+        }),
         Habit::Pipelining => {
             let request = kafka::production(HOT, 0, kafka::batch(&[[7; 200]], 0, None));
             let mut connection = topic.log_in(member)?;
-            let begun = Instant::now();
-            while begun.elapsed() < ROUND {
-                connection.send(12, &request)?;
-            }
-            Ok(())
+            Ok(repeat(|| connection.send(12, &request))?)
         }
         Habit::Names | Habit::Connections => {
             let mut connection = topic.log_in(member)?;
