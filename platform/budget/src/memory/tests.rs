@@ -1,3 +1,5 @@
+//! Tests who gets the memory of a budget, and who loses it.
+
 use super::*;
 use crate::{Direction, Timeouts};
 

@@ -40,7 +40,7 @@ impl RequestBuffer {
 pub struct CountedInput<R> {
     pub input: R,
     pub buffer: RequestBuffer,
-    /// The bytes of the current message. Whoever receives a message resets this.
+    /// The bytes of the current message. The task that receives a message resets this.
     pub received: Arc<AtomicUsize>,
 }
 

@@ -69,10 +69,6 @@ impl Values {
 
     fn config(&self) -> Result<Config, FlagError> {
         let name = self.get("name").to_owned();
-        let data_dir = match self.get("data-dir") {
-            "" => PathBuf::from(format!("{name}.etcd")),
-            path => path.into(),
-        };
         let listed = match self.get("initial-cluster") {
             "" => None,
             text => Some(parse_cluster(text)?),
@@ -81,7 +77,7 @@ impl Values {
         let initial_cluster =
             listed.unwrap_or_else(|| vec![(name.clone(), initial_advertise_peer_urls.clone())]);
         Ok(Config {
-            data_dir,
+            data_dir: self.path("data-dir").unwrap_or_else(|| format!("{name}.etcd").into()),
             wal_dir: self.path("wal-dir"),
             listen_client_urls: self.urls("listen-client-urls")?,
             advertise_client_urls: self.advertise_client_urls()?,

@@ -158,12 +158,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "memory that the services share, such as 6GiB [default: three quarters of the machine's or cgroup's]",
     ),
-    honoured(
-        "max-connections",
-        Number,
-        "0",
-        "connections of each protocol, at most; 0 follows --memory-limit",
-    ),
+    honoured("max-connections", Number, "0", "connections of each protocol; 0 follows --memory-limit"),
     honoured(
         "index-memory",
         Text,

@@ -427,7 +427,7 @@ impl Download<'_> {
             .is_some_and(|own| own.status == status && source.check(own, range.start) == Ok(range)))
     }
 
-    /// An object store grants whole objects, and refuses a HEAD for a URL that is signed for GET. A client can
+    /// An object store grants whole objects, and refuses a HEAD for a URL signed for GET. A client can
     /// make up a signature, so that counts only if a redirect has added it, or if a known store answers.
     fn is_refused_by_object_store(&self, head: &Answer) -> bool {
         let is_signed = |url: &Url| target::unsigned(&url.target) != url.target;
