@@ -133,9 +133,9 @@ fn a_certificate_has_a_public_key() {
     let directory = tempfile::tempdir().expect("a directory");
     let pair = quorate_tls::issue::self_signed(directory.path(), &["localhost"], 1).expect("a certificate");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file");
-    let key = load(SignMethod::Es384, Some(&read(&pair.key_file)), Some(&read(&pair.cert_file)));
+    let key = load(SignMethod::Es256, Some(&read(&pair.key_file)), Some(&read(&pair.cert_file)));
     let signature = key.expect("two halves of one key").sign(b"message").expect("a private key");
-    let verifier = load(SignMethod::Es384, None, Some(&read(&pair.cert_file))).expect("a public key");
+    let verifier = load(SignMethod::Es256, None, Some(&read(&pair.cert_file))).expect("a public key");
     assert!(verifier.is_signed(b"message", &signature));
 }
 
