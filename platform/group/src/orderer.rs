@@ -84,6 +84,9 @@ pub struct Orderer<C: Consensus> {
     is_machine_active: bool,
     is_suspended: bool,
     is_priority_withdrawn: bool,
+    is_stopping: bool,
+    /// The round and the target of the last leadership transfer that was requested while stopping.
+    last_transfer: Option<(u64, NodeId)>,
     /// A buffer for the consensus core's effects, reused to avoid allocations.
     effects: Vec<Effect<C::Message>>,
 }
@@ -113,6 +116,8 @@ impl<C: Consensus> Orderer<C> {
             is_machine_active: false,
             is_suspended: false,
             is_priority_withdrawn: false,
+            is_stopping: false,
+            last_transfer: None,
             effects: Vec::new(),
         }
     }
@@ -132,6 +137,12 @@ impl<C: Consensus> Orderer<C> {
     pub fn withdraw_priority(&mut self) {
         self.is_priority_withdrawn = true;
         self.core.withdraw_priority();
+    }
+
+    /// From now on, a leadership transfer that times out begins again at once. In any gap, the leader would
+    /// accept proposals, which are lost if the transfer's target is already campaigning.
+    pub fn prepare_stop(&mut self) {
+        self.is_stopping = true;
     }
 
     /// See [`Consensus::abandon_forwards`].
@@ -263,7 +274,11 @@ impl<C: Consensus> Orderer<C> {
             }
             Event::Durable(seq) => self.durable = seq,
             Event::Receive { .. } if self.quiescence.is_silent() => self.quiescence.wake(),
-            Event::LinkReset(_) | Event::Change(_) | Event::Transfer(_) => self.quiescence.wake(),
+            Event::LinkReset(_) | Event::Change(_) => self.quiescence.wake(),
+            Event::Transfer(to) => {
+                self.last_transfer = self.is_stopping.then_some((self.round, to));
+                self.quiescence.wake();
+            }
             Event::Receive { .. } | Event::SnapshotReady { .. } | Event::SnapshotSent { .. } => {}
         }
         self.step_core(event, out);
@@ -388,6 +403,10 @@ impl<C: Consensus> Orderer<C> {
             found_leader |= self.translate(effect, out);
         }
         self.effects = effects;
+        if found_leader && let Some((_, to)) = self.last_transfer.filter(|it| self.is_leader_of(it.0)) {
+            self.step_core(Event::Transfer(to), out);
+            found_leader = self.leader.is_some();
+        }
         if found_leader && !self.proposals.is_empty() {
             let waited = self.proposals.drain(..).map(|waiting| waiting.data).collect();
             self.step_core(Event::Propose(waited), out);

@@ -94,6 +94,16 @@ fn transfer_fails<C: Consensus>() {
     assert!(group.has_applied("put") && group.has_applied("revoke"));
 }
 
+fn transfer_of_a_stopping_leader_fails<C: Consensus>() {
+    let mut group = Group::<C>::new();
+    let leader = group.settle();
+    group.replicas[leader].prepare_stop();
+    group.propose_during_transfer(leader);
+    group.inputs.clear();
+    assert_ne!(group.settle(), leader);
+    assert!(group.has_applied("put") && !group.has_applied("revoke"));
+}
+
 #[test]
 fn they_are_not_forwarded_to_the_successor() {
     transfer_succeeds::<Raft>();
@@ -106,4 +116,11 @@ fn they_are_proposed_if_the_transfer_times_out() {
     transfer_fails::<Raft>();
     transfer_fails::<Paxos>();
     transfer_fails::<Zab>();
+}
+
+#[test]
+fn a_stopping_leader_proposes_nothing_between_two_transfers() {
+    transfer_of_a_stopping_leader_fails::<Raft>();
+    transfer_of_a_stopping_leader_fails::<Paxos>();
+    transfer_of_a_stopping_leader_fails::<Zab>();
 }

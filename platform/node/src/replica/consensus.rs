@@ -61,6 +61,7 @@ pub enum ConsensusInput<M> {
     AbandonForwards(NodeId),
     Priority(u8),
     WithdrawPriority,
+    PrepareStop,
     Stop,
 }
 
@@ -120,6 +121,7 @@ impl<C: Core> Work for Driver<C> {
                 ConsensusInput::AbandonForwards(successor) => self.orderer.abandon_forwards(successor),
                 ConsensusInput::Priority(priority) => self.orderer.set_priority(priority),
                 ConsensusInput::WithdrawPriority => self.orderer.withdraw_priority(),
+                ConsensusInput::PrepareStop => self.orderer.prepare_stop(),
                 ConsensusInput::Stop => return false,
             }
         }

@@ -119,6 +119,9 @@ impl<C: Core> AnyOrderer for ConsensusHandle<C> {
     fn withdraw_priority(&self) {
         self.submit(ConsensusInput::WithdrawPriority);
     }
+    fn prepare_stop(&self) {
+        self.submit(ConsensusInput::PrepareStop);
+    }
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>) {
         let ready = image.map(|(id, membership)| Event::SnapshotReady { to, id, membership });
         self.submit(ready.unwrap_or(Event::SnapshotSent { to, ok: false }).into());

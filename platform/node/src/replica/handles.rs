@@ -41,6 +41,9 @@ pub trait AnyOrderer: Send + Sync {
     /// Sets the election priority to 0 until the replica stops.
     fn withdraw_priority(&self);
 
+    /// See [`Orderer::prepare_stop`](quorate_group::Orderer::prepare_stop).
+    fn prepare_stop(&self) {}
+
     /// Reports that a snapshot is ready to be sent to a peer. `image` has the snapshot's last entry and
     /// membership, or is `None` if no snapshot can be sent now.
     fn image_staged(&self, to: NodeId, image: Option<(LogId, Membership)>);

@@ -134,7 +134,10 @@ impl Node {
     fn transfer_leadership(&self) -> Option<Instant> {
         let deadline = Instant::now() + self.node.request_timeout();
         let groups = self.all_groups();
-        groups.iter().for_each(|group| self.wake_for_transfer(group));
+        for group in &groups {
+            group.orderer().prepare_stop();
+            self.wake_for_transfer(group);
+        }
         let mut transfers: Vec<(bool, Option<NodeId>)> = vec![(false, None); groups.len()];
         loop {
             let mut is_pending = false;
@@ -152,7 +155,6 @@ impl Node {
                             self.node.peers.name_of(target)
                         );
                     }
-                    // Repeat the request: the consensus core abandons a transfer after an election timeout.
                     self.cluster.transfer_leadership(group, target);
                 }
                 let has_successor = !is_leader && group.leadership.leader().is_some();
