@@ -20,13 +20,16 @@ struct State {
     compact_revision: i64,
     /// The bytes that do not count until the next compaction.
     exempt_bytes: u64,
+    /// More than that is stuck, so the next write is admitted whatever the index has.
+    needs_write: bool,
 }
 
 impl IndexMemory {
     /// `all_groups` is the account for the indexes of the whole member.
     pub fn new(all_groups: &Account) -> Self {
         let account = all_groups.child(GUARANTEED_BYTES);
-        let state = State { charge: account.charge(0), compact_revision: 0, exempt_bytes: 0 };
+        let state =
+            State { charge: account.charge(0), compact_revision: 0, exempt_bytes: 0, needs_write: false };
         IndexMemory { all_groups: all_groups.clone(), account, state: state.into() }
     }
 
@@ -40,8 +43,8 @@ impl IndexMemory {
         }
         state.exempt_bytes = state.exempt_bytes.max(stuck_bytes.min(bytes / 8));
         // An index that is far beyond a lowered limit needs that write, too.
-        let exempt_bytes = state.exempt_bytes.max(stuck_bytes);
-        state.charge.resize(bytes.saturating_sub(exempt_bytes) as usize);
+        state.needs_write = stuck_bytes > state.exempt_bytes;
+        state.charge.resize(bytes.saturating_sub(state.exempt_bytes) as usize);
     }
 
     pub fn bytes(&self) -> u64 {
@@ -54,15 +57,18 @@ impl IndexMemory {
     }
 
     pub fn is_full(&self) -> bool {
-        self.account.room() == 0
+        self.account.room() == 0 && !self.state.lock().needs_write
     }
 
     /// Returns true if a write that adds to the index may be proposed. Otherwise counts a refusal.
     ///
     /// A group's share depends on the order in which the groups have grown. So that a backup fits where it
-    /// was made, a restore is refused only if its group alone exceeds the member's limit.
+    /// was made, a restore is refused only if its group alone exceeds the member's limit, or if all groups
+    /// exceed that by half.
     pub fn admit(&self, is_restore: bool) -> bool {
-        let is_full = self.is_full() && !(is_restore && self.account.used() < self.all_groups.limit());
+        let fits_member =
+            || self.account.used().max(self.all_groups.used() / 3 * 2) < self.all_groups.limit();
+        let is_full = self.is_full() && !(is_restore && fits_member());
         if is_full {
             self.account.count_refusal();
         }
@@ -74,17 +80,30 @@ impl IndexMemory {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_largest_group_can_be_restored_last() {
-        let member = Account::root(4 << 20);
-        let groups = [1, 1, 3, 4].map(|mebibytes| {
+    /// Returns whether the last of these indexes takes a put, and a restore, under a limit of 8 MiB.
+    fn admitted<const N: usize>(mebibytes: [u64; N]) -> [bool; 2] {
+        let member = Account::root(8 << 20);
+        let groups = mebibytes.map(|mebibytes| {
             let index = IndexMemory::new(&member);
             index.set(mebibytes << 20, 0, 0);
             index
         });
-        assert_eq!(
-            [groups[2].admit(false), groups[2].admit(true), groups[3].admit(true)],
-            [false, true, false]
-        );
+        [false, true].map(|is_restore| groups[N - 1].admit(is_restore))
+    }
+
+    #[test]
+    fn the_largest_group_can_be_restored_last_but_not_on_a_far_smaller_member() {
+        assert_eq!(admitted([2, 2, 6]), [false, true]);
+        assert_eq!([admitted([8]), admitted([5, 5, 3])], [[false; 2]; 2]);
+    }
+
+    #[test]
+    fn stuck_deletions_let_a_write_in_and_still_count_against_other_groups() {
+        let member = Account::root(8 << 20);
+        let index = IndexMemory::new(&member);
+        index.set(16 << 20, 1, 16 << 20);
+        assert_eq!((index.admit(false), member.used()), (true, 14 << 20));
+        index.set(16 << 20, 1, 0);
+        assert!(!index.admit(false));
     }
 }
