@@ -4,6 +4,7 @@
 //! responses and the other member's [claims](crate::route). Nothing is resent when a link breaks: the calling
 //! end notifies its sessions, and the serving end notifies its caches.
 
+mod flow;
 mod message;
 mod multiplex;
 mod payloads;
@@ -64,6 +65,17 @@ impl Link {
             outbox.push(message(Response::Closed), None);
         }
         drop(outbox);
+        self.filled.notify_one();
+    }
+
+    fn on_acknowledged(&self, bytes: u64) {
+        self.outbox.lock().window.acknowledged_bytes = Some(bytes);
+        self.filled.notify_one();
+    }
+
+    /// Lets a stopping member send its last responses as fast as the network allows.
+    pub fn disable_flow_control(&self) {
+        self.outbox.lock().window.is_disabled = true;
         self.filled.notify_one();
     }
 

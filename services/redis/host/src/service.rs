@@ -301,6 +301,7 @@ impl Service for RedisService {
     }
 
     fn hand_over(&self) {
+        self.shared.links.read().values().for_each(|link| link.disable_flow_control());
         self.shared.report(|health| health.tables.clear());
         let mut runners: Vec<_> =
             self.shared.all_routes().iter().filter_map(|route| route.runner()).collect();

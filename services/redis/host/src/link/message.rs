@@ -64,6 +64,10 @@ pub enum Message {
         group: GroupId,
         is_congested: bool,
     },
+    /// The total that the sender has received, for [flow control](super::flow). It needs level 7.
+    Acknowledge {
+        bytes: u64,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -78,6 +82,7 @@ layout!(enum Message "message of a cache's link" {
     8 => Push { group, client, attachment, payload },
     9 => Release { payload },
     10 => Congestion { group, is_congested },
+    11 => Acknowledge { bytes },
 });
 
 impl Message {
@@ -93,6 +98,7 @@ impl Message {
             | Message::Payload { .. }
             | Message::Release { .. }
             | Message::Congestion { .. }
+            | Message::Acknowledge { .. }
             | Message::Health(_) => None,
         }
     }
@@ -139,7 +145,7 @@ mod tests {
         check(
             "tests/encodings/link-level-7.txt",
             &Form::of(variant),
-            [Message::Congestion { group: 1, is_congested: true }],
+            [Message::Congestion { group: 1, is_congested: true }, Message::Acknowledge { bytes: 1 }],
         );
     }
 }

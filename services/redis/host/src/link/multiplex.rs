@@ -11,6 +11,7 @@ use quorate_commands::{ClientId, Response};
 use quorate_protocol::codec::{Encode, Malformed, Reader, Writer};
 
 use super::Message;
+use super::flow::SendWindow;
 use super::payloads::{Payloads, payload_of};
 use crate::transit::{Charge, Transit};
 
@@ -38,6 +39,8 @@ struct Lane {
 
 #[derive(Default)]
 pub struct Outbox {
+    /// Only the lanes wait for the window.
+    pub window: SendWindow,
     frame: Writer,
     payloads: Payloads,
     lanes: BTreeMap<ClientId, Lane>,
@@ -98,7 +101,7 @@ impl Outbox {
     pub fn next_frame(&mut self) -> Writer {
         let mut frame = std::mem::take(&mut self.frame);
         let full = frame.len() + SHARE_BYTES;
-        while frame.len() < full && !self.lanes.is_empty() {
+        while frame.len() < full && !self.lanes.is_empty() && self.window.is_open() {
             let Some((&client, lane)) = self.lanes.range_mut(self.turn..).next() else {
                 self.turn = 0;
                 continue;
@@ -115,6 +118,7 @@ impl Outbox {
                 self.lanes.remove(&client);
             }
         }
+        self.window.on_frame(frame.len());
         frame
     }
 }
@@ -183,6 +187,7 @@ mod tests {
     use quorate_protocol::codec::Decode;
 
     use super::*;
+    use crate::link::flow::ReceiveWindow;
 
     fn pushed(client: ClientId, len: usize) -> Message {
         Message::Response { group: 1, client, attachment: 1, response: Response::Push(vec![7; len].into()) }
@@ -209,6 +214,39 @@ mod tests {
             deliver(&mut outbox, &mut Assembly::default(), 20) == [3, 2, 0, 1].map(|at| sent[at].clone())
         );
         assert!(outbox.is_empty());
+    }
+
+    /// Sends 8 MiB over a transport with unbounded buffers. Returns the most bytes that were in those.
+    fn most_in_flight(level: u32) -> usize {
+        let mut outbox = Outbox::default();
+        let mut receiver = ReceiveWindow::default();
+        let mut in_flight = VecDeque::from([0]);
+        let mut most = 0;
+        outbox.push(pushed(1, 8 << 20), None);
+        while let Some(bytes) = in_flight.pop_front() {
+            let window = &mut outbox.window;
+            window.acknowledged_bytes = receiver.on_frame(bytes, level).or(window.acknowledged_bytes);
+            in_flight.extend(std::iter::repeat_with(|| outbox.next_frame().len()).take_while(|it| *it > 0));
+            most = most.max(in_flight.iter().sum());
+        }
+        assert!(outbox.is_empty());
+        most
+    }
+
+    #[test]
+    fn a_backlog_stays_in_its_lane_unless_the_receiver_is_too_old_to_acknowledge() {
+        assert_eq!([7, 6].map(|level| most_in_flight(level) >> 20), [1, 8]);
+    }
+
+    #[test]
+    fn small_messages_pass_a_closed_window_and_do_not_starve_the_lanes() {
+        let mut outbox = Outbox::default();
+        outbox.window.acknowledged_bytes = Some(0);
+        (0..10).for_each(|_| outbox.window.on_frame(1 << 20));
+        assert!(outbox.push(pushed(1, 100_000), None) && outbox.push(pushed(2, 1), None));
+        assert!(deliver(&mut outbox, &mut Assembly::default(), 20) == [pushed(2, 1)]);
+        outbox.window.acknowledged_bytes = Some(1 << 20);
+        assert!(deliver(&mut outbox, &mut Assembly::default(), 20) == [pushed(1, 100_000)]);
     }
 
     #[test]

@@ -13,11 +13,13 @@ use quorate_protocol::codec::{Decode, Malformed, Reader};
 use quorate_wire::{FrameDecoder, Kind, encode_frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
+use super::flow::ReceiveWindow;
 use super::multiplex::Assembly;
 use super::{Link, Message};
 use crate::threads::yield_to_ready;
 
-const READ_BYTES: usize = 64 << 10;
+/// A link serves many clients, so in one turn it reads as much as one of those may write.
+const READ_BYTES: usize = 256 << 10;
 
 /// Bounds the bytes that are queued in the kernel ahead of a small message.
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
@@ -53,19 +55,22 @@ pub async fn run(
     let liveness = Liveness::default();
     tokio::select! {
         biased;
-        ended = read(input, &liveness, receive) => ended,
+        ended = read(node, link, input, &liveness, receive) => ended,
         ended = write(output, link) => ended,
         ended = watch(node, link, &liveness) => ended,
     }
 }
 
 async fn read(
+    node: &NodeContext,
+    link: &Link,
     mut input: ReadHalf<Socket>,
     liveness: &Liveness,
     receive: Receive<'_>,
 ) -> io::Result<Infallible> {
     let mut decoder = FrameDecoder::default();
     let mut assembly = Assembly::default();
+    let mut window = ReceiveWindow::default();
     loop {
         decoder.buffer().reserve(READ_BYTES);
         if input.read_buf(decoder.buffer()).await? == 0 {
@@ -73,6 +78,9 @@ async fn read(
         }
         liveness.silent_checks.store(0, Ordering::Relaxed);
         while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+            if let Some(bytes) = window.on_frame(frame.payload.len(), node.level.get()) {
+                link.send(Message::Acknowledge { bytes });
+            }
             // Without a copy, a small reply to a slow client would keep the whole buffer alive.
             let mut messages = Reader::copying(frame.payload);
             while messages.remaining() > 0 {
@@ -81,6 +89,7 @@ async fn read(
                     .map_err(io::Error::other)?
                 {
                     Some(Message::Heartbeat { member }) => liveness.peer.store(member, Ordering::Relaxed),
+                    Some(Message::Acknowledge { bytes }) => link.on_acknowledged(bytes),
                     Some(message) => receive(message).map_err(io::Error::other)?,
                     None => {}
                 }
