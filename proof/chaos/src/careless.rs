@@ -30,8 +30,10 @@ const CAP_BYTES: u64 = 1 << 30;
 const LAUNCHER: &str = "setsid setpriv --pdeathsig=KILL env --unset=MALLOC_ARENA_MAX ETCD_MEMORY_LIMIT=768MiB \
     ETCD_AUTO_COMPACTION_RETENTION=20s";
 
-/// Some careless clients have hundreds of threads, which must not starve the other clients.
+/// Careless clients must not keep the threads of modest ones from running, and those with hundreds of threads
+/// must not starve those with one. The share of this process as a whole does not depend on these values.
 const NICENESS: i32 = 8;
+const PARALLEL_NICENESS: i32 = 19;
 
 /// The keyspace and the bucket for ever new names. All clients of one share its limit on the index.
 pub const TENANT: &str = "careless";
@@ -217,6 +219,7 @@ impl Offender {
     }
 
     fn run(&self, connecting: &AtomicUsize, is_over: &AtomicBool) -> Summary {
+        _ = setpriority_process(None, NICENESS);
         let rounds = || (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
         let mut errors = Vec::new();
         let count = if self.habit == Habit::Connections { Self::CONNECTIONS } else { 0 };
@@ -257,7 +260,7 @@ pub fn repeat<T, E>(mut work: impl FnMut() -> Result<T, E>) -> Result<(), E> {
 /// Runs `work` on this many threads at once. Fails if one of them does.
 pub fn in_parallel(count: usize, work: impl Fn(usize) -> crate::Result<()> + Sync) -> crate::Result<()> {
     let work = &|number| {
-        _ = setpriority_process(None, NICENESS);
+        _ = setpriority_process(None, PARALLEL_NICENESS);
         work(number)
     };
     thread::scope(|scope| {

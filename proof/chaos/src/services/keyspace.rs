@@ -33,16 +33,20 @@ pub struct Keyspace {
     dialers: Vec<Dialer>,
     tls: Arc<quorate_tls::Client>,
     runtime: Arc<Runtime>,
+    /// Closing thousands of idle connections must not delay the clients in `runtime`.
+    idle_runtime: Arc<Runtime>,
 }
 
 impl Keyspace {
     pub fn open(testbed: &Testbed, name: &str) -> Result<Keyspace> {
         testbed.grant(PREFIX)?;
+        let runtime = || Builder::new_multi_thread().worker_threads(1).enable_all().build().map(Arc::new);
         Ok(Keyspace {
             name: name.to_owned(),
             dialers: testbed.dialers(Cluster::client_port),
             tls: Arc::new(testbed.tls(&["h2"])),
-            runtime: Arc::new(Builder::new_multi_thread().worker_threads(1).enable_all().build()?),
+            runtime: runtime()?,
+            idle_runtime: runtime()?,
         })
     }
 
@@ -99,6 +103,10 @@ impl Service for Keyspace {
 
     fn connect(&self, member: usize) -> Result<Box<dyn Client>> {
         Ok(Box::new(self.log_in(member, &self.runtime)?))
+    }
+
+    fn connect_idle(&self, member: usize) -> Result<Box<dyn Client>> {
+        Ok(Box::new(self.log_in(member, &self.idle_runtime)?))
     }
 
     fn placement(&self, testbed: &Testbed) -> Result<Option<Placement>> {
