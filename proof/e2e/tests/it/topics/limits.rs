@@ -150,3 +150,20 @@ fn small_requests_pass_large_ones_that_have_stalled() {
     assert_eq!(kafka.produce("t", 0, batch(&["v"], 0, None)), Ok(0));
     stalled.iter().for_each(|(_, line)| cluster.shows(0, line));
 }
+
+#[test]
+fn abandoned_groups_stop_no_commit_of_another() {
+    let cluster = start(1);
+    let kafka = &mut client(&cluster, &[0]);
+    kafka.create_topic("t", 1_000, &[]);
+    assert_eq!(kafka.commit("billing", "t", 0, 1), Code::NONE);
+    let shard = quorate_streams::shard_of_group;
+    let names = (0..).map(|number| format!("g{number}"));
+    for group in names.filter(|name| shard(name) == shard("billing")).take(200) {
+        let mut request = commitment(&group, "t", 0, 1);
+        let partition = |index| offset_commit::RequestPartition { index, ..Default::default() };
+        request.topics[0].partitions.extend((1..1_000).map(partition));
+        assert_eq!(kafka.send_commit(&request), Code::NONE);
+    }
+    assert_eq!(kafka.commit("billing", "t", 1, 1), Code::NONE);
+}
