@@ -13,8 +13,9 @@
 //! The simulator, the search and all measurements are in the binary `quorate-lab`, in `proof/lab`.
 //!
 //! This library is the whole program, so that `proof/e2e` can link it without compiling it again.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
+mod allocator;
 mod cli;
 mod dev;
 mod ending;

@@ -54,6 +54,7 @@ fn run(serve: Serve) -> u8 {
         return 1;
     }
     crate::panics::end_process();
+    crate::allocator::trim_near(serve.config.memory_limit().0);
     for warning in &serve.warnings {
         tracing::warn!("{warning}");
     }

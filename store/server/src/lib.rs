@@ -20,6 +20,7 @@ mod start;
 pub use quorate_config as config;
 pub use quorate_config::{Config, Protocol};
 pub use quorate_node::descriptors::raise_file_limit;
+pub use quorate_node::process::resident_bytes_and_cpu_ms;
 pub use quorate_node::stop_signal::StopReason;
 pub use quorate_node::{identity, panics};
 pub use quorate_redis_host::is_running_cache;

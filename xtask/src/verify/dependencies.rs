@@ -246,9 +246,9 @@ const PURE: [&str; 23] = [
     "mirror",
 ];
 
-/// The crates that export functions to JavaScript. Exporting needs an attribute that counts as unsafe code,
-/// so these crates have `deny(unsafe_code)` instead of `forbid`, with an exception for the file of exports.
-const EXPORTING: [&str; 2] = ["web", "scenes"];
+/// The crates that export functions to JavaScript, or declare one of the C library. Both count as unsafe
+/// code, so these crates have `deny(unsafe_code)` instead of `forbid`, with an exception for one file.
+const WITH_FFI: [&str; 3] = ["web", "scenes", "quorate"];
 
 /// Libraries that pure crates may use.
 const PURE_LIBRARIES: [&str; 5] = ["bytes", "hashbrown", "libm", "sha2", "siphasher"];
@@ -369,7 +369,7 @@ fn attributes(tree: &Tree, Package { folder, name: package, .. }: Package<'_>) -
     let Some(text) = tree.text(&library) else { return Vec::new() };
     let code = Source::new(text).code;
     let mut wanted =
-        vec![if EXPORTING.contains(&package) { "#![deny(unsafe_code)]" } else { "#![forbid(unsafe_code)]" }];
+        vec![if WITH_FFI.contains(&package) { "#![deny(unsafe_code)]" } else { "#![forbid(unsafe_code)]" }];
     wanted.extend(PURE.contains(&package).then_some("#![no_std]"));
     wanted
         .into_iter()

@@ -57,7 +57,9 @@ impl ServiceBuilder for KafkaBuilder {
         let volumes = cluster.volumes().expect("the volumes exist before the services").volumes;
         let host = Arc::new(MemberHost::new(cluster));
         let allowances = Arc::clone(&host.allowances);
-        let streams = Streams::new(volumes, Arc::clone(&host) as _, Options::default());
+        let mut options = Options::default();
+        options.cache_bytes = options.cache_bytes.min((node.config.memory_limit().0 / 32) as usize);
+        let streams = Streams::new(volumes, Arc::clone(&host) as _, options);
         let address = |url: Url| Address { host: url.host().into(), port: url.port().into() };
         let options = quorate_kafka::Options {
             addresses: node.config.advertised_kafka_urls().into_iter().map(address).collect(),

@@ -52,6 +52,18 @@ fn new_memory_replaces_the_limit_of_a_client() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn a_member_near_its_limit_returns_the_gaps_in_its_heap_to_the_system() {
+    let cluster = start(setup(1).flag("--memory-limit=64MiB"), "--durability none");
+    retry(&cluster, 0, "PING");
+    let mut redis = Redis::at(&cluster, 0);
+    (0..2_000).for_each(|key| assert_eq!(redis.call(&format!("SETRANGE {key} 49999 x")), "50000"));
+    let full_bytes = cluster.member(0).memory_bytes();
+    (0..2_000).filter(|key| key % 10 != 9).for_each(|key| assert_eq!(redis.call(&format!("DEL {key}")), "1"));
+    wait_until!(cluster.member(0).memory_bytes() < full_bytes - (60 << 20), TIMEOUT, "the memory is kept");
+}
+
+#[test]
 fn the_nearly_full_disks_of_a_majority_stop_new_data() {
     const DISK_BYTES: u64 = 1 << 30;
     let mut cluster = Cluster::prepare(setup(3));
