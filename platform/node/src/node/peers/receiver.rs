@@ -24,9 +24,12 @@ use super::socket::{TIMEOUT, read_hello, read_some, write_all};
 use super::stream::Stream;
 use super::tunnel::{Purpose, Tunnel};
 use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
+use crate::node::threads;
 
 const READ_BYTES: usize = 64 << 10;
-use crate::node::threads;
+
+/// A frame of this size takes much of the read buffer, so it need not be copied.
+const MIN_SHARED_BYTES: usize = 1 << 20;
 
 /// The largest frame from a process that is not a member.
 const MAX_QUESTION_BYTES: usize = 64 << 10;
@@ -143,7 +146,12 @@ fn for_each_packet(
     let mut handling: Option<Handling> = None;
     loop {
         let mut corked = None;
-        while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+        while let Some(mut frame) = decoder.next_frame().map_err(io::Error::other)? {
+            // A quiet group retains its entries for long. As slices, they would keep all the traffic of busy
+            // groups in memory.
+            if frame.payload.len() < MIN_SHARED_BYTES {
+                frame.payload = bytes::Bytes::copy_from_slice(&frame.payload);
+            }
             let packet = Packet::decode(frame).map_err(io::Error::other)?;
             match packet {
                 Packet::Message { .. } => _ = corked.get_or_insert_with(cork),

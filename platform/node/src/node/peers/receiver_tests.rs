@@ -127,3 +127,21 @@ fn connections_held_for_nothing_keep_no_member_out() {
     let _ = TcpStream::connect(address);
     thread.join().expect("the listener ends");
 }
+
+#[test]
+fn a_small_message_does_not_keep_the_read_buffer() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let mut sender = TcpStream::connect(listener.local_addr().expect("an address")).expect("a connection");
+    let packet = Packet::Message { group: 1, body: "an entry".into() };
+    write_all(&mut sender, &packet.encode().expect("a frame")).expect("written");
+    drop(sender);
+    let (socket, _) = listener.accept().expect("a peer");
+    let mut socket = PeerTls::default().accept(socket, TIMEOUT).expect("a stream");
+    let mut are_unique = Vec::new();
+    let take = |packet, _: &mut Stream| {
+        are_unique.push(matches!(packet, Packet::Message { body, .. } if body.is_unique()));
+        Ok(ControlFlow::Continue(()))
+    };
+    assert!(for_each_packet(&mut socket, FrameDecoder::default(), || None, take).is_ok());
+    assert_eq!(are_unique, [true]);
+}
