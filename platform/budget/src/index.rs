@@ -22,14 +22,21 @@ struct State {
     exempt_bytes: u64,
     /// More than that is stuck, so the next write is admitted whatever the index has.
     needs_write: bool,
+    /// The size at which that began. New leases are no such write, and must not be admitted for ever.
+    stuck_at_bytes: Option<u64>,
 }
 
 impl IndexMemory {
     /// `all_groups` is the account for the indexes of the whole member.
     pub fn new(all_groups: &Account) -> Self {
         let account = all_groups.child(GUARANTEED_BYTES);
-        let state =
-            State { charge: account.charge(0), compact_revision: 0, exempt_bytes: 0, needs_write: false };
+        let state = State {
+            charge: account.charge(0),
+            compact_revision: 0,
+            exempt_bytes: 0,
+            needs_write: false,
+            stuck_at_bytes: None,
+        };
         IndexMemory { all_groups: all_groups.clone(), account, state: state.into() }
     }
 
@@ -40,10 +47,12 @@ impl IndexMemory {
         let state = &mut *self.state.lock();
         if std::mem::replace(&mut state.compact_revision, compact_revision) != compact_revision {
             state.exempt_bytes = 0;
+            state.stuck_at_bytes = None;
         }
         state.exempt_bytes = state.exempt_bytes.max(stuck_bytes.min(bytes / 8));
         // An index that is far beyond a lowered limit needs that write, too.
-        state.needs_write = stuck_bytes > state.exempt_bytes;
+        state.needs_write = stuck_bytes > state.exempt_bytes
+            && bytes < *state.stuck_at_bytes.get_or_insert(bytes) + GUARANTEED_BYTES as u64;
         state.charge.resize(bytes.saturating_sub(state.exempt_bytes) as usize);
     }
 
@@ -103,6 +112,8 @@ mod tests {
         let index = IndexMemory::new(&member);
         index.set(16 << 20, 1, 16 << 20);
         assert_eq!((index.admit(false), member.used()), (true, 14 << 20));
+        index.set(17 << 20, 1, 16 << 20);
+        assert!(!index.admit(false));
         index.set(16 << 20, 1, 0);
         assert!(!index.admit(false));
     }
