@@ -21,6 +21,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 const LARGE_BYTES: usize = 4 << 20;
 
+/// An estimate from fewer bytes may be far too high.
+const SAMPLE_BYTES: usize = 256 << 10;
+
 /// See the [module](self).
 pub struct Reservation {
     client: Arc<ClientMemory>,
@@ -47,6 +50,16 @@ impl Meter for Reservation {
         self.needed += bytes * self.copies;
         let missing @ 1.. = self.needed.saturating_sub(self.charge.bytes()) else { return true };
         self.estimate = self.needed.saturating_add(estimated_rest.saturating_mul(self.copies));
+        // Begin again with enough reserved for `is_large`, so that the read blocks no other task.
+        if self.attempt == Attempt::First
+            && self.needed >= SAMPLE_BYTES
+            && self.estimate.min(self.most_within_share()) >= LARGE_BYTES
+        {
+            if self.estimate > self.most_within_share() {
+                self.estimate = LARGE_BYTES;
+            }
+            return false;
+        }
         let may_grow = match self.attempt {
             // A large read does not overtake those of its connection that wait.
             Attempt::First => self.needed <= GUARANTEED_BYTES || self.client.turn.try_lock().is_ok(),
@@ -77,14 +90,18 @@ impl Reservation {
         reserved.inspect_err(|_| client.accounts.responses.count_refusal())
     }
 
+    /// A busy member never has room for all of a connection's share.
+    fn most_within_share(&self) -> usize {
+        self.client.accounts.responses.limit() / 4 * 3
+    }
+
     async fn reserve(&mut self, client: &ClientMemory) {
         // An estimate knows nothing of a transaction's later ranges, so each attempt asks for clearly more.
         let wanted = self.estimate.max(std::mem::take(&mut self.needed) / 2 * 3);
         // After a failure beside other oversize responses, wait until they are gone.
         let wanted = if matches!(self.attempt, Attempt::Oversize { .. }) { usize::MAX } else { wanted };
         self.charge.resize(0);
-        // A busy member never has room for all of a connection's share.
-        let most = client.accounts.responses.limit() / 4 * 3;
+        let most = self.most_within_share();
         self.attempt = Attempt::Repeated;
         let _turn = if wanted <= most { Some(client.turn.lock().await) } else { None };
         let mut pause = MIN_PAUSE;

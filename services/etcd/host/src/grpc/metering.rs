@@ -1,5 +1,8 @@
 //! Runs reads and writes within the memory that their client may take.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use quorate_api::ApiError;
 use quorate_keyspace::LockWait;
 use quorate_kv::{Command, DeleteRange, KeyRange, Meter, Op, Principal, Put, Range, State, Txn};
@@ -9,6 +12,10 @@ use quorate_storage::Store;
 use super::operation::{KvResponse, Read};
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 use quorate_etcd_memory::Reservation;
+
+/// How often and how many times a read checks whether it still has to give way to writes.
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_YIELDS: usize = 250;
 
 impl Read {
     /// Answers the read once there is memory for it. With `locks`, it also waits until the transactions that
@@ -25,6 +32,7 @@ impl Read {
         reservation: &mut Reservation,
     ) -> Result<KvResponse, ApiError> {
         loop {
+            group.yield_to_writes(reservation.is_large()).await;
             let attempt = |state: &StateMachine| {
                 let is_blocked = locks.as_mut().is_some_and(|wait| self.is_blocked(wait, state));
                 let is_large = reservation.is_large();
@@ -100,6 +108,21 @@ impl Returned {
 }
 
 impl KeyspaceReplica {
+    /// Waits while a writer waits for other readers, since taking the lock would then block this thread. A
+    /// large read also waits for the committed entries, or only one batch would be applied between two reads.
+    async fn yield_to_writes(&self, is_large: bool) {
+        let committed = self.replica.committed.load(Ordering::Relaxed);
+        for _ in 0..MAX_YIELDS {
+            let is_writer_waiting =
+                self.state.is_locked_exclusive() && self.state.try_read_recursive().is_some();
+            let is_behind = is_large && self.replica.applied.load(Ordering::Relaxed) < committed;
+            if !is_writer_waiting && !is_behind {
+                return;
+            }
+            tokio::time::sleep(YIELD_INTERVAL).await;
+        }
+    }
+
     /// Waits until there is memory for the records that a write may return.
     ///
     /// # Errors
