@@ -11,6 +11,7 @@ mod local_reads;
 mod pipeline;
 mod replay;
 mod rewrite;
+mod turns;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -43,8 +44,9 @@ const BEGIN_INTERVAL_MS: u64 = 500;
 /// How often a cache checks whether waiting work can proceed under its current limits and the cluster's time.
 const POLL_MS: u64 = 20;
 
-/// After this time a slow call may use the room of the others, so that they cannot starve it.
-const MAX_SLOW_PAUSE_MS: u64 = 1_000;
+/// Over this time without a slow call, the next one gains the room of the others, so that they cannot starve
+/// it. That must take longer than a slow link needs for a large reply, or such replies would fill all room.
+const MAX_SLOW_PAUSE_MS: u64 = 10_000;
 
 /// A leader that steps down proposes its remaining entries, until this many bytes are in flight.
 const HANDOVER_BYTES: usize = 8 << 20;
@@ -203,18 +205,17 @@ impl<R: Rules> Cache<R> {
 
     /// Returns true if a slow call is ready to run.
     pub fn has_slow_call(&self) -> bool {
-        let is_overdue = self.now_ms >= self.queues.last_slow_ms + MAX_SLOW_PAUSE_MS;
+        let left_ms = (self.queues.turns.slow_ms + MAX_SLOW_PAUSE_MS).saturating_sub(self.now_ms);
+        let reserved = self.limits.quick_response_bytes / MAX_SLOW_PAUSE_MS as usize * left_ms as usize;
         !self.queues.slow.is_empty()
-            && (is_overdue
-                || self.clients.response_bytes() + self.limits.quick_response_bytes
-                    < self.limits.response_bytes)
+            && self.queues.turns.paused_until_ms(self.now_ms).is_none()
+            && (left_ms == 0 || self.clients.response_bytes() + reserved < self.limits.response_bytes)
     }
 
     /// Executes a call that may take seconds. The host does so on a thread that serves nothing else.
     pub fn run_slow_call(&mut self, clock: Clock, out: &mut Vec<Output>) {
         self.begin_step(clock);
         if let Some(waiting) = self.queues.slow.pop_front() {
-            self.queues.last_slow_ms = self.now_ms;
             self.execute(waiting, true, out);
         }
     }
@@ -225,7 +226,8 @@ impl<R: Rules> Cache<R> {
         if !self.queues.throttled.is_empty() && self.uncommitted_bytes() == 0 && !self.is_throttled() {
             return Some(self.now_ms);
         }
-        let poll_ms = self.now_ms + POLL_MS;
+        let resume_ms = self.queues.turns.paused_until_ms(self.now_ms).unwrap_or(u64::MAX);
+        let poll_ms = resume_ms.min(self.now_ms + POLL_MS);
         let is_waiting = !self.queues.unconfirmed.is_empty()
             || !self.queues.throttled.is_empty()
             || !self.queues.slow.is_empty();
@@ -246,6 +248,7 @@ impl<R: Rules> Cache<R> {
         self.now_ms = self.now_ms.max(clock.monotonic_ms);
         self.unix = clock.unix;
         self.clients.sent_bytes = 0;
+        self.queues.turns.on_step(self.now_ms);
     }
 
     /// Ends this replica's epoch, if it has one. If `round` is set, the replica leads in that round, and

@@ -6,6 +6,7 @@ use core::cmp::Reverse;
 
 use quorate_commands::{Conditions, Postponed, Reason, Response};
 
+use super::turns::Turns;
 use super::{Cache, Role};
 use crate::contract::{Address, Call, LEADER_TIMEOUT_MS, Output};
 use crate::rules::Rules;
@@ -31,8 +32,7 @@ pub(super) struct Queues {
     pub unconfirmed: VecDeque<Waiting>,
     pub throttled: VecDeque<Waiting>,
     pub slow: VecDeque<Waiting>,
-    /// When the last slow call began.
-    pub last_slow_ms: u64,
+    pub turns: Turns,
 }
 
 impl Queues {
@@ -169,7 +169,7 @@ impl<R: Rules> Cache<R> {
         let waited_ms = waiting.waited_ms(self.now_ms);
         let logged = self.engine.table().log_len();
         match self.engine.run(waiting.address.client, &waiting.call.requests, waited_ms, conditions) {
-            Ok(()) => {}
+            Ok(()) => self.queues.turns.on_executed(waiting.address.client, may_take_long, self.now_ms),
             Err(Postponed::Throttled) => self.queues.throttled.push_back(waiting),
             Err(Postponed::Slow) => self.queues.slow.push_back(waiting),
         }

@@ -16,6 +16,9 @@ use crate::rules::Rules;
 /// small.
 const STEP_MS: u64 = 2;
 
+/// Without a debt, copying waits while this much is uncommitted, because clients' writes queue behind it.
+const MAX_BACKLOG_BYTES: usize = 512 << 10;
+
 #[derive(Debug, Default)]
 pub(super) enum Rewrite {
     #[default]
@@ -60,8 +63,10 @@ impl Rewrite {
             Rewrite::Copying { debt, stepped_ms } => {
                 let elapsed_ms = now_ms.saturating_sub(core::mem::replace(stepped_ms, now_ms));
                 let paced = (elapsed_ms.min(2 * STEP_MS) * limits.rewrite_bytes_per_ms) as usize;
-                let wanted = paced.max(*debt).min(limits.entry_bytes);
-                if wanted == 0 || pipeline.bytes() + table.log_len() >= limits.window_bytes {
+                let backlog = pipeline.bytes() + table.log_len();
+                let wanted = if backlog < MAX_BACKLOG_BYTES { paced.max(*debt) } else { *debt }
+                    .min(limits.entry_bytes);
+                if wanted == 0 || backlog >= limits.window_bytes {
                     return;
                 }
                 *debt = debt.saturating_sub(wanted);

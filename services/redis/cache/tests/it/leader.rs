@@ -225,13 +225,50 @@ fn blocked_readers_are_served_only_while_there_is_room_for_responses() {
 #[test]
 fn slow_calls_leave_room_for_the_responses_of_quick_ones_but_do_not_starve() {
     let mut leader =
-        Leader::new(Limits { response_bytes: 1 << 20, quick_response_bytes: 1 << 20, ..Limits::default() });
+        Leader::new(Limits { response_bytes: 1 << 20, quick_response_bytes: 2 << 20, ..Limits::default() });
     (1..=2).for_each(|client| leader.call(client, &format!("EXISTS{}", " a".repeat(20_000))));
     let clock = Clock { monotonic_ms: leader.now_ms, unix: Some(UnixTime::default()) };
     leader.cache.run_slow_call(clock, &mut Vec::new());
     leader.call(3, "GET a");
     assert_eq!((leader.responses.len(), leader.cache.has_slow_call()), (1, false));
-    leader.now_ms += 1_000;
+    let is_ready = [4_000, 2_000].map(|ms| {
+        leader.now_ms += ms;
+        leader.step(Input::LinkClosed(9));
+        leader.cache.has_slow_call()
+    });
+    assert_eq!(is_ready, [false, true]);
+}
+
+#[test]
+fn a_slow_call_is_followed_by_a_pause_only_while_others_make_quick_ones() {
+    let mut leader = Leader::new(Limits::default());
+    (1..=2).for_each(|client| leader.call(client, &format!("EXISTS{}", " a".repeat(20_000))));
+    let clock = Clock { monotonic_ms: leader.now_ms, unix: Some(UnixTime::default()) };
+    leader.cache.run_slow_call(clock, &mut Vec::new());
+    // The call has outlasted the lease, so the next one cannot begin yet.
+    leader.now_ms += 300;
+    leader.cache.run_slow_call(Clock { monotonic_ms: leader.now_ms, ..clock }, &mut Vec::new());
+    let requests = "*1\r\n$4\r\nPING\r\n".into();
+    leader.request(1, Request::Call(Call { session: None, requests, waited_ms: 0 }));
+    assert_eq!((leader.responses.len(), leader.cache.has_slow_call()), (1, true));
+    leader.now_ms += 249;
+    leader.call(3, "GET a");
+    assert_eq!((leader.cache.has_slow_call(), leader.cache.wake_ms()), (false, Some(leader.now_ms + 1)));
+    leader.now_ms += 1;
     leader.step(Input::LinkClosed(9));
     assert!(leader.cache.has_slow_call());
+}
+
+#[test]
+fn a_rewrite_leaves_most_of_the_window_to_clients() {
+    let mut leader = Leader::new(Limits { min_rewrite_bytes: 8 << 20, ..Limits::default() });
+    for client in 0..9 {
+        leader.call(client, &format!("SET {} {}", client % 4, "x".repeat(1_000_000)));
+        leader.commit();
+    }
+    for _ in 0..1_000 {
+        leader.now_ms += 2;
+        leader.step(Input::LinkClosed(9));
+    }
+    assert_eq!(leader.cache.uncommitted_bytes() / (512 << 10), 1);
 }
