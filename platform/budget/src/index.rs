@@ -7,6 +7,16 @@ use crate::{Account, Charge};
 /// A group's index may have this size whatever others have.
 const GUARANTEED_BYTES: usize = 1 << 20;
 
+/// What adds to an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IndexGrowth {
+    /// A write, which raises the revision.
+    Write,
+    /// A new lease, which does not.
+    Lease,
+    Restore,
+}
+
 #[derive(Debug)]
 pub struct IndexMemory {
     all_groups: Account,
@@ -20,23 +30,17 @@ struct State {
     compact_revision: i64,
     /// The bytes that do not count until the next compaction.
     exempt_bytes: u64,
-    /// More than that is stuck, so the next write is admitted whatever the index has.
-    needs_write: bool,
-    /// The size at which that began. New leases are no such write, and must not be admitted for ever.
-    stuck_at_bytes: Option<u64>,
+    /// Set while more than that is stuck: the charge at which this began. The next write is then admitted
+    /// whatever the index has.
+    stuck_at_bytes: Option<usize>,
 }
 
 impl IndexMemory {
     /// `all_groups` is the account for the indexes of the whole member.
     pub fn new(all_groups: &Account) -> Self {
         let account = all_groups.child(GUARANTEED_BYTES);
-        let state = State {
-            charge: account.charge(0),
-            compact_revision: 0,
-            exempt_bytes: 0,
-            needs_write: false,
-            stuck_at_bytes: None,
-        };
+        let state =
+            State { charge: account.charge(0), compact_revision: 0, exempt_bytes: 0, stuck_at_bytes: None };
         IndexMemory { all_groups: all_groups.clone(), account, state: state.into() }
     }
 
@@ -50,10 +54,11 @@ impl IndexMemory {
             state.stuck_at_bytes = None;
         }
         state.exempt_bytes = state.exempt_bytes.max(stuck_bytes.min(bytes / 8));
+        let counted = bytes.saturating_sub(state.exempt_bytes) as usize;
         // An index that is far beyond a lowered limit needs that write, too.
-        state.needs_write = stuck_bytes > state.exempt_bytes
-            && bytes < *state.stuck_at_bytes.get_or_insert(bytes) + GUARANTEED_BYTES as u64;
-        state.charge.resize(bytes.saturating_sub(state.exempt_bytes) as usize);
+        state.stuck_at_bytes =
+            state.stuck_at_bytes.or(Some(counted)).filter(|_| stuck_bytes > state.exempt_bytes);
+        state.charge.resize(counted);
     }
 
     pub fn bytes(&self) -> u64 {
@@ -66,22 +71,31 @@ impl IndexMemory {
     }
 
     pub fn is_full(&self) -> bool {
-        self.account.room() == 0 && !self.state.lock().needs_write
+        self.account.room() == 0 && self.state.lock().stuck_at_bytes.is_none()
     }
 
-    /// Returns true if a write that adds to the index may be proposed. Otherwise counts a refusal.
+    /// Returns true if a command that adds to the index may be proposed. Otherwise counts a refusal.
     ///
     /// A group's share depends on the order in which the groups have grown. So that a backup fits where it
     /// was made, a restore is refused only if its group alone exceeds the member's limit, or if all groups
     /// exceed that by half.
-    pub fn admit(&self, is_restore: bool) -> bool {
-        let fits_member =
-            || self.account.used().max(self.all_groups.used() / 3 * 2) < self.all_groups.limit();
-        let is_full = self.is_full() && !(is_restore && fits_member());
-        if is_full {
+    pub fn admit(&self, growth: IndexGrowth) -> bool {
+        let used = self.account.used();
+        let is_admitted = match growth {
+            IndexGrowth::Write => !self.is_full(),
+            // The write that stuck deletions wait for may need a lease.
+            IndexGrowth::Lease => {
+                self.account.room() > 0
+                    || self.state.lock().stuck_at_bytes.is_some_and(|bytes| used < bytes + GUARANTEED_BYTES)
+            }
+            IndexGrowth::Restore => {
+                !self.is_full() || used.max(self.all_groups.used() / 3 * 2) < self.all_groups.limit()
+            }
+        };
+        if !is_admitted {
             self.account.count_refusal();
         }
-        !is_full
+        is_admitted
     }
 }
 
@@ -97,7 +111,7 @@ mod tests {
             index.set(mebibytes << 20, 0, 0);
             index
         });
-        [false, true].map(|is_restore| groups[N - 1].admit(is_restore))
+        [IndexGrowth::Write, IndexGrowth::Restore].map(|growth| groups[N - 1].admit(growth))
     }
 
     #[test]
@@ -111,10 +125,11 @@ mod tests {
         let member = Account::root(8 << 20);
         let index = IndexMemory::new(&member);
         index.set(16 << 20, 1, 16 << 20);
-        assert_eq!((index.admit(false), member.used()), (true, 14 << 20));
-        index.set(17 << 20, 1, 16 << 20);
-        assert!(!index.admit(false));
+        let admitted = || [IndexGrowth::Write, IndexGrowth::Lease].map(|growth| index.admit(growth));
+        assert_eq!((admitted(), member.used()), ([true, true], 14 << 20));
+        index.set(18 << 20, 1, 16 << 20);
+        assert_eq!(admitted(), [true, false]);
         index.set(16 << 20, 1, 0);
-        assert!(!index.admit(false));
+        assert_eq!(admitted(), [false, false]);
     }
 }

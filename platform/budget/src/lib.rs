@@ -37,7 +37,7 @@ pub use bulk::{BulkWrites, bulk_turn};
 pub use client::{Busy, Client, Standing, Timeouts};
 pub use connections::{Connections, Slot};
 pub use fair_queue::FairQueue;
-pub use index::IndexMemory;
+pub use index::{IndexGrowth, IndexMemory};
 pub use limit::{MemoryLimit, Share};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};

@@ -287,6 +287,29 @@ async fn ever_new_keys_stop_only_their_keyspace_and_only_until_it_is_compacted()
     put(33).await.expect("room until the next compaction");
 }
 
+#[tokio::test]
+async fn new_leases_do_not_keep_out_the_put_that_an_emptied_keyspace_needs() {
+    let cluster = Cluster::start(setup(1).flag("--index-memory=4MiB"));
+    let client = cluster.raw(0);
+    for number in 0..32 {
+        client.call(raw::put(format!("k{number}") + &".".repeat(100_000), "")).await.expect("there is room");
+    }
+    cluster.ok(0, &["del", "k", "--prefix"]);
+    cluster.ok(0, &["compact", "34"]);
+    let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
+    wait_until!(client.call(grant).await.is_ok(), TIMEOUT, "the compaction has made no room");
+    let granting = JoinSet::from_iter(vec![client.clone(); 50].into_iter().map(|client| async move {
+        for _ in 0..1_000 {
+            client.call(grant).await?;
+        }
+        Ok::<(), Status>(())
+    }));
+    for result in granting.join_all().await {
+        assert!(result.expect_err("leases are limited").message().contains("--index-memory"));
+    }
+    client.call(raw::put("a", "")).await.expect("the put that lets the next compaction free the keys");
+}
+
 #[test]
 fn the_connections_follow_the_memory_or_their_flag_and_the_status_warns_of_them() {
     let (cluster, _) = start(1);

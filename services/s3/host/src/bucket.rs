@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use quorate_budget::IndexGrowth;
 use quorate_files::bucket::{self, Applied, BucketKind};
 use quorate_files::{
     Answer, Command, Delete, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query, Versioning,
@@ -146,7 +147,9 @@ impl BucketReplica {
         self.proposer.check().map_err(unavailable)?;
         let growth = command.is_growth().then(|| Writer::whole(&command).len() as u64);
         let adds_names = growth.is_some() || self.is_index_full() && self.marks_absent_objects(&command);
-        if adds_names && !self.replica.index.admit(matches!(command, Command::Import { .. })) {
+        let kind =
+            if matches!(command, Command::Import { .. }) { IndexGrowth::Restore } else { IndexGrowth::Write };
+        if adds_names && !self.replica.index.admit(kind) {
             let is_understood = self.replica.node.level.get() >= INDEX_FULL_LEVEL;
             return Err(if is_understood { Error::IndexFull } else { Error::Full });
         }

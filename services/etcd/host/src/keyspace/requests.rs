@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_api::ApiError;
+use quorate_budget::IndexGrowth;
 use quorate_keyspace::request::{EncodeError, encode_request_by};
 use quorate_kv::{Applied, Auth, Command, Principal};
 
@@ -181,10 +182,11 @@ impl KeyspaceReplica {
     /// Fails if the quota, an alarm or the limit on the index forbids the write.
     pub fn check_room(&self, command: &Command) -> Result<u64, ApiError> {
         let growth = self.capacity.check(command, self.proposer.bytes())?;
-        if growth == 0 || self.replica.index.admit(matches!(command, Command::Load(_))) {
-            Ok(growth)
-        } else {
-            Err(ApiError::IndexFull)
-        }
+        let kind = match command {
+            Command::Load(_) => IndexGrowth::Restore,
+            Command::LeaseGrant { .. } => IndexGrowth::Lease,
+            _ => IndexGrowth::Write,
+        };
+        if growth == 0 || self.replica.index.admit(kind) { Ok(growth) } else { Err(ApiError::IndexFull) }
     }
 }
