@@ -17,6 +17,11 @@ use quorate_etcd_memory::Reservation;
 const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_YIELDS: usize = 250;
 
+/// The other tasks of this thread do not wait for a large read. The memory bounds the number of such reads.
+fn run_read<T>(is_large: bool, read: impl FnOnce() -> T) -> T {
+    if is_large { tokio::task::block_in_place(read) } else { read() }
+}
+
 impl Read {
     /// Answers the read once there is memory for it. With `locks`, it also waits until the transactions that
     /// block it are decided.
@@ -36,9 +41,8 @@ impl Read {
             let attempt = |state: &StateMachine| {
                 let is_blocked = locks.as_mut().is_some_and(|wait| self.is_blocked(wait, state));
                 let is_large = reservation.is_large();
-                let mut read = || self.answer_within(principal, group, state, reservation);
-                // The other tasks of this thread need not wait. The memory bounds the number of such reads.
-                (!is_blocked).then(|| if is_large { tokio::task::block_in_place(read) } else { read() })
+                let read = || self.answer_within(principal, group, state, reservation);
+                (!is_blocked).then(|| run_read(is_large, read))
             };
             match group.read_unlocked(deadline, attempt).await?? {
                 Some(response) => return Ok(response),
@@ -138,9 +142,11 @@ impl KeyspaceReplica {
         if returned.ranges.is_empty() {
             return Ok(());
         }
+        self.yield_to_writes(false).await;
         self.check_permission(principal, command)?;
-        while !returned.measure(&self.state.read(), reservation) {
+        while !run_read(reservation.is_large(), || returned.measure(&self.state.read(), reservation)) {
             reservation.wait(deadline.at).await?;
+            self.yield_to_writes(reservation.is_large()).await;
         }
         Ok(())
     }
