@@ -91,12 +91,12 @@ fn the_cookie_of_a_redirect_is_used_and_returned() {
 #[test]
 fn a_post_passes_if_it_reads_or_is_allowed() {
     let (node, origin) = mirror_of(|request| Reply::new(200, request.body().as_bytes()));
-    let allowing = Node::start(&[&format!("{},allow-post", origin.flag())]);
     let post = |node: &Node, call: &str, body: &[u8]| {
         Download::begin(&node.address(), &format!("POST /api/models/a/b/{call}/main"), &[], body).finish()
     };
     post(&node, "paths-info", b"paths=a").assert_is(200, b"paths=a");
     assert_eq!(post(&node, "commit", b"file").status, 405);
+    let allowing = Node::start(&[&format!("{},allow-post", origin.flag())]);
     post(&allowing, "commit", b"file").assert_is(200, b"file");
     assert_eq!(post(&allowing, "commit", &content(1, PIECE / 2)).status, 413);
     assert_eq!(origin.log().requests.len(), 2);

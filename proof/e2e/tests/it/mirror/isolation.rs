@@ -112,6 +112,38 @@ fn permission_for_both_ends_of_a_file_does_not_open_its_middle() {
 }
 
 #[test]
+fn a_head_that_ignores_the_range_grants_none() {
+    const LONGEST: usize = 100_000;
+    let (node, origin) = mirror_of(|request| {
+        let file = |request: &Head| Reply::file(request, &content(1, SIZE), ETAG);
+        match range(request, SIZE) {
+            _ if request.header("authorization") == Some("Bearer owner") => file(request),
+            _ if request.0.starts_with("HEAD") => file(&Head("HEAD /file".into())),
+            None => Reply::new(403, b""),
+            Some(asked) if asked.len() > LONGEST && request.header("if-none-match").is_none() => {
+                file(&Head(format!("Range: bytes={}-{}", asked.start, asked.start + LONGEST - 1)))
+            }
+            Some(_) => file(request),
+        }
+    });
+    node.ask("GET /file", &["Authorization: Bearer owner"]).assert_is(200, &content(1, SIZE));
+    for range in ["Range: bytes=0-", "Range: bytes=1000-"] {
+        origin.assert_same_at(&node, "GET /file", &["Authorization: Bearer guest", range]);
+    }
+}
+
+#[test]
+fn a_refused_request_reaches_the_origin_once() {
+    let (node, origin) = mirror_of(|request| match request.header("range") {
+        Some(_) => Reply::file(request, &content(1, SIZE), ETAG),
+        None => Reply::new(403, b""),
+    });
+    assert_eq!(node.get("/file").status, 403);
+    let is_own = |request: &&Head| request.0.starts_with("GET") && request.header("range").is_none();
+    assert_eq!(origin.log().requests.iter().filter(is_own).count(), 1);
+}
+
+#[test]
 fn a_cut_download_refuses_only_its_own_resumption() {
     for path in ["/file".into(), blob_path(&content(1, SIZE))] {
         let is_replaced = AtomicBool::new(false);

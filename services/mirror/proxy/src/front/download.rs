@@ -397,8 +397,9 @@ impl Download<'_> {
             if (is_public_file || !is_unshortened)
                 && let Ok(head) = self.ask(Method::HEAD, self.asked.clone()).await
             {
-                let shows_range =
-                    source.check(&head, range.start).is_ok_and(|given| given == range || given == (0..size));
+                // A HEAD may ignore `Range` (RFC 9110, section 14.2), and then says nothing about a range.
+                let shows_range = head.status == status
+                    && source.check(&head, range.start).is_ok_and(|given| given == range);
                 // For a public file a HEAD will do, which costs no body even if the origin ignores
                 // conditions.
                 if is_public_file && shows_range {
@@ -418,8 +419,8 @@ impl Download<'_> {
             if answer.status == StatusCode::NOT_MODIFIED {
                 return Ok(is_unshortened && source.is_served(range.end - 1).await);
             }
-            // The condition may have caused a refusal, so that is not the answer to the client's request.
-            self.own = Some(answer).filter(|answer| answer.status.is_success());
+            // An added condition may have caused a refusal, which is then not the client's answer.
+            self.own = Some(answer).filter(|answer| !is_unshortened || answer.status.is_success());
         }
         Ok(self
             .own
