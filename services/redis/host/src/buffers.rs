@@ -26,6 +26,8 @@ pub struct Usage {
 #[derive(Default)]
 pub struct Buffers {
     clients: BTreeMap<ClientId, Usage>,
+    /// The output for which there was room when it came. Later clients are to blame for an excess.
+    protected_bytes: BTreeMap<ClientId, u64>,
     bytes: u64,
     output_bytes: u64,
 }
@@ -44,6 +46,16 @@ impl Buffers {
             self.bytes += usage.bytes;
             self.output_bytes += usage.output_bytes;
             self.clients.insert(client, usage);
+            self.protected_bytes.entry(client).and_modify(|bytes| *bytes = usage.output_bytes.min(*bytes));
+        } else {
+            self.protected_bytes.remove(&client);
+        }
+    }
+
+    /// Leaves a client's present output out of the choice of a victim, as long as there are other bytes.
+    pub fn protect(&mut self, client: ClientId) {
+        if let Some(usage) = self.clients.get(&client) {
+            self.protected_bytes.insert(client, usage.output_bytes);
         }
     }
 
@@ -60,8 +72,12 @@ impl Buffers {
             return None;
         }
         let stalled_ms = |usage: &Usage| usage.progress_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
-        let cost = |usage: &Usage| usage.bytes.saturating_mul(PROGRESS_MS.max(stalled_ms(usage)));
+        let cost = |client, usage: &Usage| {
+            let protected = self.protected_bytes.get(client).copied().unwrap_or(0);
+            [usage.bytes.saturating_sub(protected), usage.bytes]
+                .map(|bytes| bytes.saturating_mul(PROGRESS_MS.max(stalled_ms(usage))))
+        };
         let stalled = self.clients.iter().filter(|(_, usage)| stalled_ms(usage) >= grace_ms);
-        stalled.max_by_key(|(_, usage)| cost(usage)).map(|(client, _)| *client)
+        stalled.max_by_key(|(client, usage)| cost(*client, usage)).map(|(client, _)| *client)
     }
 }

@@ -264,6 +264,9 @@ impl Route {
         if state.sessions.contains_key(&client) {
             state.buffers.set(client, (!usage.has_removals).then_some(usage));
             state.removals.set(client, usage.has_removals.then_some(usage));
+            if !state.congested_links.contains(&LOCAL_LINK) {
+                state.removals.protect(client);
+            }
         }
         drop(state);
         self.enforce_limits(now_ms);
@@ -356,7 +359,14 @@ mod tests {
         assert_eq!(aborted(&[popped(900), output(70, 0), output(70, 100), output(70, 0)]), [2]);
         assert_eq!(aborted(&[popped(500), popped(59_000), popped(0)]), [0; 0]);
         assert_eq!(aborted(&[popped(500), popped(61_000), popped(0)]), [1]);
-        assert_eq!(aborted(&[popped(500), popped(900), popped(0), popped(0)]), [1]);
+    }
+
+    #[test]
+    fn a_paused_worker_keeps_its_job_when_later_pipelines_exceed_the_hard_limit() {
+        let removed = |mebibytes, stalled_ms| Usage { has_removals: true, ..output(mebibytes, stalled_ms) };
+        let worker = removed(70, 9_000);
+        assert_eq!(aborted(&[worker, worker, worker, removed(60, 500), removed(60, 0)]), [3]);
+        assert_eq!(aborted(&[worker, Usage { output_bytes: 0, ..removed(260, 0) }]), [1]);
     }
 
     #[test]
