@@ -102,6 +102,13 @@ class Producer(Client):
         return self.acknowledged
 
 
+# On SIGTERM, VerifiableProducer closes its producer while its main thread may still call `send`.
+CLOSED_PRODUCER_MESSAGES = (
+    "Producer closed while send in progress",
+    "Cannot perform operation after producer has been closed",
+)
+
+
 class NumberProducer(Client):
     """VerifiableProducer, which writes 0, 1, 2 and so on, and tells where each acknowledged number is."""
 
@@ -117,7 +124,7 @@ class NumberProducer(Client):
         event = json.loads(line)
         if event["name"] == "producer_send_success":
             self.acknowledged[int(event["value"])] = event["partition"], event["offset"]
-        elif event["name"] == "producer_send_error":
+        elif event["name"] == "producer_send_error" and event["message"] not in CLOSED_PRODUCER_MESSAGES:
             self.errors.append(line)
 
 
