@@ -3,7 +3,8 @@
 //! That is the client with the greatest product of its size and its time without progress. By size alone,
 //! many stalled clients would cost a healthy one its larger reply. By time alone, one client that sends
 //! without end would outlast all others. The largest output does not count, so every reply that a command may
-//! produce can be delivered.
+//! produce can be delivered. Output that arrived while there was room is protected: it counts against its
+//! client only if no client holds unprotected bytes.
 
 use std::collections::BTreeMap;
 
