@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::{SupportedProtocolVersion, version};
+use rustls::{NamedGroup, SupportedProtocolVersion, version};
 
 use crate::TlsError;
 
@@ -129,6 +129,8 @@ impl Policy {
             return Err(TlsError::Settings("the least TLS version is above the greatest".into()));
         }
         let mut provider = ring::default_provider();
+        // A client sends a key share for the first group, which should be the cheapest and most widely used.
+        provider.kx_groups.sort_by_key(|group| group.name() == NamedGroup::secp384r1);
         if self.cipher_suites.is_empty() {
             return Ok(Arc::new(provider));
         }

@@ -1,12 +1,13 @@
 //! Tests TLS handshakes between a server and a client, in memory. It checks which clients are accepted, and
 //! that changed certificate files take effect at once.
 
+use std::collections::VecDeque;
 use std::path::Path;
 
 use quorate_tls::certificate::common_name;
 use quorate_tls::issue::{Authority, Subject, self_signed};
 use quorate_tls::rustls::pki_types::ServerName;
-use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
+use quorate_tls::rustls::{ClientConnection, Connection};
 use quorate_tls::{Allowed, Client, ClientSettings, KeyPair, Policy, Server, ServerSettings, Version};
 
 /// A certificate authority, and a directory with the certificates that it has signed.
@@ -69,7 +70,10 @@ fn shake(server: &Server, client: ClientSettings) -> Result<Option<String>, Stri
     let client = Client::new(client).map_err(|error| error.to_string())?;
     let name = ServerName::try_from("localhost").expect("a name");
     let mut client: Connection = ClientConnection::new(client.config(), name).expect("a client").into();
-    let mut server: Connection = ServerConnection::new(server.config()).expect("a server").into();
+    let mut hello = VecDeque::new();
+    client.write_tls(&mut hello).expect("memory");
+    let mut server: Connection =
+        server.accept(&mut hello).map_err(|error| format!("server: {error}"))?.into();
     for _ in 0..8 {
         pass(&mut client, &mut server).map_err(|error| format!("server: {error}"))?;
         pass(&mut server, &mut client).map_err(|error| format!("client: {error}"))?;
@@ -250,4 +254,24 @@ fn what_is_wrong_with_a_file_is_said() {
     assert!(mixed.contains("server.pem") && mixed.contains("other.key"), "{mixed}");
     let list = ServerSettings { crl_file: Some(other.cert_file), ..good.clone() };
     assert!(refusal(list).contains("not a certificate revocation list"));
+}
+
+#[test]
+fn a_refused_hello_is_answered_with_an_alert() {
+    let office = Office::new();
+    let only = |version| Policy { min: version, max: version, ..Policy::default() };
+    let server =
+        Server::new(ServerSettings { policy: only(Version::Tls13), ..office.server() }).expect("a server");
+    let client = Client::new(ClientSettings { policy: only(Version::Tls12), ..office.client(None) })
+        .expect("settings");
+    let name = ServerName::try_from("localhost").expect("a name");
+    let mut client = ClientConnection::new(client.config(), name).expect("a client");
+    let mut socket = VecDeque::new();
+    client.write_tls(&mut socket).expect("memory");
+    server.accept(&mut socket).expect_err("no common version");
+    while !socket.is_empty() {
+        client.read_tls(&mut socket).expect("memory");
+    }
+    let error = client.process_new_packets().expect_err("an alert");
+    assert!(matches!(error, quorate_tls::rustls::Error::AlertReceived(_)), "{error}");
 }

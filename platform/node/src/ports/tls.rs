@@ -22,7 +22,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::connection::ConnectionInfo;
 use super::socket::Socket;
@@ -69,7 +70,7 @@ pub struct Acceptor {
 
 /// Runs TLS handshakes on threads of its own, for all client ports that share one TLS configuration.
 pub struct Handshakes {
-    server: quorate_tls::Server,
+    server: Arc<quorate_tls::Server>,
     /// Whether the common name of a client's certificate counts as the client's user name.
     names_users: bool,
     /// The runtime of the handshake threads. It is an `Option` only so that `drop` can take it.
@@ -111,7 +112,7 @@ impl Acceptor {
             }
             _ => "a local socket".to_owned(),
         };
-        let (handshakes, takes_plain) = (Arc::downgrade(tls), self.takes_plain);
+        let (server, takes_plain) = (Arc::clone(&tls.server), self.takes_plain);
         let (has_http2, names_users) = (self.has_http2, tls.names_users);
         let accepted = tls.run(async move {
             let mut socket = socket;
@@ -124,17 +125,7 @@ impl Acceptor {
                     Err(refuse_plain(stream).await)
                 };
             }
-            let mut config = handshakes.upgrade().ok_or(io::ErrorKind::NotConnected)?.server.config();
-            if !has_http2 {
-                Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
-            }
-            let stream = match TlsAcceptor::from(config).accept(socket).into_fallible().await {
-                Ok(stream) => stream,
-                Err((error, mut socket)) => {
-                    close(&mut socket).await;
-                    return Err(error);
-                }
-            };
+            let stream = handshake(socket, &server, has_http2).await?;
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let certificate_name = certificate.filter(|_| names_users).and_then(common_name);
             let info = ConnectionInfo { certificate_name, has_tls: true };
@@ -146,6 +137,32 @@ impl Acceptor {
         }
         accepted
     }
+}
+
+/// Runs the server's side of a TLS handshake. A refused client gets an alert with the reason.
+async fn handshake(
+    socket: Socket,
+    server: &quorate_tls::Server,
+    has_http2: bool,
+) -> io::Result<TlsStream<Socket>> {
+    let mut hello = LazyConfigAcceptor::new(quorate_tls::rustls::server::Acceptor::default(), socket);
+    let (error, socket) = match (&mut hello).await {
+        Ok(start) => {
+            let mut config = server.config_for(&start.client_hello());
+            if !has_http2 {
+                Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
+            }
+            match start.into_stream(config).into_fallible().await {
+                Ok(stream) => return Ok(stream),
+                Err((error, socket)) => (error, Some(socket)),
+            }
+        }
+        Err(error) => (error, hello.take_io()),
+    };
+    if let Some(mut socket) = socket {
+        close(&mut socket).await;
+    }
+    Err(error)
 }
 
 /// Peeks at the first byte, and returns true if it begins a TLS handshake.
@@ -202,7 +219,7 @@ impl Handshakes {
             .enable_time()
             .build()?;
         let (open, logged) = (Mutex::default(), Mutex::default());
-        Ok(Handshakes { server, names_users, runtime: Some(runtime), open, logged })
+        Ok(Handshakes { server: Arc::new(server), names_users, runtime: Some(runtime), open, logged })
     }
 
     /// Runs a handshake on the handshake threads.

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_tls::certificate::check_address;
 use quorate_tls::rustls::pki_types::ServerName;
-use quorate_tls::rustls::{ClientConnection, Connection, ServerConnection};
+use quorate_tls::rustls::{ClientConnection, Connection};
 use quorate_tls::{Client, Server};
 
 /// The maximum number of buffers that are encrypted in one call.
@@ -48,8 +48,9 @@ impl PeerTls {
     /// Fails if the peer does not speak TLS, or if its certificate is refused.
     pub fn accept(&self, socket: TcpStream, timeout: Duration) -> io::Result<Stream> {
         let Some(server) = &self.server else { return Ok(Stream::plain(socket)) };
-        let connection = ServerConnection::new(server.config()).map_err(io::Error::other)?;
-        let stream = Stream::handshake(socket, connection.into(), timeout)?;
+        let at = Instant::now() + timeout;
+        let connection = server.accept(&mut Deadline { socket: &socket, at })?;
+        let stream = Stream::handshake(socket, connection.into(), at)?;
         if self.checks_address
             && let Some(certificate) = stream.tls.as_ref().and_then(|tls| tls.peer_certificates()?.first())
         {
@@ -73,7 +74,7 @@ impl PeerTls {
         })?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connection = ClientConnection::new(client.config(), name).map_err(io::Error::other)?;
-        Stream::handshake(socket, connection.into(), timeout)
+        Stream::handshake(socket, connection.into(), Instant::now() + timeout)
     }
 }
 
@@ -88,8 +89,8 @@ impl Stream {
         Stream { socket, tls: None, read_timeout: None }
     }
 
-    fn handshake(socket: TcpStream, mut tls: Connection, timeout: Duration) -> io::Result<Stream> {
-        let mut deadline = Deadline { socket: &socket, at: Instant::now() + timeout };
+    fn handshake(socket: TcpStream, mut tls: Connection, until: Instant) -> io::Result<Stream> {
+        let mut deadline = Deadline { socket: &socket, at: until };
         while tls.is_handshaking() || tls.wants_write() {
             tls.complete_io(&mut deadline)?;
         }
