@@ -10,7 +10,7 @@ use super::client::{Download, Head};
 use super::node::Node;
 use super::origin::{ETAG, Origin, Reply};
 use super::quirks::{is_within_first_piece, mirror_of};
-use super::{HIT, PIECE, SMALL, content};
+use super::{HIT, PIECE, PROBE, SMALL, content};
 
 const SIZE: usize = PIECE + SMALL;
 
@@ -42,7 +42,7 @@ fn a_password_or_a_bearer_token_costs_the_origin_no_unread_answer() {
     for login in ["Authorization: Basic secret", "Authorization: Bearer secret"] {
         let (node, origin) = mirror_of(|request| Reply::file(request, &content(1, SIZE), ETAG));
         node.ask("GET /file", &[login]).assert_is(200, &content(1, SIZE));
-        assert_eq!(origin.log().sent_bytes, SIZE + super::HIT, "{login}");
+        assert_eq!(origin.log().sent_bytes, SIZE + HIT, "{login}");
     }
 }
 
@@ -180,10 +180,11 @@ fn a_file_is_cached_later_if_the_origin_allows_no_probe_beside_a_download() {
 }
 
 #[test]
-fn a_cached_public_file_costs_no_body_at_an_origin_that_ignores_conditions() {
+fn a_cached_file_costs_one_unread_answer_at_an_origin_that_ignores_conditions() {
     let (node, origin) = mirror_of(|request| {
         Reply::file(&Head(request.0.replace("if-none-match", "ignored")), &content(1, SMALL), ETAG)
     });
     (0..3).for_each(|_| node.get("/file").assert_is(200, &content(1, SMALL)));
-    assert_eq!(origin.log().sent_bytes, SMALL + 3 * HIT);
+    assert_eq!(node.pieces().len(), 1);
+    assert_eq!(origin.log().sent_bytes, 3 * (PROBE + SMALL));
 }

@@ -133,6 +133,24 @@ fn a_head_that_ignores_the_range_grants_none() {
 }
 
 #[test]
+fn a_head_grants_no_file_whose_get_is_refused() {
+    let (node, origin) = mirror_of(|request| {
+        let is_granted = request.header("authorization") == Some("Bearer owner")
+            || request.0.starts_with("HEAD")
+            || range(request, SIZE)
+                .is_some_and(|asked| asked.end <= 100_000 || asked.start >= SIZE - 100_000);
+        if is_granted { Reply::file(request, &content(1, SIZE), ETAG) } else { Reply::new(403, b"") }
+    });
+    for path in ["/file".into(), blob_path(&content(1, SIZE))] {
+        let request = format!("GET {path}");
+        node.ask(&request, &["Authorization: Bearer owner"]).assert_is(200, &content(1, SIZE));
+        for headers in [&[][..], &["Authorization: Bearer guest"]] {
+            assert_eq!(origin.assert_same_at(&node, &request, headers).status, 403);
+        }
+    }
+}
+
+#[test]
 fn a_refused_request_reaches_the_origin_once() {
     let (node, origin) = mirror_of(|request| match request.header("range") {
         Some(_) => Reply::file(request, &content(1, SIZE), ETAG),

@@ -391,21 +391,13 @@ impl Download<'_> {
         };
         if self.own.is_none() {
             let is_whole = status == StatusCode::OK;
-            let is_public_file = is_whole && !self.has_token() && !self.asked.headers.contains_key("range");
             // A registry grants whole blobs.
             let mut is_unshortened = identity::is_blob(&self.asked.url);
-            if (is_public_file || !is_unshortened)
-                && let Ok(head) = self.ask(Method::HEAD, self.asked.clone()).await
-            {
+            if !is_unshortened && let Ok(head) = self.ask(Method::HEAD, self.asked.clone()).await {
                 // A HEAD may ignore `Range` (RFC 9110, section 14.2), and then says nothing about a range.
                 let shows_range = head.status == status
                     && source.check(&head, range.start).is_ok_and(|given| given == range);
-                // For a public file a HEAD will do, which costs no body even if the origin ignores
-                // conditions.
-                if is_public_file && shows_range {
-                    return Ok(source.is_served(size - 1).await);
-                }
-                is_unshortened |= shows_range || self.is_refused_by_object_store(&head);
+                is_unshortened = shows_range || self.is_refused_by_object_store(&head);
             }
             let headers = match is_unshortened {
                 true => headers::for_validation(&self.asked.headers, &probe.headers, is_whole),
