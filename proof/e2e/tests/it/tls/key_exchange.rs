@@ -49,7 +49,8 @@ fn assert_that_clients_choose(office: &Office, port: u16) {
 
 #[test]
 fn a_client_gets_its_preferred_group_without_a_retry() {
-    let (office, port) = (Office::new(), free_ports(1));
+    let office = Office::new();
+    let port = free_ports(1);
     office.server();
     let flags = office.flags(&[("cert-file", "server.pem"), ("key-file", "server.key")]);
     let _member = office.serve(port, &format!("https://127.0.0.1:{port}"), &flags);
