@@ -75,7 +75,7 @@ errors! {
     NoMemory: ResourceExhausted,
         "quorate: too many or too large calls are in progress for the member's --memory-limit: try again";
     IndexFull: ResourceExhausted,
-        "quorate: the keyspace has too many keys and revisions: delete and compact, or raise --index-memory";
+        "quorate: the index is full: delete and compact keys, revoke leases, or raise --index-memory";
     ResponseTooLarge: ResourceExhausted,
         "quorate: the response is too large for the member's --memory-limit: ask for fewer keys at a time";
     /// etcd's clients open the stream again, and resume after their last event.

@@ -89,7 +89,7 @@ const DOCUMENTED: &[(i32, &str)] = &[
     (8, "quorate: a member lacks the memory for the cache"),
     (9, "quorate: only the default keyspace serves this"),
     (8, "quorate: too many or too large calls are in progress for the member's --memory-limit: try again"),
-    (8, "quorate: the keyspace has too many keys and revisions: delete and compact, or raise --index-memory"),
+    (8, "quorate: the index is full: delete and compact keys, revoke leases, or raise --index-memory"),
     (8, "quorate: the response is too large for the member's --memory-limit: ask for fewer keys at a time"),
     (14, "quorate: the watch stream was not read while the member was near its --memory-limit"),
     (13, "quorate: the request has failed because of a bug: see the member's log"),
