@@ -96,6 +96,9 @@ impl<C: Consensus> Orderer<C> {
         if core.config().lease_drift_percent.is_some() {
             (limits.single_voter_ticks, limits.first_leader_ticks, limits.resting) = (0, 0, None);
         }
+        // A move waits for active followers, and the leader's quorum check marks all of them as inactive. If
+        // both had the same period, every reconciliation could fall right after a quorum check.
+        limits.reconcile_ticks = limits.reconcile_ticks.min(core.config().election_ticks.div_ceil(2).into());
         Orderer {
             applied: core.status().commit,
             core,
@@ -247,6 +250,10 @@ impl<C: Consensus> Orderer<C> {
                     out.extend(followers.into_iter().map(|to| Output::Rest { to, round, last }));
                     self.quiescence.rest();
                 }
+            }
+            // Only heartbeats can show that the followers which a move needs are active.
+            None if self.is_resting() && self.role == Role::Leader && !self.reconciler.is_done() => {
+                self.quiescence.wake();
             }
             None => {}
         }

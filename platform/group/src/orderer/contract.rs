@@ -33,6 +33,7 @@ pub struct Limits {
     pub retain_entries: usize,
     pub retain_bytes: usize,
     /// Ticks between two checks of whether the group's membership matches the desired one (`Input::Target`).
+    /// The orderer lowers it to half an election timeout.
     pub reconcile_ticks: u64,
     /// Ticks for which a leader that is being removed tries to transfer its leadership.
     pub transfer_ticks: u64,

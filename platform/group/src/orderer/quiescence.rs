@@ -9,6 +9,7 @@
 //! - A group wakes on a request, and on any event that makes its core write, apply or send. It also wakes
 //!   whenever a connection opens or closes, because otherwise a dead leader would go unnoticed. A leader that
 //!   stops answering pings counts as a closed connection.
+//! - The leader wakes when the group has to change its members, and stays awake until it has.
 //! - A message also wakes the group, unless it arrives so soon after quiescing that it may be a reply to the
 //!   last heartbeat. This rule is needed for a follower that did not quiesce. Such a follower campaigns, but
 //!   replicas that have a leader ignore vote requests. Without the rule, the follower would campaign for

@@ -107,11 +107,14 @@ impl Reconciler {
         if next == *present || next.voters().is_empty() || present.is_joint() {
             return None;
         }
+        let successor = self.target.successor(present, &status.peers);
+        // After a quorum check, no peer is active until it has answered the next heartbeat.
+        let awaits_answers = !status.peers.is_empty() && status.peers.iter().all(|peer| !peer.active);
         if !next.is_voter(status.id)
-            && let Some(successor) = self.target.successor(present, &status.peers)
+            && (successor.is_some() || awaits_answers)
             && now < *leadership.transfer_since.get_or_insert(now) + transfer_ticks
         {
-            return Some(Action::Transfer(successor));
+            return successor.map(Action::Transfer);
         }
         Some(Action::Change(next))
     }

@@ -78,6 +78,13 @@ fn run_first(replica: &Replica, stopped: &Receiver<()>) {
     }
 }
 
+/// Returns the ticks of one batch. If every batch contained a quorum check, which happens once per election
+/// timeout, a leader would never see an active follower.
+fn batch_ticks(is_first: bool, heartbeat_ms: u64, election_ms: u64) -> u32 {
+    let period_ms = if is_first { heartbeat_ms } else { election_ms };
+    (period_ms / TICK_MS / 2).clamp(1, MAX_BATCH) as u32
+}
+
 impl Replica {
     pub(super) fn set_orderer_needs_ticks(&self, needs_ticks: bool) {
         self.set_needs_ticks(&self.orderer_needs_ticks, needs_ticks);
@@ -94,8 +101,8 @@ impl Replica {
     }
 
     pub(super) fn ticks_per_batch(&self) -> u32 {
-        let half_heartbeat = self.node.config.heartbeat_interval_ms / TICK_MS / 2;
-        (if self.is_first() { half_heartbeat.clamp(1, MAX_BATCH) } else { MAX_BATCH }) as u32
+        let config = &self.node.config;
+        batch_ticks(self.is_first(), config.heartbeat_interval_ms, config.election_timeout_ms)
     }
 
     /// Returns the time of the next tick if `is_single` is true, and otherwise the time of the next batch of
@@ -106,5 +113,15 @@ impl Replica {
         let now = self.node.now_ms() / TICK_MS;
         let next = now + batch - (now + u64::from(self.id)) % batch;
         self.node.started + Duration::from_millis(next * TICK_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_timeout_has_at_least_two_batches() {
+        assert_eq!([50, 100, 1_000].map(|election_ms| batch_ticks(false, 10, election_ms)), [2, 5, 5]);
     }
 }

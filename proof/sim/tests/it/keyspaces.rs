@@ -27,6 +27,14 @@ fn lasting_faults_are_contained() {
     }
 }
 
+/// In this run, a group becomes quiescent right after a quorum check, and must then lose a voter.
+#[test]
+fn a_quiescent_group_completes_its_move() {
+    let mut options = Options { protocol: Protocol::Zab, seed: 2_416_218_330, ..Options::default() };
+    options.plan.set("sickness=3").expect("a valid setting");
+    assert_eq!(run(&options, None).failure, None);
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     let options = options(Protocol::Raft, 1);
