@@ -157,7 +157,7 @@ export class Api {
   }
 
   /**
-   * The text of a path that needs no user, whatever its status.
+   * The text of a path outside the API, whatever its status. The token is sent, since `/metrics` may need it.
    *
    * @param {string} path
    */

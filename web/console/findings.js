@@ -101,3 +101,8 @@ export function percent({ used, free }) {
 export function isNearlyFull(disk) {
   return percent(disk) >= NEARLY_FULL;
 }
+
+/** A group in the trash is named `NAME~ID`. @param {{ name: string }} group */
+export function isTrashed({ name }) {
+  return name.includes("~");
+}

@@ -6,7 +6,8 @@ import { show } from "./dom.js";
 import { Cluster } from "./models/cluster.js";
 import { Scope } from "./models/scope.js";
 import { Session } from "./models/session.js";
-import { parseHash } from "./route.js";
+import { FIRST_PAGE, parseHash } from "./route.js";
+import { services } from "./services.js";
 import { read, write } from "./stored.js";
 import { en } from "./text/en.js";
 import { zh } from "./text/zh.js";
@@ -20,13 +21,22 @@ const INTERVAL = 5000;
 /** @type {Theme[]} */
 const THEMES = ["auto", "light", "dark"];
 
+const ROUTES = new Map(services.flatMap((service) => service.pages.map((page) => [page.name, { ...page, service }])));
+
+function currentRoute() {
+  const { view, key } = parseHash(location.hash);
+  const route = ROUTES.get(view) ?? ROUTES.get(FIRST_PAGE);
+  if (!route) throw new Error(`no service has the page ${FIRST_PAGE}`);
+  return { access: "root", ...route, key };
+}
+
 export class Console {
   constructor() {
     this.changed = this.changed.bind(this);
     const language = read("language") ?? navigator.language;
     this.words = language.startsWith("zh") ? zh : en;
     this.theme = THEMES.find((theme) => theme === read("theme")) ?? "auto";
-    this.route = parseHash(location.hash);
+    this.route = currentRoute();
     this.isDrawing = false;
     /** @type {Map<string, Scope>} */
     this.scopes = new Map();
@@ -36,17 +46,23 @@ export class Console {
     this.scope = keyspace ? this.#enter(keyspace) : this.home;
     this.cluster = new Cluster(this.home.session, this.changed);
     this.home.onLogout = () => this.cluster.forget();
-    /** Identifies the view that was loaded last. A change causes a reload. */
-    this.opened = "";
+    this.services = services;
+    /** @type {Map<string, "loading" | "failed" | Awaited<ReturnType<import('./services.js').Route<any>["load"]>>>} */
+    this.modules = new Map();
+    /** The open page. @type {import('./services.js').Page<any> | null} */
+    this.page = null;
+    /** Identifies the path that the page was given last. @type {string | null} */
+    this.path = null;
   }
 
   start() {
     addEventListener("hashchange", () => {
-      this.route = parseHash(location.hash);
+      this.route = currentRoute();
       this.changed();
     });
     setInterval(() => {
-      if (!document.hidden && this.opened !== "" && !this.#list?.isLoading) void this.#list?.load();
+      const list = this.page?.list?.();
+      if (!document.hidden && !list?.isLoading) void list?.load();
     }, INTERVAL);
     this.cluster.run();
     this.changed();
@@ -54,16 +70,25 @@ export class Console {
 
   /** The scope of the open view. Cluster-wide views use the keyspace of the page's port. */
   get shown() {
-    const isOfKeyspace = ["keys", "watch", "leases", "users"].includes(this.route.view);
-    return isOfKeyspace ? this.scope : this.home;
+    return this.route.access === "keyspace" ? this.scope : this.home;
   }
 
-  /** The list that is open, if one is. */
-  get #list() {
-    const { leases, users, keyspaces, buckets, objects, access, topics, caches } = this.shown.data;
-    const lists = new Map(Object.entries({ leases, users, keyspaces, buckets: this.route.key ? objects.list : buckets, access }));
-    if (this.route.view === "caches") return caches.list;
-    return this.route.view === "topics" ? topics.list : lists.get(this.route.view);
+  /** Why the user may not see the open page, or an empty text. */
+  get refusal() {
+    const { access } = this.route;
+    if (access === "keyspace" || access === "port") return "";
+    if (this.cluster.isKeyspacePort) return this.words.onlyKeyspace;
+    return access === "root" && !this.cluster.mayAssess ? this.words.denied : "";
+  }
+
+  /**
+   * The shared texts together with a service's own.
+   *
+   * @param {import('./services.js').Service<any>} service
+   * @returns {any}
+   */
+  wordsOf({ texts }) {
+    return { ...this.words, ...(this.words === zh ? texts.zh : texts.en) };
   }
 
   /** Draw soon, however often this is called. */
@@ -97,7 +122,6 @@ export class Console {
    * @param {string} name empty for that of the page's port
    */
   openKeyspace(name) {
-    this.scope.close();
     this.scope = this.#enter(name);
     write("keyspace", name, "sessionStorage");
     location.hash = "#keys";
@@ -142,37 +166,34 @@ export class Console {
 
   /** Load a view's data when it is opened, and stop its watches when it is left. */
   #open() {
-    const { scope, route } = this;
-    const { session } = this.shown;
-    if (!session.isReady || session.needsLogin) {
-      this.opened = "";
-      return;
+    const page = this.#wantedPage();
+    const { key } = this.route;
+    const path = key?.join() ?? "";
+    if (page === this.page && path === this.path) return;
+    if (page !== this.page) {
+      this.page?.leave?.();
+      page?.enter?.();
     }
-    const path = route.view !== "keys" && route.key ? (toText(route.key) ?? "") : "";
-    const opened = JSON.stringify([scope.keyspace, route.view, session.user, path]);
-    if (opened !== this.opened) {
-      this.opened = opened;
-      this.home.data.objects.open(route.view === "buckets" ? path : "");
-      this.home.data.topics.open(route.view === "topics" ? path : "");
-      this.home.data.caches.open(route.view === "caches" ? path : "");
-      // A question must not outlive the page that it is about.
-      const actions = [...this.scopes.values()].flatMap(({ data }) => Object.values(data.actions));
-      for (const action of actions) if (action.asked) action.clear();
-      this.#read(route.view);
-    }
-    const key = route.view === "keys" ? route.key : null;
-    const { keys } = scope.data;
-    if (keys.record?.key.join() !== key?.join()) keys.show(key);
+    this.page = page;
+    this.path = path;
+    // A question must not outlive the page that it is about.
+    for (const action of Object.values(page?.actions ?? {})) if (action.asked) action.clear();
+    page?.show?.((key && toText(key)) ?? "", key);
+    void page?.list?.().load();
   }
 
-  /** @param {import('./route.js').ViewName} view */
-  #read(view) {
-    const { live, keys } = this.scope.data;
-    if (view === "watch") live.start();
-    else live.stop();
-    if (view === "keys") void keys.start();
-    else keys.stop();
-    void this.#list?.load();
+  /** Returns null while the page's modules are loaded, or if it may not be shown. */
+  #wantedPage() {
+    const { route: { name, load }, shown: { api, session, pages }, modules, cluster, changed } = this;
+    if (!modules.has(name)) {
+      modules.set(name, "loading");
+      void load().then((create) => modules.set(name, create), () => modules.set(name, "failed")).then(changed);
+    }
+    const create = modules.get(name);
+    if (typeof create !== "function" || !session.isReady || session.needsLogin || this.refusal) return null;
+    const page = pages.get(name) ?? create({ api, session, cluster, changed, console: this });
+    pages.set(name, page);
+    return page;
   }
 }
 

@@ -1,16 +1,11 @@
-// The address of what is shown: `#cluster`, `#keys/` and a key, `#buckets/` and a bucket with a prefix, `#topics/` and a
-// topic with a partition, or `#caches/` and a cache. Their bytes are percent-encoded.
+// The address of what is shown: `#PAGE`, or `#PAGE/PATH`. The bytes of a path are percent-encoded.
 
-/** In the order of the buttons. */
-export const VIEWS = /** @type {const} */ ([
-  "cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "topics", "caches", "repairs",
-]);
-
-/** @typedef {typeof VIEWS[number]} ViewName */
+/** The page that an empty or unknown address leads to. */
+export const FIRST_PAGE = "cluster";
 
 /**
  * @param {Uint8Array} key
- * @param {ViewName} view
+ * @param {string} view
  */
 export function keyHash(key, view = "keys") {
   const encoded = Array.from(key, (byte) => {
@@ -22,13 +17,12 @@ export function keyHash(key, view = "keys") {
 
 /**
  * @param {string} hash
- * @returns {{ view: ViewName, key: Uint8Array | null }}
+ * @returns {{ view: string, key: Uint8Array | null }}
  */
 export function parseHash(hash) {
-  const [name = "", ...rest] = hash.replace(/^#/u, "").split("/");
-  const view = VIEWS.find((known) => known === name) ?? "cluster";
+  const [view = "", ...rest] = hash.replace(/^#/u, "").split("/");
   const encoded = rest.join("/");
-  if (!["keys", "buckets", "topics", "caches"].includes(view) || encoded === "") return { view, key: null };
+  if (encoded === "") return { view, key: null };
   const bytes = encoded.match(/%[0-9a-f]{2}|[^%]/giu) ?? [];
   const key = bytes.map((part) => (part.length === 3 ? Number.parseInt(part.slice(1), 16) : part.charCodeAt(0) % 256));
   return { view, key: Uint8Array.from(key) };

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 
 import { Api } from "../console/api.js";
 import { toBase64 } from "../console/bytes.js";
-import { encode } from "../console/resp.js";
+import { encode } from "../console/redis/resp.js";
 import { launch } from "./chromium.mjs";
 import { end, freePorts, members, quorate } from "./processes.mjs";
 

@@ -166,7 +166,7 @@ test("an object with an odd name is uploaded, downloaded and deleted", async () 
 });
 
 test("a bucket shows its bytes and its quota", async () => {
-  await api.change("files/bucket/quota", { name: "photos", bytes: 5e9 });
+  await api.change("files/bucket/quota", { name: "photos", bytes: 5 * 2 ** 30 });
   await go("Buckets");
   await page.getByRole("link", { name: "photos" }).click();
   await page.getByLabel("Files").setInputFiles({ name: "cat", mimeType: "", buffer: randomBytes(120_000) });
@@ -174,7 +174,7 @@ test("a bucket shows its bytes and its quota", async () => {
   await page.getByRole("button", { name: "Download cat" }).waitFor();
   await go("Buckets");
   await rowOf("photos").getByRole("cell", { name: "120 kB" }).waitFor();
-  await rowOf("photos").getByText(`quota ${size(5e9)}`).waitFor();
+  await rowOf("photos").getByText("quota 5GB").waitFor();
 });
 
 test("repairs show the figures of the command", async () => {

@@ -8,13 +8,17 @@ import * as bytes from "../console/bytes.js";
 import { Metrics } from "../console/metrics.js";
 import { Cluster } from "../console/models/cluster.js";
 import { rates, syncTimes } from "../console/models/history.js";
-import { Objects } from "../console/models/objects.js";
+import { Objects } from "../console/s3/models/objects.js";
 import { Session } from "../console/models/session.js";
-import { Level } from "../console/models/tree.js";
+import { Level } from "../console/etcd/models/tree.js";
+import { linksTable } from "../console/operations/links.js";
+import { en as operations } from "../console/operations/text.js";
 import { EVERYTHING, covers, intersect, merge, withPrefix } from "../console/ranges.js";
 import { keyHash, parseHash } from "../console/route.js";
+import { en as s3 } from "../console/s3/text.js";
+import { formatQuota, formatUsage, parseQuota } from "../console/sizes.js";
 import { en } from "../console/text/en.js";
-import { repairsView } from "../console/views/repairs.js";
+import { repairsView } from "../console/s3/views/repairs.js";
 import { findings } from "../console/views/verdict.js";
 
 const { fromText, spell } = bytes;
@@ -270,7 +274,7 @@ test("faults of running members are named, and bring no advice to recover", () =
 
 test("repairs tell a member of an older release from one that does not answer", () => {
   const members = [{ id: "1", name: "a", older_release: true }, { id: "2", name: "b" }];
-  const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members } })));
+  const shown = texts(repairsView({ ...en, ...s3 }, clusterWith({ files: { volumes: 64, members } })));
   assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)), [
     "warn: 1 member not answering, 1 member of an older release",
     "badge warn: older release",
@@ -280,7 +284,7 @@ test("repairs tell a member of an older release from one that does not answer", 
 
 test("repairs mention blocks that take far more than their size", () => {
   const member = (/** @type {number} */ used) => ({ id: String(used), report: { bytes: 1e8 }, health: { counted: true, used_bytes: used } });
-  const shown = texts(repairsView(en, clusterWith({ files: { volumes: 64, members: [member(2e8), member(1e9)] } })));
+  const shown = texts(repairsView({ ...en, ...s3 }, clusterWith({ files: { volumes: 64, members: [member(2e8), member(1e9)] } })));
   assert.deepEqual(shown.filter((text) => /^(badge|warn)/u.test(text)).toSorted(), ["badge up: ok", "warn: takes 1 GB on the disk"]);
 });
 
@@ -293,4 +297,18 @@ test("deleting the only object of the last page turns back", async () => {
   objects.turn("a");
   await objects.delete("", "b");
   assert.deepEqual(objects.turned, []);
+});
+
+test("quotas are read and shown in the units of the command line", () => {
+  const typed = ["64MB", "64Mi", " 2 gib", "1536MB", "1000B", "0"];
+  assert.deepEqual(typed.map((text) => formatQuota(parseQuota(en, text))), ["64MB", "64MB", "2GB", "1536MB", "1000B", "0B"]);
+  for (const wrong of ["", "64", "1G", "1.5GB", "-1MB", "16777216TB"]) assert.throws(() => parseQuota(en, wrong), /not a size/u);
+  assert.equal(formatUsage(1536, 2 ** 30), "1.5KB / 1GB");
+});
+
+test("a link is shown as connected only if both of its members report", () => {
+  const members = ["a", "b", "c", "d"].map((id) => ({ id, name: id, state: id === "d" ? "DOWN" : "UP" }));
+  const { known } = clusterWith({ assessment: {}, members, links: [["b", "a"]] });
+  const badges = texts(linksTable({ ...en, ...operations }, known)).filter((text) => text.startsWith("badge"));
+  assert.deepEqual(badges.slice(0, 4), ["badge down: broken", "badge up: connected", "badge: unknown", "badge down: broken"]);
 });

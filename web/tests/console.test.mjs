@@ -7,7 +7,7 @@ import { after, afterEach, before, test } from "node:test";
 
 import { Api } from "../console/api.js";
 import { fromText, spell } from "../console/bytes.js";
-import { follow } from "../console/models/follow.js";
+import { follow } from "../console/etcd/models/follow.js";
 import { withPrefix } from "../console/ranges.js";
 import { launch } from "./chromium.mjs";
 import { dev, end, etcdctl, members } from "./processes.mjs";
@@ -16,7 +16,10 @@ import { dev, end, etcdctl, members } from "./processes.mjs";
 
 const HOSTILE = "<img src=x onerror=document.title='hit'>";
 
-const VIEWS = ["cluster", "keyspaces", "keys", "watch", "leases", "users", "buckets", "access", "topics", "repairs"];
+const VIEWS = [
+  "cluster", "applications", "links", "events", "trash", "keyspaces", "keys", "watch", "leases", "users",
+  "buckets", "access", "repairs", "topics", "caches",
+];
 
 /** Milliseconds that a test waits. After a slow refresh, the tree of keys pauses ten times as long as that took. */
 const TIMEOUT = 60_000;

@@ -86,8 +86,8 @@ export async function dev() {
   return `http://127.0.0.1:${port}`;
 }
 
-/** Up to five members, each a process of its own. */
-export async function members(names = ["a", "b", "c"]) {
+/** Up to five members, each a process of its own. @param {string[]} more further flags */
+export async function members(names = ["a", "b", "c"], more = []) {
   const port = await freePorts();
   const folder = mkdtempSync(join(tmpdir(), "quorate-console-"));
   folders.push(folder);
@@ -101,7 +101,7 @@ export async function members(names = ["a", "b", "c"]) {
         "initial-cluster": names.map((one, place) => `${one}=${peer(place)}`).join(","),
       };
       const words = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
-      return { name, url, process: await start(["serve", ...words], "ready to serve client requests") };
+      return { name, url, process: await start(["serve", ...words, ...more], "ready to serve client requests") };
     }),
   );
   return all;

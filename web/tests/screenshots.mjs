@@ -8,9 +8,9 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { launch } from "./chromium.mjs";
-import { dev, end, program } from "./processes.mjs";
+import { dev, end, freePorts, program, quorate } from "./processes.mjs";
 import { serve } from "./server.mjs";
-import { fill, visit } from "./shop.mjs";
+import { client, fill, visit } from "./shop.mjs";
 
 /** @import { Page } from "playwright-core" */
 
@@ -58,10 +58,13 @@ async function takeLab() {
 async function takeConsole() {
   const url = await dev();
   await fill(url);
+  await client(url)("files/bucket/create", { name: "photos" });
+  await client(url)("topic/create", { name: "orders" });
+  quorate(url, "cache", "create", "sessions", "--memory", "16MB", "--port", String(await freePorts()));
   const port = Number(new URL(url).port);
   const ended = new AbortController();
   const load = visit([0, 10, 20].map((distance) => `http://127.0.0.1:${port + distance}`), ended.signal);
-  await take("console.png", `${url}/console/`, [1200, 680], (page) => page.waitForTimeout(LOAD));
+  await take("console.png", `${url}/console/`, [1280, 680], (page) => page.waitForTimeout(LOAD));
   ended.abort();
   await load;
 }

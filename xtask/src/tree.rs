@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Paths that are not checked: build output, Git's data, and files that a generator or a tool wrote.
 const UNREAD: [&str; 5] =
-    ["target", ".git", "compute/target", "services/etcd/api/src/generated", "web/node_modules"];
+    ["target", ".git", "compute/target", "platform/api/src/generated", "web/node_modules"];
 
 /// The folders of the workspace's crates, as in `members` of its manifest.
 const CRATE_FOLDERS: [&str; 5] = ["protocols/*", "platform/*", "services/*/*", "store/*", "proof/*"];

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::pace::Direction;
+use crate::tenant::{Permit, Tenant, TenantId, Tenants};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
@@ -58,6 +59,7 @@ struct Shared {
     timeouts: Timeouts,
     activity: Mutex<Activity>,
     is_ended: watch::Sender<bool>,
+    permit: Mutex<Option<Permit>>,
     /// The number of unauthenticated clients on this client's port.
     strangers: Arc<AtomicUsize>,
 }
@@ -115,6 +117,7 @@ impl Client {
             timeouts,
             activity: activity.into(),
             is_ended: watch::Sender::new(false),
+            permit: Mutex::default(),
             strangers,
         }))
     }
@@ -142,6 +145,16 @@ impl Client {
         }
     }
 
+    /// Counts this connection as one of the tenant `id`, unless it already is. Returns `None` if the tenant
+    /// has `max_connections` others; 0 means no limit.
+    pub fn join(&self, tenants: &Tenants, id: TenantId, max_connections: u32) -> Option<Arc<Tenant>> {
+        let mut permit = self.0.permit.lock();
+        if permit.as_ref().is_none_or(|permit| permit.id != id) {
+            *permit = Some(tenants.permit(id, max_connections)?);
+        }
+        permit.as_ref().map(|permit| Arc::clone(&permit.tenant))
+    }
+
     pub fn begin_request(&self) -> Busy {
         self.0.activity.lock().requests += 1;
         Busy(self.clone())
@@ -159,7 +172,7 @@ impl Client {
     }
 
     /// Ends the connection. Returns false if it was already ended.
-    pub(crate) fn end(&self) -> bool {
+    pub fn end(&self) -> bool {
         !self.0.is_ended.send_replace(true)
     }
 

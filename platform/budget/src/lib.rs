@@ -30,6 +30,7 @@ mod index;
 mod limit;
 mod memory;
 mod pace;
+mod tenant;
 mod unsaved;
 
 pub use account::{Account, Charge};
@@ -41,6 +42,7 @@ pub use index::{IndexGrowth, IndexMemory};
 pub use limit::{MemoryLimit, Share};
 pub use memory::{Budget, Exhausted, Lease, Memory};
 pub use pace::{Direction, Pace, Paced, TooSlow};
+pub use tenant::{Tenant, TenantId, Tenants};
 pub use unsaved::Unsaved;
 
 /// The usage of one limit, for metrics.

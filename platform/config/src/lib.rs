@@ -29,6 +29,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 mod auth_token;
+mod authority;
 mod error;
 mod files;
 mod kafka;
@@ -41,6 +42,7 @@ mod url;
 mod validate;
 
 pub use auth_token::{AuthToken, JwtOptions, SignMethod};
+pub use authority::AuthoritySettings;
 pub use error::ConfigError;
 pub use files::{FileSettings, RequestLimits};
 pub use kafka::KafkaSettings;
@@ -143,6 +145,13 @@ pub struct Config {
     pub warning_apply_duration: Duration,
     /// The origins from which web pages may call the HTTP endpoints (CORS). An empty list allows all.
     pub cors: Vec<String>,
+    /// If true, every request of a web page is refused, unless the page is the member's own or listed in
+    /// `cors`.
+    pub refuses_other_origins: bool,
+    /// If true, `/metrics` on the client ports needs the role `root`.
+    pub protects_metrics: bool,
+    /// See [`Config::use_authority`].
+    pub authority: Option<AuthoritySettings>,
     /// The host names that HTTP requests without TLS may use. Empty allows all.
     pub host_whitelist: Vec<String>,
     pub listen_peer_urls: Vec<Url>,
@@ -263,6 +272,9 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     has_extensive_metrics: false,
     warning_apply_duration: Duration::from_millis(100),
     cors: Vec::new(),
+    refuses_other_origins: false,
+    protects_metrics: false,
+    authority: None,
     host_whitelist: Vec::new(),
     listen_peer_urls: local(2380),
     initial_advertise_peer_urls: local(2380),

@@ -74,7 +74,7 @@ impl Directory {
         settings: &GroupSettings,
         cache: CacheSettings,
     ) -> Result<(), Error> {
-        let found = self.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == id);
+        let found = self.live(GroupKind::Cache).find(|(_, entry)| entry.id == id);
         let name = GroupKind::Cache.name(found.ok_or(Error::NotFound)?.0);
         self.check_port(&name, settings.port)?;
         let entry = self.keyspaces.get_mut(&name).ok_or(Error::NotFound)?;

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::{CacheSettings, GroupKind, GroupSettings, Move, NodeSettings, Placement, Recovery};
+use crate::{CacheSettings, GroupKind, GroupSettings, Move, NodeSettings, Placement, Recovery, TrashChange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryChange {
@@ -113,5 +113,13 @@ pub enum DirectoryChange {
     Sources {
         during: Move,
         voters: Vec<u64>,
+    },
+    /// Requires level 7.
+    Trash(TrashChange),
+    /// Records that the cluster has been given the defaults of `quorate init`. Requires level 7.
+    Initialized,
+    /// Records a complete backup of the whole cluster. Requires level 7.
+    BackedUp {
+        begun_ms: u64,
     },
 }

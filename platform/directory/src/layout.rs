@@ -6,8 +6,8 @@ use quorate_protocol::codec::{Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
 use crate::{
-    CacheSettings, Caches, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings,
-    Placement, Rebuild, Recovery,
+    Administration, CacheSettings, Caches, Deletion, DirectoryChange, DirectoryEntry, GroupKind,
+    GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, TrashChange, Trashed,
 };
 
 layout!(struct DirectoryEntry {
@@ -44,6 +44,18 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     20 => Pin(placed),
     21 => Unpin(moves),
     22 => Sources { during, voters },
+    23 => Trash(change),
+    24 => Initialized,
+    25 => BackedUp { begun_ms },
+});
+layout!(struct Administration { is_initialized, trash_retention_ms, last_backup_ms });
+layout!(struct Deletion { deleted_ms, expires_ms, application });
+layout!(struct Trashed { deletion, port in wide_port });
+layout!(enum TrashChange "trash: unknown change" {
+    1 => Retention(ms),
+    2 => Delete { id, deletion },
+    3 => Restore { id, port in wide_port, replaced },
+    4 => Expire { id, deleted_ms },
 });
 layout!(enum GroupKind "group: unknown kind" {
     0 => Keyspace,

@@ -22,8 +22,10 @@
 
 extern crate alloc;
 
+mod administration;
 mod caches;
 mod change;
+mod debug;
 mod entry;
 mod error;
 mod kind;
@@ -31,19 +33,22 @@ mod layout;
 mod pins;
 mod recalls;
 mod recovery;
+mod trash;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
+
 use core::ops::Bound;
 
+pub use administration::Administration;
 pub use caches::{CacheSettings, Caches};
 pub use change::DirectoryChange;
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
 pub use recovery::{Rebuild, Recovery};
+pub use trash::{Deletion, TrashChange, Trashed, original_name};
 
 /// The name of the keyspace that is always there: the first group's store.
 pub const DEFAULT_KEYSPACE: &str = "default";
@@ -70,34 +75,8 @@ pub struct Directory {
     recovery: Recovery,
     caches: Caches,
     pins: BTreeSet<u32>,
-}
-
-/// Omits the fields of levels 6 and 7 while they are not in use, because tests compare this `Debug` output
-/// with recordings from earlier levels, which lack those fields.
-impl fmt::Debug for Directory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut out = f.debug_struct("Directory");
-        out.field("last_id", &self.last_id).field("keyspaces", &self.keyspaces).field("nodes", &self.nodes);
-        if let Some(id) = &self.store_id {
-            out.field("store_id", id);
-        }
-        if let Some(replicas) = &self.replicas {
-            out.field("replicas", replicas);
-        }
-        if self.has_closed_keyspaces {
-            out.field("has_closed_keyspaces", &true);
-        }
-        if !self.recovery.is_empty() {
-            out.field("recovery", &self.recovery);
-        }
-        if !self.caches.is_empty() {
-            out.field("caches", &self.caches);
-        }
-        if !self.pins.is_empty() {
-            out.field("pins", &self.pins);
-        }
-        out.finish()
-    }
+    administration: Administration,
+    trash: BTreeMap<u32, Trashed>,
 }
 
 impl Default for Directory {
@@ -112,6 +91,8 @@ impl Default for Directory {
             recovery: Recovery::default(),
             caches: Caches::default(),
             pins: BTreeSet::new(),
+            administration: Administration::default(),
+            trash: BTreeMap::new(),
         }
     }
 }
@@ -201,9 +182,9 @@ impl Directory {
     }
 
     /// Returns the keyspace with this name. Returns `None` if there is no such entry, or if it is not a
-    /// keyspace.
+    /// keyspace, or is in the trash.
     pub fn keyspace(&self, name: &str) -> Option<&DirectoryEntry> {
-        self.get(name).filter(|_| GroupKind::of(name) == GroupKind::Keyspace)
+        self.get(name).filter(|it| GroupKind::of(name) == GroupKind::Keyspace && !self.is_trashed(it.id))
     }
 
     /// Returns the entries of all kinds, ordered by their full names.
@@ -277,9 +258,7 @@ impl Directory {
                 self.check_port(name, settings.port)?;
                 self.keyspaces.get_mut(name).ok_or(Error::NotFound)?.settings = *settings;
             }
-            DirectoryChange::Delete { name } => {
-                self.keyspaces.remove(name).ok_or(Error::NotFound)?;
-            }
+            DirectoryChange::Delete { name } => _ = self.keyspaces.remove(name).ok_or(Error::NotFound)?,
             DirectoryChange::Place(placed) => self.place(placed, voters)?,
             DirectoryChange::Settle(placed) => self.settle(placed),
             DirectoryChange::SettleMoves(moves) => self.settle_moves(moves),
@@ -288,8 +267,12 @@ impl Directory {
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
             DirectoryChange::Unpin(moves) => self.unpin(moves),
             DirectoryChange::Sources { during, voters } => self.set_sources(*during, voters),
+            DirectoryChange::Trash(change) => self.change_trash(change)?,
+            DirectoryChange::Initialized => self.administration.is_initialized = true,
+            DirectoryChange::BackedUp { begun_ms } => self.administration.last_backup_ms = *begun_ms,
         }
         self.forget_removed_pins();
+        self.forget_removed_trash();
         Ok(())
     }
 
@@ -406,6 +389,7 @@ impl Directory {
         let removed = self.keyspaces.extract_if(.., |_, entry| entry.replicas.is_empty());
         let names = removed.map(|(name, _)| name).collect();
         self.forget_removed_caches();
+        self.forget_removed_trash();
         names
     }
 

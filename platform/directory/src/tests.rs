@@ -184,7 +184,7 @@ fn caches_stay_within_the_memory_of_their_members() {
 #[test]
 fn the_encodings_of_caches_never_change() {
     use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
-    fn check<T: Encode + Decode + PartialEq + fmt::Debug>(value: T, parts: &[&[u8]]) {
+    fn check<T: Encode + Decode + PartialEq + core::fmt::Debug>(value: T, parts: &[&[u8]]) {
         let mut out = Writer::new();
         value.encode(&mut out);
         let bytes = out.into_bytes();

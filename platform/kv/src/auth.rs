@@ -24,6 +24,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
+use crate::application::Applications;
 use crate::command::KeyRange;
 
 mod access;
@@ -49,7 +50,10 @@ fn copy(bytes: &Bytes) -> Bytes {
 }
 
 impl Secret {
-    fn copy(&self) -> Secret {
+    /// As in Unix, this is the hash of no password. Unlike a missing password, it can be replaced.
+    pub const LOCKED: Secret = Secret(Bytes::from_static(b"!"));
+
+    pub(crate) fn copy(&self) -> Secret {
         Secret(copy(&self.0))
     }
 }
@@ -109,19 +113,39 @@ impl User {
     }
 }
 
-/// All users and roles.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// All users, roles and applications.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Auth {
     enabled: bool,
     revision: u64,
     users: BTreeMap<Arc<str>, Arc<User>>,
     /// Each role's permissions, sorted by key range. No range occurs twice in a role.
     roles: BTreeMap<Arc<str>, Arc<Vec<Permission>>>,
+    applications: Arc<Applications>,
+}
+
+/// Omits the field of level 7 while it is not in use, as [`Directory`](crate::Directory) does.
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Auth");
+        out.field("enabled", &self.enabled).field("revision", &self.revision);
+        out.field("users", &self.users).field("roles", &self.roles);
+        if !self.applications.is_empty() {
+            out.field("applications", &self.applications);
+        }
+        out.finish()
+    }
 }
 
 impl Default for Auth {
     fn default() -> Self {
-        Auth { enabled: false, revision: 1, users: BTreeMap::new(), roles: BTreeMap::new() }
+        Auth {
+            enabled: false,
+            revision: 1,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            applications: Arc::default(),
+        }
     }
 }
 
@@ -143,7 +167,7 @@ impl Auth {
         }
         let roles = roles.into_iter().map(|(name, role)| (name, Arc::new(role))).collect();
         let users = users.into_iter().map(|(name, user)| (name, Arc::new(user))).collect();
-        let mut auth = Auth { enabled, revision, users, roles };
+        let mut auth = Auth { enabled, revision, users, roles, applications: Arc::default() };
         auth.refresh_key_sets(|_, _| true);
         Some(auth)
     }
@@ -163,8 +187,37 @@ impl Auth {
         self.users.iter().map(|(name, user)| (&**name, &**user))
     }
 
+    /// Returns a user, or the login of an application.
     pub fn user(&self, name: &str) -> Option<&User> {
-        self.users.get(name).map(|user| &**user)
+        self.applications.user(name).or_else(|| self.users.get(name).map(|user| &**user))
+    }
+
+    pub fn applications(&self) -> &Arc<Applications> {
+        &self.applications
+    }
+
+    /// Replaces the applications. The auth revision stays, so that no other client's token becomes invalid.
+    pub fn set_applications(&mut self, applications: Applications) {
+        self.applications = Arc::new(applications);
+    }
+
+    /// Returns true if there are no roles, and no users but `root`, as after `quorate init`.
+    pub(crate) fn has_only_root(&self) -> bool {
+        self.enabled && self.users.len() == 1 && self.roles.is_empty()
+    }
+
+    /// Returns the users and roles after those of a snapshot have been loaded. If `keeps_root`,
+    /// authentication stays as it is, and so does `root`: a restore must neither open the cluster nor lock
+    /// its operator out.
+    pub(crate) fn after_load(&self, loaded: &Auth, keeps_root: bool) -> Auth {
+        let mut auth = Auth { applications: Arc::clone(&self.applications), ..loaded.clone() };
+        if let Some(root) = self.users.get(ROOT).filter(|_| keeps_root && self.enabled) {
+            auth.users.insert(ROOT.into(), Arc::clone(root));
+            auth.enabled = true;
+            auth.revision = auth.revision.max(self.revision);
+            auth.refresh_key_sets(|name, _| name == ROOT);
+        }
+        auth
     }
 
     /// Returns all roles with their permissions, ordered by name.

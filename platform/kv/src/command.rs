@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::auth::AuthChange;
+use crate::event_log::ClusterEvent;
 use crate::load::Load;
 use crate::maintenance::AlarmChange;
 use crate::record::LeaseId;
@@ -207,6 +208,13 @@ pub enum MemberChange {
         /// The new id, chosen by the proposer.
         new: u64,
     },
+    /// Adds a learner that is promoted as soon as it has caught up. It is not checked against the maximum
+    /// number of learners. Requires level 7.
+    Join {
+        id: u64,
+        name: String,
+        peer_urls: Vec<String>,
+    },
 }
 
 /// A command in the replicated log.
@@ -244,6 +252,8 @@ pub enum Command {
     Level(u32),
     /// A step of loading a snapshot, boxed because it is large and rare.
     Load(Box<Load>),
+    /// Appends to the event log. It occurs only in the first group.
+    Events(Vec<ClusterEvent>),
 }
 
 impl Command {
@@ -276,8 +286,14 @@ impl Command {
                 DirectoryChange::Zone { .. }
                 | DirectoryChange::Pin(_)
                 | DirectoryChange::Unpin(_)
-                | DirectoryChange::Sources { .. },
-            ) => 7,
+                | DirectoryChange::Sources { .. }
+                | DirectoryChange::Trash(_)
+                | DirectoryChange::Initialized
+                | DirectoryChange::BackedUp { .. },
+            )
+            | Command::Member(MemberChange::Join { .. })
+            | Command::Events(_) => 7,
+            Command::Auth(change) if matches!(**change, AuthChange::Application(_)) => 7,
             _ => 3,
         }
     }

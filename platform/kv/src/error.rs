@@ -80,6 +80,7 @@ pub enum Error {
     LoadInterrupted,
     /// The alarm `CORRUPT` forbids the command.
     Corrupt,
+    Application(crate::application::Refusal),
 }
 
 impl fmt::Display for Error {
@@ -131,6 +132,7 @@ impl fmt::Display for Error {
             Error::NotEmpty => "the store has been written",
             Error::LoadInterrupted => "these are not the next records of the load",
             Error::Corrupt => "the alarm CORRUPT is raised",
+            Error::Application(refusal) => refusal.text(),
         })
     }
 }

@@ -35,6 +35,7 @@ layout!(enum Command "command: unknown kind" {
     12 => Keyspace(change),
     13 => Level(level),
     14 => Load(load),
+    15 => Events(events),
 });
 
 // Keys and transactions.
@@ -101,6 +102,7 @@ layout!(enum MemberChange "member change: unknown kind" {
     3 => Update { id, peer_urls },
     4 => Promote { id; flags strict },
     5 => Replace { old, new },
+    6 => Join { id, name, peer_urls },
 });
 layout!(struct Alarm { kind, member });
 layout!(enum AlarmKind "alarm: unknown kind" { 0 => NoSpace, 1 => Corrupt });
@@ -152,6 +154,7 @@ layout!(enum AuthChange "users and roles: unknown change" {
     10 => RoleGrantPermission { role, permission },
     11 => RoleRevokePermission { role, range },
     12 => Authenticate { name, token, revision },
+    13 => Application(change),
 });
 
 // The commands that load a snapshot. They encode records and users differently than checkpoints do. So those

@@ -32,11 +32,13 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod application;
 mod auth;
 mod checksum;
 mod command;
 mod crc;
 mod error;
+mod event_log;
 mod layout;
 mod load;
 mod maintenance;
@@ -61,6 +63,7 @@ pub use command::{
 };
 pub use crc::crc32c;
 pub use error::Error;
+pub use event_log::{ClusterEvent, EventLog};
 pub use layout::MAX_TXN_DEPTH;
 pub use load::{Load, Loaded};
 pub use maintenance::{Alarm, AlarmChange, AlarmKind, Maintenance};
@@ -69,8 +72,9 @@ pub use memory::MemoryStorage;
 pub use meter::{Meter, unmetered};
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
 pub use quorate_directory::{
-    CacheSettings, Caches, DEFAULT_KEYSPACE, Directory, DirectoryChange, DirectoryEntry, GroupKind,
-    GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, is_system_group,
+    Administration, CacheSettings, Caches, DEFAULT_KEYSPACE, Deletion, Directory, DirectoryChange,
+    DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, TrashChange,
+    Trashed, is_system_group, original_name,
 };
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};

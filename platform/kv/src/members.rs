@@ -36,8 +36,8 @@ pub struct Member {
     /// The URLs at which clients reach the member; empty until it has published them.
     pub client_urls: Vec<String>,
     pub is_learner: bool,
-    /// True if the member replaces a voter that lost its disk. It is promoted automatically once it has
-    /// caught up.
+    /// True if the member replaces a voter that lost its disk, or has joined with a token. It is promoted
+    /// automatically once it has caught up.
     pub is_returning: bool,
 }
 
@@ -169,6 +169,7 @@ impl Members {
                 (self.list[at].is_learner, self.list[at].is_returning) = (false, false);
             }
             MemberChange::Replace { old, new } => self.replace(*old, *new)?,
+            MemberChange::Join { id, name, peer_urls } => self.join(*id, name.clone(), peer_urls.clone())?,
         }
         Ok(())
     }
@@ -220,6 +221,18 @@ impl Members {
         }
         self.removed.insert(id);
         Ok(self.list.remove(at))
+    }
+
+    fn join(&mut self, id: u64, name: String, peer_urls: Vec<String>) -> Result<(), Error> {
+        let at = self.vacancy(id)?;
+        self.check_urls(&peer_urls, id)?;
+        if self.iter().any(|member| member.name == name) {
+            return Err(Error::MemberExists);
+        }
+        let member =
+            Member { id, name, peer_urls, client_urls: Vec::new(), is_learner: true, is_returning: true };
+        self.list.insert(at, member);
+        Ok(())
     }
 
     fn replace(&mut self, old: u64, new: u64) -> Result<(), Error> {

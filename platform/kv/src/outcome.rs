@@ -77,6 +77,7 @@ pub enum Outcome {
         was_active: bool,
     },
     Downgrade,
+    Events,
     Keyspace,
     Level,
     Load,

@@ -45,6 +45,7 @@ use crate::{Error, KeyValue};
 use quorate_directory::{Directory, DirectoryChange};
 
 mod access;
+mod applications;
 mod check;
 mod compact;
 mod digest;
@@ -235,6 +236,10 @@ impl<S: Storage> State<S> {
                 Ok(Outcome::Level)
             }
             Command::Load(load) => self.load(load),
+            Command::Events(events) => {
+                Arc::make_mut(self.meta.events.get_or_insert_default()).append(events);
+                Ok(Outcome::Events)
+            }
         }
     }
 
@@ -263,6 +268,12 @@ impl<S: Storage> State<S> {
         if let AuthChange::Authenticate { name, token, revision } = change {
             return self.meta.auth.authenticate(name, token, *revision, index);
         }
+        if let AuthChange::Application(change) = change {
+            return self.change_application(change);
+        }
+        if *change == AuthChange::Disable {
+            self.check_no_applications()?;
+        }
         Arc::make_mut(&mut self.meta.auth).change(change)?;
         self.discard_load();
         Ok(Outcome::Auth)
@@ -275,7 +286,14 @@ impl<S: Storage> State<S> {
         {
             return Err(quorate_directory::Error::MemberNotFound.into());
         }
+        if *change == DirectoryChange::CloseKeyspaces(false) {
+            self.check_no_applications()?;
+        }
+        let last_id = directory.last_id();
         directory.change(change, &voters)?;
+        if self.meta.auth.applications().has_excess_bucket(&directory, last_id) {
+            return Err(Error::TooManyKeyspaces);
+        }
         if let DirectoryChange::Recover(recovery) = change {
             self.meta.members = Arc::new(self.meta.members.without(&recovery.lost)?);
         }

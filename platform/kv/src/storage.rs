@@ -11,17 +11,19 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 
 use bytes::Bytes;
 
 use crate::auth::Auth;
+use crate::event_log::EventLog;
 use crate::maintenance::Maintenance;
 use crate::members::{Member, Members};
 use crate::record::{LeaseId, Record, Revision};
 use quorate_directory::Directory;
 
 /// The metadata of a checkpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Meta {
     /// Index of the last applied log entry.
     pub applied_index: u64,
@@ -53,6 +55,25 @@ pub struct Meta {
     /// The cluster's level; 0 if it has never been raised. The host interprets it. This crate uses it only
     /// for one rule: from level 5 on, the directory counts the moves of each group and volume.
     pub level: u32,
+    /// The event log; `None` until the first event.
+    pub events: Option<Arc<EventLog>>,
+}
+
+/// Omits the field of level 7 while it is not in use, as [`Directory`] does.
+impl fmt::Debug for Meta {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Meta");
+        out.field("applied_index", &self.applied_index).field("applied_ballot", &self.applied_ballot);
+        out.field("revision", &self.revision).field("compact_revision", &self.compact_revision);
+        out.field("finished_compaction", &self.finished_compaction).field("members", &self.members);
+        out.field("membership", &self.membership).field("auth", &self.auth);
+        out.field("maintenance", &self.maintenance).field("directory", &self.directory);
+        out.field("transactions", &self.transactions).field("level", &self.level);
+        if let Some(events) = &self.events {
+            out.field("events", events);
+        }
+        out.finish()
+    }
 }
 
 impl Meta {
@@ -82,6 +103,7 @@ impl Default for Meta {
             directory: None,
             transactions: Bytes::new(),
             level: 0,
+            events: None,
         }
     }
 }

@@ -32,6 +32,7 @@ pub fn validate(command: &Command, max_txn_ops: usize) -> Result<(), Error> {
         | Command::Auth(_)
         | Command::Alarm(_)
         | Command::Downgrade(_)
+        | Command::Events(_)
         | Command::Keyspace(_)
         | Command::Level(_)
         | Command::Load(_) => Ok(()),

@@ -8,6 +8,7 @@
 pub mod descriptors;
 pub mod disk_limits;
 pub mod disk_watch;
+pub mod events;
 pub mod groups;
 pub mod identity;
 
@@ -18,7 +19,6 @@ pub mod memory;
 pub mod metrics;
 pub mod peers;
 pub mod pools;
-pub mod process;
 pub mod readiness;
 pub mod removal;
 mod rewrite_budget;
@@ -26,8 +26,6 @@ pub mod rpc;
 pub mod scrubbing;
 pub mod shutdown;
 pub mod stop_signal;
-pub mod threads;
-pub mod workers;
 
 use std::fmt;
 use std::hash::{BuildHasher, Hasher};
@@ -37,7 +35,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_budget::Memory;
-pub use quorate_pool::{combiner, mailbox, panics};
+pub use quorate_pool::{combiner, mailbox, panics, process, threads, workers};
 
 use descriptors::Descriptors;
 use disk_limits::DiskLimits;
@@ -112,6 +110,9 @@ pub struct NodeContext {
     pub manager: Sender<ManagerInput>,
     pub metrics: Metrics,
     pub workers: Workers,
+    pub events: events::Events,
+    /// The connections and request rates of applications.
+    pub tenants: Arc<quorate_budget::Tenants>,
     pub stop_signal: StopSignal,
     pub readiness: Readiness,
     pub removal: Removal,

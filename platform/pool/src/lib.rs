@@ -8,6 +8,8 @@
 //! | [`combiner`] | a value that is run by the threads that have inputs for it, and under load by a task |
 //! | [`waiters`] | the requests that wait for an outcome from another thread |
 //! | [`panics`] | marks the work whose panic the process survives |
+//! | [`workers`] | background tasks, each with a name and its last failure |
+//! | [`threads`], [`process`] | the process's limit of threads, and what it uses |
 //!
 //! Tasks may block on locks and on the disk. That rules out the workers of tokio and rayon, where a few
 //! blocked tasks stall all others. Tokio's blocking pool has no timers, and starts a thread for each task of
@@ -18,10 +20,13 @@ pub mod combiner;
 pub mod mailbox;
 pub mod panics;
 mod pool;
+pub mod process;
 mod task;
 #[cfg(test)]
 mod tests;
+pub mod threads;
 pub mod waiters;
+pub mod workers;
 
 pub use pool::Pool;
 pub use task::Task;

@@ -177,6 +177,10 @@ const RECOVERY: u8 = 10;
 const CACHES: u8 = 11;
 const PINS: u8 = 12;
 const RECALLS: u8 = 13;
+const ADMINISTRATION: u8 = 14;
+const TRASH: u8 = 15;
+const APPLICATIONS: u8 = 16;
+const EVENTS: u8 = 17;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -211,6 +215,14 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     }
     if let Some(directory) = &meta.directory {
         put_later_parts(&mut out, directory);
+    }
+    if !meta.auth.applications().is_empty() {
+        out.u8(APPLICATIONS);
+        meta.auth.applications().encode(&mut out);
+    }
+    if let Some(events) = &meta.events {
+        out.u8(EVENTS);
+        events.encode(&mut out);
     }
     out.into_bytes()
 }
@@ -249,6 +261,14 @@ fn put_later_parts(out: &mut Writer, directory: &Directory) {
         out.u8(RECALLS);
         directory.iter().for_each(|(_, entry)| entry.earlier.encode(out));
     }
+    if directory.administration() != Default::default() {
+        out.u8(ADMINISTRATION);
+        directory.administration().encode(out);
+    }
+    if !directory.trash().is_empty() {
+        out.u8(TRASH);
+        directory.trash().encode(out);
+    }
 }
 
 pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
@@ -275,29 +295,30 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             LEVEL => meta.level = input.u32()?,
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             GENERATIONS => take_generations(&mut input, &mut meta)?,
-            STORE_ID => Arc::make_mut(meta.directory.get_or_insert_default()).identify_store(input.u64()?),
-            REPLICAS => {
-                Arc::make_mut(meta.directory.get_or_insert_default()).set_default_replicas(input.u32()?)
-            }
-            CLOSED_KEYSPACES => Arc::make_mut(meta.directory.get_or_insert_default()).close_keyspaces(true),
-            RECOVERY => Arc::make_mut(meta.directory.get_or_insert_default())
-                .set_recovery(Decode::decode(&mut input)?),
-            CACHES => {
-                Arc::make_mut(meta.directory.get_or_insert_default()).set_caches(Decode::decode(&mut input)?)
-            }
-            PINS => {
-                Arc::make_mut(meta.directory.get_or_insert_default()).set_pins(Decode::decode(&mut input)?)
-            }
+            STORE_ID => directory_of(&mut meta).identify_store(input.u64()?),
+            REPLICAS => directory_of(&mut meta).set_default_replicas(input.u32()?),
+            CLOSED_KEYSPACES => directory_of(&mut meta).close_keyspaces(true),
+            RECOVERY => directory_of(&mut meta).set_recovery(Decode::decode(&mut input)?),
+            CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
+            PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             RECALLS => {
-                for earlier in Arc::make_mut(meta.directory.get_or_insert_default()).earlier_mut() {
+                for earlier in directory_of(&mut meta).earlier_mut() {
                     *earlier = Decode::decode(&mut input)?;
                 }
             }
+            ADMINISTRATION => directory_of(&mut meta).set_administration(Decode::decode(&mut input)?),
+            TRASH => directory_of(&mut meta).set_trash(Decode::decode(&mut input)?),
+            APPLICATIONS => Arc::make_mut(&mut meta.auth).set_applications(Decode::decode(&mut input)?),
+            EVENTS => meta.events = Some(Arc::new(Decode::decode(&mut input)?)),
             _ => return Err(Malformed("metadata: unknown part")),
         }
         last = tag;
     }
     Ok(meta)
+}
+
+fn directory_of(meta: &mut Meta) -> &mut Directory {
+    Arc::make_mut(meta.directory.get_or_insert_default())
 }
 
 /// Converts an `Option` to its form in the metadata: a flag and a value. `None` gets the default value.

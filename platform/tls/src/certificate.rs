@@ -8,7 +8,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::EndEntityCert;
-use yasna::models::ObjectIdentifier;
+use yasna::models::{ObjectIdentifier, TaggedDerValue};
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader};
 
 use crate::legacy;
@@ -73,25 +73,17 @@ pub(crate) fn malformed() -> ASN1Error {
 
 /// Returns the subject's common name, if it has one. If it has several, returns the last, as Go does.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let subject = fields(certificate).ok()?.subject;
-    let wanted = ObjectIdentifier::from_slice(&COMMON_NAME);
-    let mut name = None;
-    let read = yasna::parse_der(&subject, |subject| {
-        subject.read_sequence_of(|attributes| {
-            attributes.read_set_of(|attribute| {
-                attribute.read_sequence(|pair| {
-                    let is_name = pair.next().read_oid()? == wanted;
-                    let value = pair.next().read_tagged_der()?;
-                    if is_name {
-                        name = String::from_utf8(value.value().to_vec()).ok();
-                    }
-                    Ok(())
-                })
-            })
-        })
-    });
-    read.ok()?;
-    name.filter(|name| !name.is_empty())
+    let attributes = attributes(&fields(certificate).ok()?.subject).ok()?;
+    let (_, name) = attributes.iter().rfind(|(kind, _)| *kind.components() == COMMON_NAME)?;
+    String::from_utf8(name.value().to_vec()).ok().filter(|name| !name.is_empty())
+}
+
+/// Returns the attributes of a distinguished name, in their order.
+pub(crate) fn attributes(name: &[u8]) -> ASN1Result<Vec<(ObjectIdentifier, TaggedDerValue)>> {
+    let attribute = |attribute: BERReader<'_, '_>| {
+        attribute.read_sequence(|pair| Ok((pair.next().read_oid()?, pair.next().read_tagged_der()?)))
+    };
+    Ok(yasna::parse_der(name, |name| name.collect_sequence_of(|set| set.collect_set_of(attribute)))?.concat())
 }
 
 /// Returns a certificate's serial number, in the form that [`revoked_serials`] uses.
@@ -132,13 +124,16 @@ pub fn revoked_serials(der: &[u8]) -> ASN1Result<BTreeSet<Vec<u8>>> {
 
 /// Returns true if the certificate is valid at this time. The signature is not checked.
 pub(crate) fn is_current(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
-    let validity = fields(certificate).and_then(|fields| {
-        yasna::parse_der(&fields.validity, |validity| {
-            validity.read_sequence(|times| Ok((seconds(times.next())?, seconds(times.next())?)))
-        })
-    });
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    validity.is_ok_and(|(from, until)| (from..=until).contains(&now))
+    validity(certificate).is_some_and(|(from, until)| (from..=until).contains(&now))
+}
+
+/// Returns the beginning and the end of a certificate's validity, in seconds since 1970.
+pub fn validity(certificate: &CertificateDer<'_>) -> Option<(i64, i64)> {
+    let read = yasna::parse_der(&fields(certificate).ok()?.validity, |validity| {
+        validity.read_sequence(|times| Ok((seconds(times.next())?, seconds(times.next())?)))
+    });
+    read.ok()
 }
 
 /// Reads a time, in seconds since 1970.

@@ -14,7 +14,7 @@ use crate::certificate::{public_key, revoked_serials};
 use crate::legacy::is_legacy;
 use crate::{KeyPair, TlsError};
 
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     std::fs::read(path).map_err(|error| TlsError::Read { path: path.into(), error })
 }
 

@@ -47,7 +47,12 @@ impl Subject {
         Subject { valid_from: now() - YEAR, valid_until: now() - EARLIER, ..self }
     }
 
-    fn params(&self) -> Result<CertificateParams, rcgen::Error> {
+    /// Returns the same subject, valid from now for `lifetime`, or for a hundred years at most.
+    pub fn lasting(self, lifetime: std::time::Duration) -> Subject {
+        Subject { valid_until: now() + lifetime.min(YEAR.unsigned_abs() * 100), ..self }
+    }
+
+    pub(crate) fn params(&self) -> Result<CertificateParams, rcgen::Error> {
         let mut params = CertificateParams::new(self.hosts.clone())?;
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, "quorate");
@@ -171,12 +176,15 @@ impl Issued {
 }
 
 /// Generates a key on the curve P-256. The library's default, P-384, signs many times more slowly.
-fn new_key() -> Result<rcgen::KeyPair, rcgen::Error> {
+pub(crate) fn new_key() -> Result<rcgen::KeyPair, rcgen::Error> {
     rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// Writes a file atomically: it is complete or absent, even after a power failure.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     let new = path.with_extension("new");
     let open = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new);
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));

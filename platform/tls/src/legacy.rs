@@ -93,7 +93,7 @@ fn is_signed(
 
 /// Returns true if `issuer` is an authority that may sign client certificates, with `below` intermediates
 /// between it and the client. An issuer without extensions is accepted only as a trusted root.
-fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
+pub(crate) fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
     let Some(extensions) = &issuer.extensions else { return Ok(is_root && !issuer.is_version_3) };
     let extensions = yasna::parse_der(extensions, |tagged| {
         tagged.read_tagged(Tag::context(3), |list| list.collect_sequence_of(read_extension))
@@ -130,7 +130,7 @@ fn may_sign(issuer: &Fields, below: usize, is_root: bool) -> ASN1Result<bool> {
 
 type Extension = (ObjectIdentifier, bool, Vec<u8>);
 
-fn read_extension(reader: yasna::BERReader<'_, '_>) -> ASN1Result<Extension> {
+pub(crate) fn read_extension(reader: yasna::BERReader<'_, '_>) -> ASN1Result<Extension> {
     reader.read_sequence(|fields| {
         let kind = fields.next().read_oid()?;
         let is_critical = fields.read_default(false, |critical| critical.read_bool())?;

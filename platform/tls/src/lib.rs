@@ -9,6 +9,7 @@
 //! | [`legacy`] | X.509 certificates of version 1, which `webpki` does not read |
 //! | [`certificate`] | the fields of certificates and revocation lists |
 //! | [`issue`] | certificates that Quorate makes itself |
+//! | [`authority`] | a cluster's own authority |
 //!
 //! Certificates are checked by etcd's rules (`client/pkg/transport`). Only the serial numbers of a revocation
 //! list are used, and the list's signature is not checked. A certificate's name is compared with the allowed
@@ -19,6 +20,7 @@
 //! reconnect without presenting it.
 #![forbid(unsafe_code)]
 
+pub mod authority;
 pub mod certificate;
 pub mod client;
 mod files;

@@ -32,11 +32,23 @@ impl Server {
     /// # Errors
     /// Fails if a file cannot be read or used, or if the settings contradict each other.
     pub fn new(settings: ServerSettings) -> Result<Server, TlsError> {
+        Server::open(settings, true)
+    }
+
+    /// Like [`Server::new`], but a client that has no certificate is accepted, too.
+    ///
+    /// # Errors
+    /// Fails as [`Server::new`] does.
+    pub fn with_optional_certificates(settings: ServerSettings) -> Result<Server, TlsError> {
+        Server::open(settings, false)
+    }
+
+    fn open(settings: ServerSettings, needs_certificates: bool) -> Result<Server, TlsError> {
         let KeyPair { cert_file, key_file } = settings.certificate.clone();
         let mut files: Vec<PathBuf> = vec![cert_file, key_file];
         files.extend(settings.trusted_ca_file.clone());
         files.extend(settings.crl_file.clone());
-        Ok(Server { configs: Renewed::new(files, move || load(&settings))? })
+        Ok(Server { configs: Renewed::new(files, move || load(&settings, needs_certificates))? })
     }
 
     /// Returns a configuration that suits any client, reloaded if the files have changed.
@@ -79,7 +91,7 @@ impl Server {
     }
 }
 
-fn load(settings: &ServerSettings) -> Result<Configs, TlsError> {
+fn load(settings: &ServerSettings, needs_certificates: bool) -> Result<Configs, TlsError> {
     let provider = settings.policy.provider()?;
     let revoked = files::revoked(settings.crl_file.as_deref())?;
     let clients = match &settings.trusted_ca_file {
@@ -88,7 +100,10 @@ fn load(settings: &ServerSettings) -> Result<Configs, TlsError> {
             let trusted = files::certificates(path)?;
             let roots = files::roots(path, &trusted)?;
             let rules = Rules { trusted, revoked, allowed: settings.allowed.clone() };
-            Arc::new(Clients::new(roots, rules, &provider).map_err(|why| files::content(path, why))?)
+            let mut clients =
+                Clients::new(roots, rules, &provider).map_err(|why| files::content(path, why))?;
+            clients.is_mandatory = needs_certificates;
+            Arc::new(clients)
         }
     };
     let identity = files::identity(&settings.certificate, &provider)?;

@@ -92,9 +92,11 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// Verifies clients' certificates. Every client must present one.
+/// Verifies clients' certificates.
 #[derive(Debug)]
 pub(crate) struct Clients {
+    /// If true, every client must present one.
+    pub is_mandatory: bool,
     inner: Arc<dyn ClientCertVerifier>,
     rules: Rules,
     algorithms: WebPkiSupportedAlgorithms,
@@ -105,11 +107,20 @@ impl Clients {
         let inner =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
         let inner = inner.map_err(|error| error.to_string())?;
-        Ok(Clients { inner, rules, algorithms: provider.signature_verification_algorithms })
+        Ok(Clients {
+            is_mandatory: true,
+            inner,
+            rules,
+            algorithms: provider.signature_verification_algorithms,
+        })
     }
 }
 
 impl ClientCertVerifier for Clients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.inner.root_hint_subjects()
     }

@@ -90,7 +90,7 @@ pub async fn all_vote(cluster: &Cluster, at: usize, lost: usize) -> Result<(), S
     let begun = Instant::now();
     let status = raw::status(&cluster.endpoint(lost)).await;
     let id = status.and_then(|status| status.header).map_or(0, |header| header.member_id);
-    let votes = format!("({id:x}), which came back after a lost disk, votes again");
+    let votes = format!("({id:x}) votes");
     loop {
         // Look for the promotion in the members' logs. Stop requiring it after a while, because it may never
         // be logged if the leader has changed.

@@ -10,45 +10,46 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_api::duration::parse_duration;
-use quorate_client::{Client, ClientError, Options, progress};
+use quorate_cli::{
+    Context, Force, MOVE_TIMEOUT, answer, bytes_of, fields, id, incomplete, interrupted, json, names,
+    not_done, output,
+};
+use quorate_client::{ClientError, Options, progress};
 
 use crate::restore::RestoreFn;
 
 mod access;
-mod answer;
+mod app;
 mod backup;
-mod cache;
 mod cluster;
 mod del;
 mod elect;
 mod endpoint;
-mod fields;
-mod files;
+mod events;
 pub mod follow;
 mod get;
-mod json;
 mod keyspace;
 mod lease;
 mod load;
 mod lock;
 mod maintenance;
 mod member;
-mod names;
 mod node;
-mod output;
 mod put;
 mod role;
 mod session;
 mod snapshot;
-mod topic;
+mod token;
+mod trash;
 mod txn;
 mod upgrade;
 mod user;
 mod watch;
 
-pub use files::add_master_key;
+pub use backup::backup_kinds;
 pub use output::Output;
 use output::print;
+pub use quorate_s3_ctl::add_master_key;
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub enum Command {
@@ -67,9 +68,13 @@ pub enum Command {
     Member(member::Members),
     MoveLeader(member::MoveLeader),
     Keyspace(keyspace::Keyspaces),
-    Files(files::Files),
-    Topic(topic::Topics),
-    Cache(cache::Caches),
+    Files(quorate_s3_ctl::Files),
+    Topic(quorate_kafka_ctl::Topics),
+    Cache(quorate_redis_ctl::Caches),
+    App(app::Applications),
+    Trash(trash::Trash),
+    Events(events::Events),
+    Token(token::Token),
     Node(node::Nodes),
     Replicas(cluster::Replicas),
     Recover(cluster::Recover),
@@ -77,48 +82,12 @@ pub enum Command {
     Defrag(maintenance::Defrag),
     Upgrade(upgrade::Upgrade),
     Downgrade(maintenance::Downgrade),
-    Backup(backup::Backup),
+    Backup(quorate_backup::Backup),
     Restore(backup::Restore),
     Snapshot(snapshot::Snapshot),
     User(user::User),
     Role(role::Role),
     Auth(access::Auth),
-}
-
-/// What every command needs to run, such as the client and the output format.
-#[derive(Clone)]
-struct Context {
-    client: Client,
-    output: Output,
-    /// True if endpoints were named, on the command line or in the environment.
-    has_endpoints: bool,
-    restore: RestoreFn,
-}
-
-/// How long a command waits for the members to move replicas, unless `--command-timeout` is given.
-const MOVE_TIMEOUT: Duration = Duration::from_secs(3600);
-
-impl Context {
-    /// Awaits `done`, which tracks a move of replicas. The timeout is `--command-timeout`, or an hour by
-    /// default. The members continue the move even after a timeout.
-    async fn until_moved<T>(
-        &self,
-        done: impl Future<Output = Result<T, ClientError>>,
-    ) -> Result<T, ClientError> {
-        let time = self.client.whole_timeout().unwrap_or(MOVE_TIMEOUT);
-        tokio::time::timeout(time, done).await.unwrap_or_else(|_| Err(not_done(time)))
-    }
-
-    /// Returns a context for a long-running command, in which each answer has its own timeout.
-    fn without_end(&self) -> Context {
-        Context { client: self.client.without_end(), ..*self }
-    }
-}
-
-fn not_done(time: Duration) -> ClientError {
-    ClientError::Input(format!(
-        "this is not done after {time:?} (--command-timeout); the members go on with it, and the same command waits again"
-    ))
 }
 
 /// Runs a command and returns the exit code. A closed pipe (`| head`) is not an error.
@@ -130,9 +99,8 @@ pub fn run(command: Command, options: &Options, output: Output, restore: Restore
                 client: options.client()?.for_one_command(),
                 output,
                 has_endpoints: options.has_endpoints(),
-                restore,
             };
-            runtime.block_on(command.run(&context))
+            runtime.block_on(command.run(&context, restore))
         });
     exit_code(result)
 }
@@ -150,7 +118,7 @@ fn exit_code(result: Result<(), ClientError>) -> u8 {
 }
 
 impl Command {
-    async fn run(self, context: &Context) -> Result<(), ClientError> {
+    async fn run(self, context: &Context, restore: RestoreFn) -> Result<(), ClientError> {
         match self {
             Command::Get(get) => get.run(context).await,
             Command::Put(put) => put.run(context).await,
@@ -166,9 +134,13 @@ impl Command {
             Command::Member(member) => member.run(context).await,
             Command::MoveLeader(leader) => leader.run(context).await,
             Command::Keyspace(keyspace) => keyspace.run(context).await,
-            Command::Files(files) => files.run(context).await,
+            Command::Files(files) => files.run(context, quorate_kafka_ctl::lost_records).await,
             Command::Topic(topic) => topic.run(context).await,
             Command::Cache(cache) => cache.run(context).await,
+            Command::App(app) => app.run(context).await,
+            Command::Trash(trash) => trash.run(context).await,
+            Command::Events(events) => events.run(context).await,
+            Command::Token(token) => token.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,
             Command::Recover(recover) => recover.run(context).await,
@@ -176,9 +148,9 @@ impl Command {
             Command::Defrag(defrag) => defrag.run(context).await,
             Command::Upgrade(upgrade) => upgrade.run(context).await,
             Command::Downgrade(downgrade) => downgrade.run(context).await,
-            Command::Backup(backup) => backup.run(context).await,
+            Command::Backup(backup) => backup.run(context, backup_kinds()).await,
             Command::Restore(restore) => restore.run(context).await,
-            Command::Snapshot(snapshot) => snapshot.run(context).await,
+            Command::Snapshot(snapshot) => snapshot.run(context, restore).await,
             Command::User(user) => user.run(context).await,
             Command::Role(role) => role.run(context).await,
             Command::Auth(auth) => auth.run(context).await,
@@ -186,18 +158,27 @@ impl Command {
     }
 }
 
-/// The flag of the commands that can take replicas away.
-#[derive(Debug, Clone, Copy, clap::Args)]
-struct Force {
-    /// Proceed even if data would become unavailable or have too few replicas
-    #[arg(long)]
-    force: bool,
+/// The longest wait for a call that changes several groups, unless `--command-timeout` is given.
+const REPEATABLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs a command that can be completed by repeating it, and says so if its outcome is unknown.
+async fn run_repeatable(
+    context: &Context,
+    command: impl AsyncFnOnce(&Context) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    command(&context.with_default_timeout(REPEATABLE_TIMEOUT)).await.map_err(|error| match &error {
+        ClientError::Unknown(cause) => {
+            eprintln!("quorate: {cause}\n  the outcome is unknown; repeating the command completes it");
+            ClientError::Command(error.exit_code())
+        }
+        _ => explain_release(error),
+    })
 }
 
-impl Force {
-    fn client(self, context: &Context) -> Client {
-        if self.force { context.client.forced() } else { context.client.clone() }
-    }
+/// Adds the remedy if the server lacks a call of release 0.5.
+fn explain_release(error: ClientError) -> ClientError {
+    let remedy = "this needs members of release 0.5 or later (see `quorate upgrade`)";
+    if error.is_unimplemented() { ClientError::Explained(Box::new(error), remedy.into()) } else { error }
 }
 
 /// A key, or a range of keys.
@@ -250,10 +231,6 @@ impl Keys {
     }
 }
 
-fn bytes_of(text: &OsString) -> Bytes {
-    Bytes::copy_from_slice(text.as_encoded_bytes())
-}
-
 /// Returns the first key after all keys with this prefix.
 fn end_of_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
@@ -264,15 +241,6 @@ fn end_of_prefix(prefix: &[u8]) -> Bytes {
         }
     }
     ZERO
-}
-
-/// Parses the id of a member or a lease: hexadecimal, as all commands show them.
-fn id(text: &str) -> Result<u64, String> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
-    match u64::from_str_radix(digits, 16) {
-        Ok(id) if id > 0 => Ok(id),
-        _ => Err("not an id: write it in hexadecimal, as `list` shows it".into()),
-    }
 }
 
 /// Parses a time to live. For 0 and less, the server grants the minimum.
@@ -289,23 +257,6 @@ fn seconds_from_1(text: &str) -> Result<i64, String> {
 
 fn lease_id(text: &str) -> Result<i64, String> {
     id(text).map(|id| id as i64)
-}
-
-fn incomplete(what: &str) -> ClientError {
-    ClientError::Input(format!("the server's answer has no {what}; is this etcd?"))
-}
-
-/// Waits for SIGINT or SIGTERM.
-async fn interrupted() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let Ok(mut terminate) = signal(SignalKind::terminate()) else {
-        let _ = tokio::signal::ctrl_c().await;
-        return;
-    };
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
-    }
 }
 
 #[cfg(test)]

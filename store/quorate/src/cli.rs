@@ -14,7 +14,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_client::Options;
 use quorate_ctl::Output;
 
-use crate::{dev, flags, manual, mirror, restore};
+use crate::{dev, flags, manual, mirror, restore, setup};
 
 mod etcdctl_compat;
 
@@ -38,6 +38,9 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Init(setup::Init),
+    Join(setup::Join),
+
     /// Run one member of a cluster, with etcd's flags
     #[command(disable_help_flag = true)]
     Serve {
@@ -122,7 +125,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 }
 
 /// The commands that are not clients of a cluster, so that the connection flags do not apply to them.
-const LOCAL: [&str; 6] = ["completions", "dev", "manual", "mirror", "serve", "version"];
+const LOCAL: [&str; 8] = ["completions", "dev", "init", "join", "manual", "mirror", "serve", "version"];
 
 /// Hides the shared flags in the help of each command, so that only the help of `quorate` itself lists them.
 fn with_short_help(mut command: clap::Command) -> clap::Command {
@@ -164,6 +167,8 @@ fn instead(error: &clap::Error) -> Option<&'static str> {
 fn run(Cli { options, output, command }: Cli) -> u8 {
     match command {
         Command::Serve { flags } => serve(flags.into_iter().map(OsString::from)),
+        Command::Init(init) => init.main(),
+        Command::Join(join) => join.main(),
         Command::Dev(dev) => dev::main(&dev),
         Command::Mirror(mirror) => mirror::main(*mirror, output),
         Command::Client(command) => quorate_ctl::run(command, &options, output, restore::run),

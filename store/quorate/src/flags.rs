@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 
 mod file;
 mod host;
+mod kind;
 mod number;
 mod reference;
 mod resolve;
@@ -131,6 +132,17 @@ pub(crate) fn parse(
     }
     values.judge()?;
     Ok(Parsed::Values(values))
+}
+
+/// Reads a configuration file, and then sets each flag of `overrides` to its value.
+pub(crate) fn from_file(path: &str, overrides: &[(String, String)]) -> Result<Values, FlagError> {
+    let mut values = file::read(path)?;
+    for (name, value) in overrides {
+        let flag = canonical(name, &mut values.warnings).ok_or_else(|| FlagError::Unknown(name.into()))?;
+        values.set_flag(flag, &format!("--set {name}"), value.clone())?;
+    }
+    values.judge()?;
+    Ok(values)
 }
 
 /// Splits an argument into name and inline value.

@@ -3,6 +3,7 @@
 //! | command | module |
 //! |---|---|
 //! | `serve` | [`serve`], with etcd's flags in [`flags`] |
+//! | `init`, `join` | [`setup`]: write a configuration, and then serve |
 //! | `dev` | [`dev`]: a whole cluster in one process |
 //! | `mirror` | [`mirror`]: one machine's part of a mirror |
 //! | `get`, `put`, `lock`, `member` and the other client commands | [`quorate_ctl`] |
@@ -26,6 +27,7 @@ mod mirror;
 mod panics;
 mod restore;
 mod serve;
+mod setup;
 
 /// Runs the command line of this process. Returns the exit code.
 pub fn main() -> std::process::ExitCode {

@@ -156,9 +156,7 @@ impl Mirror {
 }
 
 fn parse_cache_size(text: &str) -> Result<u64, String> {
-    // Also accept sizes as Kubernetes writes them, such as `10Gi`.
-    let suffix = if text.ends_with('i') { "B" } else { "" };
-    match parse_memory(&format!("{text}{suffix}"))? {
+    match parse_memory(text)? {
         ..MIN_CACHE_BYTES => Err("write at least 4MiB, with a unit".into()),
         bytes => Ok(bytes),
     }

@@ -34,6 +34,13 @@ pub(crate) fn main(words: &[String]) -> u8 {
     }
 }
 
+/// Runs a member with a configuration file, and these flags in place of the file's. Returns the exit code.
+pub(crate) fn from_file(path: &str, overrides: &[(String, String)]) -> u8 {
+    flags::from_file(path, overrides)
+        .and_then(flags::Values::resolve)
+        .map_or_else(|error| refuse(&error), run)
+}
+
 fn print(text: &str) -> u8 {
     u8::from(io::stdout().lock().write_all(text.as_bytes()).is_err())
 }

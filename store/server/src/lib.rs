@@ -2,21 +2,16 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | `kinds` | the table of kinds, each with its service |
+//! | `kinds` | the registry of services |
 //! | `start` | opens ports and files, finds the member's identity, runs the services, and stops them again |
-//! | `admin` | the object store's administration, which is served on etcd's port and authenticated with the cluster's users |
-//! | `backup` | the calls through which `quorate backup` and `quorate restore` reach every kind of group |
-//! | `caches` | the memory that members give to caches, and the checks before one is created or grows |
 #![forbid(unsafe_code)]
 
-mod admin;
-mod backup;
-mod caches;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod kinds;
 mod start;
 
+pub use kinds::REGISTRY;
 pub use quorate_config as config;
 pub use quorate_config::{Config, Protocol};
 pub use quorate_node::descriptors::raise_file_limit;

@@ -19,6 +19,7 @@ pub mod error;
 mod files_dir;
 mod force_new;
 mod groups;
+mod leaders;
 mod leftovers;
 mod measurement;
 pub mod moved;

@@ -1,4 +1,4 @@
-//! Generates the code that `services/etcd/api/src/rpc.rs` needs for each gRPC service: the mapping from each
+//! Generates the code that `platform/api/src/rpc.rs` needs for each gRPC service: the mapping from each
 //! request type to its method, the trait that the server implements, and the table that maps a method's name
 //! to its handler.
 

@@ -51,3 +51,14 @@ export class Action {
     return this.error === "";
   }
 }
+
+/**
+ * Creates an action for each name.
+ *
+ * @template {string} Name
+ * @param {() => void} changed
+ * @param {Name[]} names
+ */
+export function createActions(changed, ...names) {
+  return /** @type {Record<Name, Action<any>>} */ (Object.fromEntries(names.map((name) => [name, new Action(changed)])));
+}

@@ -24,7 +24,7 @@ const MANY_GROUPS = 1000;
 /**
  * `disks` has that of the data directory, and that of the blocks if it is another.
  *
- * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE", disks: Disk[], dropout?: string, memory?: Usage[] }} Member
+ * @typedef {{ id: string, name: string, state: "UP" | "DOWN" | "OLDER_RELEASE" | "UNKNOWN", disks: Disk[], dropout?: string, memory?: Usage[] }} Member
  */
 
 /**
@@ -67,6 +67,10 @@ export class Cluster {
       activity: /** @type {Map<string, Activity>} */ (new Map()),
       /** The ids of the members whose drain has ended. */
       emptied: /** @type {string[]} */ ([]),
+      /** What the operator should fix, in the member's words. */
+      warnings: /** @type {string[]} */ ([]),
+      /** When the last complete backup began, in milliseconds since 1970; 0 if none is recorded. */
+      lastBackup: 0,
       level: 0,
       isHeld: false,
       /** The data of the page's keyspace. */
@@ -122,7 +126,12 @@ export class Cluster {
     const assessment = { groups: groups.map(toGroup), tolerance: Number(tolerance), defaultTolerance: Number(defaultTolerance), replicas };
     const open = status.open_keyspaces ?? [];
     const links = (status.broken_links ?? []).map((/** @type {Answer} */ link) => link.members);
-    return { members: members.map(toMember).toSorted(byName), assessment, open, links, isMinority: status.minority ?? false, summary: null };
+    return {
+      ...{ members: members.map(toMember).toSorted(byName), assessment, open, links, summary: null },
+      isMinority: status.minority ?? false,
+      warnings: status.warnings ?? [],
+      lastBackup: Number(status.last_backup_ms ?? 0),
+    };
   }
 
   async #summarize() {
@@ -130,12 +139,18 @@ export class Cluster {
     const metrics = new Metrics(text);
     // The port of a keyspace has no such path.
     const { groups: counts = null, refusing = 0 } = health.startsWith("{") ? JSON.parse(health) : {};
-    const summary = { hasLeader: metrics.sum("etcd_server_has_leader") > 0, counts, refusing };
+    // With `--protect-metrics`, only `root` gets the metrics.
+    const hasMetrics = metrics.samples.some(({ name }) => name === "etcd_server_has_leader");
+    const hasLeader = hasMetrics
+      ? metrics.sum("etcd_server_has_leader") > 0
+      : !(await this.api.get("/health?exclude=NOSPACE&exclude=CORRUPT")).includes("NO LEADER");
+    const summary = { hasLeader, counts, refusing };
     if (this.session.needsLogin) return { summary, assessment: null };
     const { header, members = [] } = await this.api.call("cluster/member/list", { linearizable: false });
     const connected = metrics.by("etcd_network_active_peers", "Remote");
     const isUp = (/** @type {string} */ id) => id === header.member_id || connected.get(hex(id)) === 1;
-    const listed = members.map((/** @type {Answer} */ { ID, name }) => toMember({ id: ID, name, state: isUp(ID) ? "UP" : "DOWN" }));
+    const otherwise = hasMetrics ? "DOWN" : "UNKNOWN";
+    const listed = members.map((/** @type {Answer} */ { ID, name }) => toMember({ id: ID, name, state: isUp(ID) ? "UP" : otherwise }));
     return { summary, assessment: null, members: listed.toSorted(byName) };
   }
 

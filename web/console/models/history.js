@@ -1,4 +1,4 @@
-// The points of charts, from the samples that a member has kept. A history ends when its member does, so no counter falls.
+// The points of charts, from the samples that a member has kept. A counter can fall when a resource goes away.
 
 /**
  * `ages` are milliseconds, the oldest first. Each series has a value for each age.
@@ -28,7 +28,7 @@ export function rates(history, name) {
   const points = values(history, name);
   return points.slice(1).map(({ age, value }, at) => {
     const before = points[at] ?? { age, value };
-    return { age, value: ((value - before.value) * 1000) / Math.max(1, before.age - age) };
+    return { age, value: (Math.max(0, value - before.value) * 1000) / Math.max(1, before.age - age) };
   });
 }
 

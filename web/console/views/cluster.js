@@ -2,30 +2,49 @@
 
 import { hex } from "../api.js";
 import { h } from "../dom.js";
-import { drainState, isAccessKeys, isNearlyFull, isUnavailable, percent } from "../findings.js";
+import { drainState, isNearlyFull, percent } from "../findings.js";
+import { createActions } from "../models/action.js";
 import { rates, syncTimes, values } from "../models/history.js";
+import { List } from "../models/lists.js";
 import { outcome, rowButton } from "./form.js";
 import { memoryView } from "./memory.js";
 import { short, size, table } from "./parts.js";
 import { plot } from "./plot.js";
-import { repairSummary } from "./repairs.js";
 
 /** @typedef {import('./parts.js').Words} Words */
 /** @typedef {import('../models/cluster.js').Cluster} Cluster */
 /** @typedef {import('../models/cluster.js').Member} Member */
-/** @typedef {import('../models/cluster.js').Group} Group */
+/** @typedef {import('../main.js').Console} Console */
+/** @typedef {Map<import('../services.js').Card<any>, unknown>} Answers */
 /** @typedef {import('../models/history.js').History} History */
 /** @typedef {import('../models/action.js').Action} Action */
 
 /** The colours of `base.css`. */
 const HUES = 6;
 
+/** @param {import('../services.js').Context} context */
+export function clusterPage({ api, cluster, console, changed }) {
+  const actions = createActions(changed, "drain");
+  const list = new List(async () => {
+    /** @type {Answers} */
+    const answers = new Map();
+    if (!cluster.mayAssess) return answers;
+    // One at a time: without a quorum these requests wait, and the assessment needs a free connection.
+    for (const card of console.services.flatMap((service) => service.cards ?? [])) {
+      answers.set(card, await card.read?.(api).catch(() => undefined));
+    }
+    return answers;
+  }, changed);
+  return { actions, list: () => list, view: () => clusterView(console, actions.drain, list.content) };
+}
+
 /**
- * @param {Words} words
- * @param {Cluster} cluster
+ * @param {Console} console
  * @param {Action} drain
+ * @param {Answers | null} answers
  */
-export function clusterView(words, cluster, drain) {
+function clusterView(console, drain, answers) {
+  const { words, cluster } = console;
   const { member: text } = words;
   const { members, assessment, level, isHeld, error } = cluster.known;
   if (members.length === 0) return error === "" && h("p.soft", {}, words.loading);
@@ -44,15 +63,16 @@ export function clusterView(words, cluster, drain) {
         "div.bar",
         {},
         h("h2", {}, words.members),
-        h("span.soft", {}, text.summary(up, members.length)),
+        members.every(({ state }) => state !== "UNKNOWN") && h("span.soft", {}, text.summary(up, members.length)),
         level > 0 && h("span.soft.push", {}, text.level(level, isHeld)),
       ),
       table(heads, rows),
       outcome(words, drain),
-      !assessment && h("p.soft", {}, cluster.isKeyspacePort ? words.space.only : text.needsRoot),
+      !assessment && h("p.soft", {}, cluster.isKeyspacePort ? words.onlyKeyspace : text.needsRoot),
     ),
-    assessment && charts(words, cluster),
-    assessment && h("div.services", { key: "services" }, services(words, cluster, assessment.groups), memoryView(words, members)),
+    assessment && charts(console),
+    assessment && h("div.services", { key: "services" }, cards(console, answers)),
+    assessment && memoryView(words, members),
   ];
 }
 
@@ -69,7 +89,7 @@ function identity({ member: text }, { known }, { id, name, state }, at) {
   return [
     [h(`b.dot.hue-${at % HUES}`, { title: hex(id) }, name), notes.length > 0 && h("small.soft", {}, ` ${notes.join(", ")}`)],
     [
-      h(`span.badge.${{ UP: "up", DOWN: "down", OLDER_RELEASE: "warn" }[state]}`, {}, text.states[state]),
+      h(`span.badge.${{ UP: "up", DOWN: "down", OLDER_RELEASE: "warn", UNKNOWN: "soft" }[state]}`, {}, text.states[state]),
       isDrained && [" ", h("span.badge.warn", {}, text[drainState(known, id)])],
     ],
     state === "DOWN" ? "–" : role,
@@ -108,23 +128,22 @@ function details({ member: text }, cluster, { id, name, disks }, drain) {
   ];
 }
 
-/**
- * @param {Words} words
- * @param {Cluster} cluster
- */
-function charts({ chart: text }, { known: { members, activity } }) {
-  /** @type {[string, (history: History) => import('../models/history.js').Point[], (value: number) => string, boolean][]} */
+/** @param {Console} console */
+function charts(console) {
+  const { words: { chart: text }, cluster: { known: { members, activity } } } = console;
+  /** @typedef {[string, (history: History) => import('../models/history.js').Point[], (value: number) => string, boolean]} Chart */
+  /** @type {Chart[]} */
   const all = [
-    [text.writes, (history) => rates(history, "key_writes_total"), short, false],
-    [text.reads, (history) => rates(history, "key_reads_total"), short, true],
-    [text.s3, (history) => rates(history, "s3_requests_total"), short, true],
+    ...console.services.flatMap((service) =>
+      (service.charts ?? []).map(({ title, series, isHighest }) =>
+        /** @type {Chart} */ ([console.wordsOf(service)[title], (history) => rates(history, series), short, !isHighest]))),
     [text.sync, syncTimes, (value) => `${short(value)} ms`, false],
     [text.cpu, (history) => rates(history, "cpu_ms_total"), (value) => `${short(value / 10)} %`, false],
     [text.memory, (history) => values(history, "resident_bytes"), size, false],
   ];
   const histories = members.map(({ id }) => activity.get(id)?.history ?? { ages: [], series: new Map() });
   const span = Math.max(60_000, ...histories.map(({ ages }) => ages[0] ?? 0));
-  const draw = (/** @type {typeof all[number]} */ [title, points, write, isSum]) => {
+  const draw = (/** @type {Chart} */ [title, points, write, isSum]) => {
     const lines = histories.map((history, at) => ({ hue: at % HUES, points: points(history) }));
     const newest = lines.flatMap((line) => line.points.at(-1)?.value ?? []);
     const figure = isSum ? newest.reduce((sum, value) => sum + value, 0) : Math.max(...newest);
@@ -138,27 +157,14 @@ function charts({ chart: text }, { known: { members, activity } }) {
   );
 }
 
-/**
- * @param {Words} words
- * @param {Cluster} cluster
- * @param {Group[]} groups
- */
-function services(words, { known: { bytes, quota, files } }, groups) {
-  const { service: text } = words;
-  const of = (/** @type {string} */ kind) => groups.filter((group) => group.kind === kind && !isAccessKeys(group));
-  const served = (/** @type {Group[]} */ own) => {
-    const stopped = own.filter(isUnavailable).length;
-    const known = own.filter(({ state }) => state === "HEALTHY" || state === "UNDER_REPLICATED").length;
-    if (own.length === 0) return h("p.soft", {}, words.none);
-    return h(stopped > 0 ? "p.alarm" : known < own.length ? "p.warn" : "p.good", {}, text.served(known, own.length));
-  };
-  const card = (/** @type {string} */ view, /** @type {string} */ title, /** @type {import('../dom.js').Child[]} */ ...lines) =>
-    h("section.card", { "aria-label": title }, h("h2", {}, h("a", { href: `#${view}` }, title)), lines);
-  const keys = groups.find(isAccessKeys);
-  const keysLine = keys && h(isUnavailable(keys) ? "p.alarm" : "p.soft", {}, text.keys(words.group.states[keys.state]));
-  return [
-    card("keyspaces", words.keyspaces, served(of("keyspace")), h("p.soft", {}, text.data(size(bytes), quota > 0 ? size(quota) : ""))),
-    card("buckets", words.buckets, served(of("bucket")), keysLine),
-    card("repairs", text.volumes, served(of("volume")), files && repairSummary(words, files)),
-  ];
+/** @param {Console} console @param {Answers | null} answers */
+function cards(console, answers) {
+  return console.services.map((service) => {
+    const words = console.wordsOf(service);
+    return service.cards?.map((card) => {
+      const title = words[card.title];
+      const head = h("h2", {}, card.page ? h("a", { href: `#${card.page}` }, title) : title);
+      return h("section.card", { "aria-label": title }, head, card.view(words, console.cluster.known, answers?.get(card)));
+    });
+  });
 }

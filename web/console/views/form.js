@@ -1,10 +1,11 @@
 // Forms and buttons that change something, with what has come of it.
 
 import { h } from "../dom.js";
-import { button, problem } from "./parts.js";
+import { button, duration, problem } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
 /** @typedef {import('../models/action.js').Action<any>} Action */
+/** @typedef {(name: string) => string} Values */
 
 /**
  * @param {string} label
@@ -22,17 +23,25 @@ export function field(label, name, props = {}) {
  * @param {Action} action
  * @param {string} verb
  * @param {import('../dom.js').Child[]} fields
- * @param {(value: (name: string) => string) => Promise<unknown>} work
+ * @param {(value: Values) => Promise<unknown>} work
+ * @param {(value: Values) => string} [question] what must be confirmed first
  */
-export function form(words, action, verb, fields, work) {
+export function form(words, action, verb, fields, work, question) {
   const onsubmit = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const element = /** @type {HTMLFormElement} */ (event.target);
     const data = new FormData(element);
-    if (await action.run(() => work((name) => String(data.get(name) ?? "")))) element.reset();
+    const value = (/** @type {string} */ name) => String(data.get(name) ?? "");
+    const submit = async () => {
+      const result = await work(value);
+      element.reset();
+      return result;
+    };
+    if (question) action.ask(question(value), verb, submit);
+    else await action.run(submit);
   };
   return [
-    h("form.create", { onsubmit, "aria-label": verb }, fields, h("button.main", { disabled: action.isBusy }, verb)),
+    h("form.create", { key: verb, onsubmit, "aria-label": verb }, fields, h("button.main", { disabled: action.isBusy }, verb)),
     h("div.sticky", { key: `outcome ${verb}` }, outcome(words, action)),
   ];
 }
@@ -53,7 +62,7 @@ export function outcome(words, action) {
   return h(
     "div.bar.question",
     { key: "question", role: "alertdialog", "aria-label": asked.question },
-    ...[h("span.text", {}, asked.question), confirm, close(words.key.cancel)],
+    ...[h("span.text", {}, asked.question), confirm, close(words.cancel)],
   );
 }
 
@@ -66,4 +75,57 @@ export function outcome(words, action) {
  */
 export function rowButton(verb, name, onclick) {
   return button(verb, onclick, { class: "small", "aria-label": `${verb} ${name}` });
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {string[] | Record<string, string>} options the values, or the text of each
+ */
+export function choice(label, name, options) {
+  const pairs = Array.isArray(options) ? options.map((value) => [value, value]) : Object.entries(options);
+  const items = pairs.map(([value, text]) => h("option", { key: value, value, label: text }));
+  return h("label", {}, label, h("select", { name, "aria-label": label }, items));
+}
+
+/** @param {string} label @param {string} name */
+export function checkbox(label, name) {
+  return h("label.check", {}, h("input", { type: "checkbox", name }), label);
+}
+
+/**
+ * Shows a secret until the user closes it.
+ *
+ * @param {Words} words
+ * @param {Action} action whose result has the secret
+ * @param {string} warning
+ * @param {string} text
+ * @param {import('../dom.js').Child[]} buttons
+ */
+export function secretBox(words, action, warning, text, ...buttons) {
+  const bar = h("div.bar", {}, buttons, button(words.close, () => action.clear()));
+  return h("div.secret", { key: "secret", role: "status" }, h("b", {}, warning), h("pre.value", {}, text), bar);
+}
+
+/**
+ * Asks whether to delete something that the trash takes, and says whether that can be undone.
+ *
+ * @param {Words} words
+ * @param {import('../api.js').Api} api
+ * @param {Action} action
+ * @param {string} question
+ * @param {() => Promise<unknown>} work
+ * @param {number} keptMs how long it is kept even if the trash is off
+ */
+export async function askDeletion(words, api, action, question, work, keptMs = 0) {
+  const { hash } = location;
+  // Only `root` may read the retention.
+  if (!(await action.run(() => api.call("trash/list").catch(() => null)))) return;
+  const trash = action.result;
+  action.clear();
+  if (hash !== location.hash) return;
+  const retention = Number(trash?.retention_ms ?? 0) || keptMs;
+  const known = retention > 0 ? words.restorable(duration(words, retention)) : words.final;
+  const unknown = keptMs > 0 ? "" : words.perhapsFinal;
+  action.ask(`${question} ${trash ? known : unknown}`, words.delete, work);
 }

@@ -3,7 +3,8 @@
 // Its rows come from the assessment, which needs no quorum. What only the groups themselves know is added once it is there.
 
 import { h } from "../dom.js";
-import { byUrgency, drainState, isAccessKeys, isRefusing, isUnavailable } from "../findings.js";
+import { byUrgency, drainState, isRefusing, isUnavailable } from "../findings.js";
+import { groupsOf } from "./cards.js";
 import { button, problem, table } from "./parts.js";
 
 /** @typedef {import('./parts.js').Words} Words */
@@ -27,7 +28,7 @@ export function groupsTable(words, { known }, list, { kind, heads, row }) {
   const { group: text } = words;
   const { assessment, members, activity } = known;
   if (!assessment) return h("p.soft", {}, words.loading);
-  const groups = assessment.groups.filter((group) => group.kind === kind && !isAccessKeys(group)).toSorted(byUrgency);
+  const groups = groupsOf(known, kind).toSorted(byUrgency);
   if (groups.length === 0) return h("p", {}, text.empty);
   const memberHeads = members.map(({ id, name }) => (activity.get(id)?.isDrained ? `${name} (${words.member[drainState(known, id)]})` : name));
   const rows = groups.slice(0, list.pages * PAGE).map((group) => {

@@ -11,7 +11,7 @@ import { size, table } from "./parts.js";
  */
 export function memoryView({ memory: text }, members) {
   const all = members.flatMap(({ memory = [] }) => memory);
-  if (all.length === 0) return false;
+  if (all.length === 0) return null;
   const groups = all.filter((usage) => !hasLimit(usage)).toSorted((one, other) => Number(other.used_bytes) - Number(one.used_bytes));
   const names = new Set([...groups, ...all.filter(hasLimit)].map(({ name }) => name));
   const rows = Array.from(names, (name) => ({

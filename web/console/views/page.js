@@ -1,19 +1,9 @@
 // The whole page: where somebody is, where they can go, and the view that is open.
 
 import { h } from "../dom.js";
-import { VIEWS } from "../route.js";
-import { accessView, bucketsView } from "./buckets.js";
-import { cachesView } from "./caches.js";
-import { clusterView } from "./cluster.js";
-import { keysView } from "./keys.js";
-import { keyspacesView } from "./keyspaces.js";
-import { leasesView, usersView } from "./lists.js";
-import { liveView } from "./live.js";
+import { FIRST_PAGE } from "../route.js";
 import { loginView } from "./login.js";
-import { objectsView } from "./objects.js";
 import { button, problem } from "./parts.js";
-import { repairsView } from "./repairs.js";
-import { topicsView } from "./topics.js";
 import { verdictView } from "./verdict.js";
 
 /** @typedef {import('../main.js').Console} Console */
@@ -27,19 +17,13 @@ export function pageView(console) {
       "header.bar",
       {},
       h("h1", {}, "Quorate ", h("span", {}, words.title)),
-      h(
-        "nav.choice",
-        { "aria-label": words.sections },
-        VIEWS.map((view) =>
-          h("a", { key: view, href: `#${view}`, "aria-current": view === route.view && "page" }, words[view]),
-        ),
-      ),
       controls(console),
+      menu(console),
     ),
     h(
       "main",
-      { id: "main", tabindex: -1, key: `${console.scope.keyspace}/${route.view}` },
-      verdictView(words, cluster.known, route.view === "cluster" && !console.home.session.needsLogin),
+      { id: "main", tabindex: -1, key: `${console.scope.keyspace}/${route.name}` },
+      verdictView(words, cluster.known, route.name === FIRST_PAGE && !console.home.session.needsLogin),
       content(console),
     ),
   ];
@@ -68,42 +52,28 @@ function controls(console) {
 
 /** @param {Console} console */
 function content(console) {
-  const { words, scope, shown, route, cluster } = console;
+  const { words, shown, route, refusal, page } = console;
   const { session } = shown;
   if (!session.isReady) return [problem(words, session.error), h("p.soft", {}, words.loading)];
   if (session.needsLogin) return loginView(words, session);
-  switch (route.view) {
-    case "cluster":
-      return clusterView(words, cluster, shown.data.actions.drain);
-    case "keys":
-      return keysView(words, scope.data.keys);
-    case "watch":
-      return liveView(words, scope.data.live);
-    case "leases":
-      return leasesView(words, scope.data.leases);
-    case "users":
-      return usersView(words, scope);
-    case "topics":
-      return cluster.isKeyspacePort ? h("p.soft", {}, words.space.only) : topicsView(words, shown.data.topics);
-    default:
-      return service(console);
-  }
+  if (refusal) return h("p.soft", {}, refusal);
+  if (page) return page.view(console.wordsOf(route.service));
+  if (console.modules.get(route.name) !== "failed") return h("p.soft", {}, words.loading);
+  // Browsers remember a failed import until the next reload.
+  return h("div.bar", {}, problem(words, words.notLoaded), button(words.reload, () => location.reload()));
 }
 
-/** A view that needs the cluster's `root`. @param {Console} console */
-function service(console) {
-  const { words, home, route, cluster } = console;
-  if (!cluster.mayAssess) return h("p.soft", {}, cluster.isKeyspacePort ? words.space.only : words.denied);
-  switch (route.view) {
-    case "buckets":
-      return route.key ? objectsView(words, home.data.objects, home.data.actions.object) : bucketsView(words, cluster, home);
-    case "access":
-      return accessView(words, home);
-    case "caches":
-      return cachesView(words, cluster.known.members, home.data.caches);
-    case "repairs":
-      return repairsView(words, cluster);
-    default:
-      return keyspacesView(words, cluster, home, (name) => console.openKeyspace(name), (name) => console.forgetKeyspace(name));
-  }
+/** A group of links for each service. That of the first page comes first. @param {Console} console */
+function menu(console) {
+  const groups = console.services.map((service) => {
+    const words = console.wordsOf(service);
+    const links = service.pages.map(({ name }) =>
+      h("a", { key: name, href: `#${name}`, "aria-current": name === console.route.name && "page" }, words[name]));
+    return {
+      rank: service.pages.some(({ name }) => name === FIRST_PAGE) ? 0 : 1,
+      view: h("div", { role: "group", "aria-label": words.menu }, h("small", {}, words.menu), h("div.choice", {}, links)),
+    };
+  });
+  const sorted = groups.toSorted((a, b) => a.rank - b.rank);
+  return h("nav.menu", { "aria-label": console.words.sections }, sorted.map(({ view }) => view));
 }

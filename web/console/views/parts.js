@@ -1,7 +1,7 @@
 // What several views are made of.
 
 import { UNANSWERED } from "../api.js";
-import { spell } from "../bytes.js";
+import { fromText, spell } from "../bytes.js";
 import { h } from "../dom.js";
 import { keyHash } from "../route.js";
 
@@ -104,5 +104,29 @@ export function loaded(words, list, draw) {
  * @param {import('../dom.js').Child[]} children
  */
 export function card(title, ...children) {
-  return h("section.card", { "aria-label": title }, h("h2", {}, title), children);
+  return h("section.card", { key: title, "aria-label": title }, h("h2", {}, title), children);
+}
+
+/** @param {string} page @param {string} name */
+export function pageLink(page, name) {
+  return h("a", { href: keyHash(fromText(name), page) }, name);
+}
+
+/**
+ * The page of one item. Nothing that was typed there appears on the page of another.
+ *
+ * @param {Words} words
+ * @param {{ page: string, title: string, name: string }} item with the page that lists it
+ * @param {import('../dom.js').Child[]} children
+ */
+export function detail(words, { page, title, name }, ...children) {
+  const crumbs = [h("a", { href: `#${page}` }, title), "›", h("span.key", {}, spell(fromText(name)))];
+  return h("div.stack", { key: name }, h("nav.crumbs", { "aria-label": words.path }, crumbs), children);
+}
+
+/** @param {Words} words @param {number} milliseconds */
+export function duration({ locale }, milliseconds) {
+  const units = Object.entries({ hour: 3_600_000, minute: 60_000 });
+  const [unit, length] = units.find((one) => milliseconds % one[1] === 0) ?? ["second", 1000];
+  return (milliseconds / length).toLocaleString(locale, { style: "unit", unit, unitDisplay: "long" });
 }

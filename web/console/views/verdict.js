@@ -55,6 +55,7 @@ export function findings({ verdict: text }, known) {
   if (assessment && open.length > 0) {
     lines.push({ tone: "warn", text: text.open(list(text, open.map((name) => ({ kind: "keyspace", name })), 3)) });
   }
+  if (assessment) for (const warning of known.warnings) lines.push({ tone: "warn", text: warning });
   if (assessment && assessment.tolerance >= 0) {
     const { tolerance, defaultTolerance, replicas } = assessment;
     // More than five replicas are never advised, however large the cluster is.

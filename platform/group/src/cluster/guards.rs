@@ -196,7 +196,7 @@ impl Survey {
     /// it might hold such a transaction without being able to report it. Groups without any replica do not
     /// count, because they will never decide anything.
     pub fn against_deletion(&self, keyspace: &str) -> Vec<Health> {
-        let Some(entry) = self.directory.keyspace(keyspace).filter(|it| !self.has_no_replica(it)) else {
+        let Some(entry) = self.directory.get(keyspace).filter(|it| !self.has_no_replica(it)) else {
             return Vec::new();
         };
         let mut groups = self.assessed(|kind, name| {

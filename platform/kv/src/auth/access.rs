@@ -6,11 +6,13 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 
 use bytes::Bytes;
 
 use super::{Auth, User};
 use crate::Error;
+use crate::application::{Application, LOGIN_PREFIX, Privilege, Resource};
 use crate::command::{Command, DeleteRange, KeyRange, Op, Put, Txn};
 use crate::span::{End, Span};
 
@@ -32,17 +34,21 @@ pub enum Principal {
     /// because they are stored in another group. This crate treats the user as `Anonymous`. So the user is
     /// never mistaken for the called keyspace's own user of the same name.
     ClusterUser { name: Bytes, revision: u64 },
+    /// An application with this privilege in the keyspace that it calls: see [`Auth::in_keyspace`]. Only the
+    /// host's checks use it; it never enters a log.
+    Application(Privilege),
 }
 
 /// The rights of a principal.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
-    /// The user whose permissions apply; `None` allows everything.
+    /// The user whose permissions apply; `None` allows all keys.
     user: Option<&'a User>,
+    can_write: bool,
 }
 
 impl Access<'_> {
-    const ALL: Access<'static> = Access { user: None };
+    const ALL: Access<'static> = Access { user: None, can_write: true };
 
     /// Checks that the range may be read.
     ///
@@ -58,11 +64,14 @@ impl Access<'_> {
     }
 
     pub fn write(&self, range: &KeyRange) -> Result<(), Error> {
-        allow(self.user.is_none_or(|user| user.write.covers(Span::from(range))))
+        allow(self.can_write && self.user.is_none_or(|user| user.write.covers(Span::from(range))))
     }
 
     fn write_key(&self, key: &[u8]) -> Result<(), Error> {
-        allow(self.user.is_none_or(|user| user.write.covers(Span { start: key, end: End::Single })))
+        allow(
+            self.can_write
+                && self.user.is_none_or(|user| user.write.covers(Span { start: key, end: End::Single })),
+        )
     }
 
     /// Checks that all these keys may be read.
@@ -72,7 +81,7 @@ impl Access<'_> {
 
     /// Checks that all these keys may be written.
     pub(crate) fn write_all(&self, keys: &BTreeSet<Box<[u8]>>) -> Result<(), Error> {
-        allow(self.user.is_none_or(|user| user.write.contains_all(keys)))
+        allow(self.can_write && self.user.is_none_or(|user| user.write.contains_all(keys)))
     }
 
     fn put(&self, put: &Put) -> Result<(), Error> {
@@ -113,11 +122,14 @@ impl Auth {
         match principal {
             _ if !self.enabled => Ok(Access::ALL),
             Principal::Node => Ok(Access::ALL),
+            Principal::Application(privilege) => {
+                Ok(Access { user: None, can_write: *privilege >= Privilege::Write })
+            }
             Principal::Anonymous | Principal::ClusterUser { .. } => Err(Error::UserNameEmpty),
             Principal::User { revision, .. } if *revision < self.revision => Err(Error::AuthRevisionOld),
             Principal::User { name, .. } => {
                 let user = self.user_named(name).ok_or(Error::PermissionDenied)?;
-                Ok(Access { user: (!user.is_root()).then_some(user) })
+                Ok(Access { user: (!user.is_root()).then_some(user), can_write: true })
             }
         }
     }
@@ -126,11 +138,13 @@ impl Auth {
     ///
     /// # Errors
     /// Returns [`Error::UserNameEmpty`] if authentication is on and the principal is anonymous or a
-    /// `ClusterUser` (a user of the default keyspace, whom this keyspace does not know).
+    /// `ClusterUser` (a user of the default keyspace, whom this keyspace does not know). Returns
+    /// [`Error::PermissionDenied`] for the login of an application, which has no rights in the default
+    /// keyspace.
     pub fn check_known(&self, principal: &Principal) -> Result<(), Error> {
         match principal {
             Principal::Anonymous | Principal::ClusterUser { .. } if self.enabled => Err(Error::UserNameEmpty),
-            _ => Ok(()),
+            _ => allow(!self.is_application(principal)),
         }
     }
 
@@ -147,6 +161,7 @@ impl Auth {
         match principal {
             _ if !self.enabled => Ok(()),
             Principal::Node => Ok(()),
+            Principal::Application(_) => Err(Error::PermissionDenied),
             Principal::Anonymous | Principal::ClusterUser { .. } => Err(Error::UserNameEmpty),
             Principal::User { name, revision } => {
                 let user = self.user_named(name).ok_or(Error::UserNotFound)?;
@@ -171,9 +186,9 @@ impl Auth {
             Command::Put(put) => self.access(principal)?.put(put),
             Command::DeleteRange(delete) => self.access(principal)?.delete_range(delete),
             Command::Txn(txn) => self.access(principal)?.txn(txn),
-            Command::LeaseGrant { .. } | Command::LeaseRevoke { .. } => self.check_known(principal),
-            Command::Compact { .. }
-            | Command::Member(_)
+            Command::LeaseGrant { .. } | Command::LeaseRevoke { .. } => self.check_writer(principal),
+            Command::Compact { .. } => self.check_owner(principal),
+            Command::Member(_)
             | Command::Alarm(_)
             | Command::Downgrade(_)
             | Command::Keyspace(_)
@@ -181,8 +196,53 @@ impl Auth {
             Command::Auth(change) if change.is_for_all() => Ok(()),
             Command::Auth(_) => self.check_root(principal),
             // No client can send these commands.
-            Command::Publish(_) | Command::Level(_) => Ok(()),
+            Command::Publish(_) | Command::Level(_) | Command::Events(_) => Ok(()),
         }
+    }
+
+    /// Like [`check_known`](Self::check_known), and refuses an application that may only read.
+    pub(crate) fn check_writer(&self, principal: &Principal) -> Result<(), Error> {
+        self.check_known(principal)?;
+        allow(*principal != Principal::Application(Privilege::Read))
+    }
+
+    /// Checks that a principal may compact the keyspace.
+    ///
+    /// # Errors
+    /// Fails as [`check_root`](Self::check_root) does, except for an application that administers the
+    /// keyspace.
+    pub fn check_owner(&self, principal: &Principal) -> Result<(), Error> {
+        if *principal == Principal::Application(Privilege::Admin) {
+            Ok(())
+        } else {
+            self.check_root(principal)
+        }
+    }
+
+    /// Returns the application whose login the principal is.
+    pub fn application_of(&self, principal: &Principal) -> Option<&Arc<Application>> {
+        let Principal::User { name, .. } = principal else { return None };
+        self.applications.by_login(str::from_utf8(name).ok()?)
+    }
+
+    /// Returns the principal as whom a user of the cluster acts in a keyspace other than the default one.
+    ///
+    /// # Errors
+    /// Returns [`Error::PermissionDenied`] for an application without a right to the keyspace. A login that
+    /// has been revoked gets the same error, although its token may still be well signed.
+    pub fn in_keyspace(&self, principal: Principal, keyspace: &str) -> Result<Principal, Error> {
+        let Some(application) = self.application_of(&principal) else {
+            return allow(!self.is_application(&principal)).map(|()| principal);
+        };
+        let privilege = application.privilege(Resource::Keyspace, keyspace);
+        privilege.map(Principal::Application).ok_or(Error::PermissionDenied)
+    }
+
+    /// Returns true if the principal is the login of an application, or may have been one.
+    fn is_application(&self, principal: &Principal) -> bool {
+        let Principal::User { name, .. } = principal else { return false };
+        let is_revoked = || name.starts_with(LOGIN_PREFIX.as_bytes()) && self.user_named(name).is_none();
+        !self.applications.is_empty() && (self.application_of(principal).is_some() || is_revoked())
     }
 
     fn user_named(&self, name: &[u8]) -> Option<&User> {

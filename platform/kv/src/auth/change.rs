@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use super::{Auth, Permission, ROOT, Secret, User, copy};
 use crate::Error;
+use crate::application::ApplicationChange;
 use crate::command::KeyRange;
 use crate::outcome::Outcome;
 use crate::span::Span;
@@ -66,6 +67,8 @@ pub enum AuthChange {
         /// The auth revision at which the host verified the client's password.
         revision: u64,
     },
+    /// Requires level 7.
+    Application(ApplicationChange),
 }
 
 impl AuthChange {
@@ -102,6 +105,8 @@ impl Auth {
             AuthChange::RoleRevokePermission { role, range } => self.revoke_permission(role, range)?,
             // `Auth::authenticate` handles this command. The command changes no state.
             AuthChange::Authenticate { .. } => return Ok(()),
+            // The state handles this command, which also changes the directory.
+            AuthChange::Application(_) => return Ok(()),
         }
         self.revision += 1;
         Ok(())
@@ -155,7 +160,7 @@ impl Auth {
         if name.is_empty() {
             return Err(Error::UserNameEmpty);
         }
-        if self.users.contains_key(name) {
+        if self.user(name).is_some() {
             return Err(Error::UserExists);
         }
         let user = User::new(password.map(Secret::copy), self.revision + 1, BTreeSet::new());

@@ -80,7 +80,7 @@ impl<S: Storage> State<S> {
         principal: &Principal,
         id: LeaseId,
     ) -> Result<(), Error> {
-        auth.check_known(principal)?;
+        auth.check_writer(principal)?;
         match self.leases.get(&id) {
             Some(lease) if !lease.keys().is_empty() => auth.access(principal)?.write_all(lease.keys()),
             _ => Ok(()),

@@ -12,6 +12,7 @@ use crate::span::{End, Span};
 use crate::storage::Storage;
 use crate::tree::{Only, Weigh};
 use quorate_directory::{Directory, DirectoryEntry};
+use quorate_protocol::codec::{Encode, Writer};
 
 /// The result of etcd's `HashKV`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +148,8 @@ impl<S: Storage> State<S> {
         if let Some(directory) = &self.meta.directory {
             hash.directory(directory);
         }
+        hash.unless_default(&self.meta.events.as_deref());
+        hash.unless_default(&**self.meta.auth.applications());
         for (id, lease) in &self.leases {
             hash.number(*id);
             hash.number(lease.ttl());
@@ -284,6 +287,16 @@ impl Fnv {
             self.number(*bytes as i64);
         }
         directory.pins().iter().for_each(|id| self.number(i64::from(*id)));
+        self.unless_default(&directory.administration());
+        self.unless_default(directory.trash());
+    }
+
+    /// Adds a part of the state that is in use. A state without it has the same digest as in earlier
+    /// releases.
+    fn unless_default<T: Default + Encode + PartialEq>(&mut self, part: &T) {
+        if *part != T::default() {
+            self.bytes(&Writer::whole(part));
+        }
     }
 
     fn record(&mut self, revision: Revision, record: &Record) {

@@ -51,7 +51,8 @@ impl<S: Storage> State<S> {
         let is_unwritten = self.meta.revision == EMPTY
             && self.meta.compact_revision < 0
             && self.leases.is_empty()
-            && *self.meta.auth == Auth::default();
+            && (*self.meta.auth == Auth::default()
+                || self.is_initialized() && self.meta.auth.has_only_root());
         if !is_unwritten {
             return Err(Error::NotEmpty);
         }
@@ -60,6 +61,16 @@ impl<S: Storage> State<S> {
             Load::Finish(loaded) => self.finish_load(loaded)?,
         }
         Ok(Outcome::Load)
+    }
+
+    fn is_initialized(&self) -> bool {
+        self.meta.directory.as_ref().is_some_and(|directory| directory.administration().is_initialized)
+    }
+
+    /// Returns the users that this store has after loading a snapshot with the users `loaded`. A cluster of
+    /// `quorate init` keeps its own `root`.
+    pub fn auth_after_load(&self, loaded: &Auth) -> Auth {
+        self.meta.auth.after_load(loaded, self.is_initialized())
     }
 
     fn load_records(&mut self, after: Revision, records: &[(Revision, Record)]) -> Result<(), Error> {
@@ -103,7 +114,7 @@ impl<S: Storage> State<S> {
         self.meta.revision = revision;
         self.meta.compact_revision = compact_revision;
         self.meta.finished_compaction = finished_compaction;
-        self.meta.auth = loaded.auth.clone();
+        self.meta.auth = self.auth_after_load(&loaded.auth).into();
         self.compaction = Compaction::pending(&self.meta);
         Ok(())
     }

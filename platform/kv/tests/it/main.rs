@@ -1,11 +1,13 @@
 //! All integration tests of the crate in one program, which is quicker to build than one per file.
 
+mod applications;
 mod auth;
 mod client;
 mod common;
 mod compaction;
 mod cost;
 mod duplicates;
+mod event_log;
 mod load;
 mod members;
 mod model;

@@ -58,7 +58,7 @@ impl Cluster {
         if actions.iter().any(|action| matches!(action, Action::Announce | Action::ResetLink { .. })) {
             self.node.groups.connected.notify_waiters();
             self.condition_changed.notify_one();
-            log_changes(&before, &after);
+            log_changes(&self.node.events, &before, &after);
         }
     }
 
@@ -123,12 +123,18 @@ pub async fn run_probes(cluster: Arc<Cluster>) {
     }
 }
 
-fn log_changes(before: &Condition, after: &Condition) {
+fn log_changes(events: &crate::node::events::Events, before: &Condition, after: &Condition) {
     let [before, after] = [before, after].map(faults);
-    for ((_, text, was_present), (.., is_present)) in before.into_iter().zip(after) {
+    for ((name, text, was_present), (.., is_present)) in before.into_iter().zip(after) {
         match (was_present, is_present) {
-            (false, true) => tracing::warn!("{text}"),
-            (true, false) => tracing::info!("this is over: {text}"),
+            (false, true) => {
+                tracing::warn!("{text}");
+                events.note("fault began", name);
+            }
+            (true, false) => {
+                tracing::info!("this is over: {text}");
+                events.note("fault ended", name);
+            }
             _ => {}
         }
     }

@@ -67,6 +67,9 @@ impl Cluster {
         }
         let Some(next) = level::next(self.node.level.get(), members) else { return false };
         let raised = self.propose(&Command::Level(next)).await;
+        if raised.is_ok() && next == self.levels().max {
+            self.node.events.note("level raised", &next.to_string());
+        }
         raised
             .map_err(|error| {
                 report_failure(format_args!("the cluster's level cannot be raised now: {error}"))

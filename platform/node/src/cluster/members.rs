@@ -82,6 +82,9 @@ impl Cluster {
         let outcome = applied.map_err(no_quorum)?.outcome;
         outcome.map_err(|error| error.to_string())?;
         tracing::warn!("member {} lost its disk and comes back as {new:x}", table.name_of(lost));
+        self.node
+            .events
+            .note("member replaced", &format!("{}, which has lost its disk", table.name_of(lost)));
         Ok(new)
     }
 
@@ -118,9 +121,7 @@ impl Cluster {
             let ready = self.in_sync_here(id) == PeerResponse::InSync { ready: true };
             if ready && self.node.peers.is_responsive(NodeId(id)) {
                 match self.promote(id).await {
-                    Ok(()) => tracing::info!(
-                        "member {name} ({id:x}), which came back after a lost disk, votes again"
-                    ),
+                    Ok(()) => self.node.events.note("member promoted", &format!("{name} ({id:x}) votes")),
                     Err(error) => report_failure(format_args!("member {name} is not promoted yet: {error}")),
                 }
             }

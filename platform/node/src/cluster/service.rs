@@ -99,6 +99,17 @@ pub trait Service: Any + Send + Sync {
         Vec::new()
     }
 
+    /// Returns what the operator should fix although everything is served, each as a sentence.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Deletes the garbage of the service's groups now, ahead of a sweep of the buckets. Returns false if a
+    /// group does not answer.
+    fn sweep(&self) -> Task<'_, bool> {
+        Box::pin(async { true })
+    }
+
     fn metrics(&self) -> Vec<Family> {
         Vec::new()
     }

@@ -6,4 +6,7 @@ pub struct ConnectionInfo {
     /// accepts common names as user names.
     pub certificate_name: Option<String>,
     pub has_tls: bool,
+    pub address: Option<std::net::IpAddr>,
+    /// The member that has issued the client's certificate, if a member has.
+    pub issuing_member: Option<u64>,
 }

@@ -43,7 +43,11 @@ impl DrainGuard {
     /// Completes when draining begins. The holder of this guard must then close its port or connection.
     pub async fn closing(&mut self) {
         // An error means that the `Drain` has been dropped, which also counts as a signal to close.
-        let _ = self.closing.wait_for(|&closing| closing).await;
+        let client = self.client();
+        tokio::select! {
+            _ = self.closing.wait_for(|&closing| closing) => {}
+            () = client.ended() => {}
+        }
     }
 
     /// Runs a connection to its end. If draining begins first, calls `shut_down` to start the connection's

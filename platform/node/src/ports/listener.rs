@@ -104,13 +104,14 @@ impl PortOpener {
     /// Serves the tunnels on which other members relay their clients' calls.
     pub fn open_relays(&self, frontend: Arc<dyn Frontend>) {
         let open = self.requests.connections.clone();
+        let node = Arc::downgrade(&self.node);
         let runtime = self.node.runtime.clone();
         let take = move |tunnel| {
-            let Some(open) = open.open() else { return };
+            let Some((open, node)) = open.open().zip(node.upgrade()) else { return };
             let frontend = Arc::clone(&frontend);
             runtime.spawn(async move {
                 match Socket::from_tunnel(tunnel) {
-                    Ok(socket) => connect(frontend, Acceptor::plain(), socket, open).await,
+                    Ok(socket) => connect(node, frontend, Acceptor::plain(), socket, open).await,
                     Err(error) => tracing::warn!("calls from another member cannot be taken: {error}"),
                 }
             });
@@ -232,6 +233,7 @@ impl Accepting {
         // Without a slot (a permit from the connection budget), the socket is dropped, which closes it.
         if let Some(slot) = slot {
             tokio::spawn(connect(
+                Arc::clone(&self.node),
                 Arc::clone(&self.frontend),
                 port.acceptor.clone(),
                 socket,
@@ -241,9 +243,20 @@ impl Accepting {
     }
 }
 
-async fn connect(frontend: Arc<dyn Frontend>, acceptor: Acceptor, socket: Socket, mut open: DrainGuard) {
+async fn connect(
+    node: Arc<NodeContext>,
+    frontend: Arc<dyn Frontend>,
+    acceptor: Acceptor,
+    socket: Socket,
+    mut open: DrainGuard,
+) {
     let begin = async {
-        let (mut socket, info) = acceptor.accept(socket).await?;
+        let (mut socket, mut info) = acceptor.accept(socket).await?;
+        // The certificates of a removed member identify nobody.
+        if info.issuing_member.is_some_and(|member| !node.peers.accepts(quorate_protocol::NodeId(member))) {
+            Arc::make_mut(&mut info).certificate_name = None;
+        }
+        drop(node);
         let begun = read_preface(&mut socket, frontend.preface()).await?;
         Ok::<_, io::Error>((socket, info, begun))
     };

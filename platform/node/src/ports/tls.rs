@@ -105,7 +105,8 @@ impl Acceptor {
     /// # Errors
     /// Fails if the client is refused, or has disconnected. The error has been logged already.
     pub async fn accept(&self, socket: Socket) -> io::Result<(Socket, Arc<ConnectionInfo>)> {
-        let Some(tls) = &self.tls else { return Ok((socket, Arc::default())) };
+        let plain = ConnectionInfo { address: socket.peer_ip(), ..ConnectionInfo::default() };
+        let Some(tls) = &self.tls else { return Ok((socket, Arc::new(plain))) };
         let from = match &socket {
             Socket::Tcp(stream) => {
                 stream.peer_addr().map_or("unknown".to_owned(), |address| address.to_string())
@@ -120,7 +121,7 @@ impl Acceptor {
                 && !is_tls(stream).await?
             {
                 return if takes_plain {
-                    Ok((socket, Arc::default()))
+                    Ok((socket, Arc::new(plain)))
                 } else {
                     Err(refuse_plain(stream).await)
                 };
@@ -128,7 +129,8 @@ impl Acceptor {
             let stream = handshake(socket, &server, has_http2).await?;
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let certificate_name = certificate.filter(|_| names_users).and_then(common_name);
-            let info = ConnectionInfo { certificate_name, has_tls: true };
+            let issuing_member = certificate.and_then(quorate_tls::authority::issuing_member);
+            let info = ConnectionInfo { certificate_name, has_tls: true, issuing_member, ..plain };
             Ok((Socket::Tls(Box::new(stream)), Arc::new(info)))
         });
         let accepted = accepted.await;

@@ -368,7 +368,7 @@ impl<C: Core> Driver<C> {
                 .fail(format!("no image is staged for the snapshot at {id}"));
         };
         let (done, installed) = crossbeam_channel::bounded(1);
-        self.machine.submit(ApplyInput::Install(image, done));
+        self.machine.submit(ApplyInput::Install(Box::new(image), done));
         // After an error the log must not be reset, so the member stops, if it is not stopping already.
         if installed.recv().is_err() && self.replica.has_failed() {
             self.replica

@@ -60,7 +60,7 @@ pub enum ApplyInput {
     Dropped(Vec<Bytes>, DropReason),
     Ticks(u32),
     /// Replace the state with this snapshot, and then signal on the channel.
-    Install(Image, crossbeam_channel::Sender<()>),
+    Install(Box<Image>, crossbeam_channel::Sender<()>),
     /// Make all that has been applied durable, and then signal on the channel.
     Checkpoint(crossbeam_channel::Sender<()>),
     Stop,

@@ -187,6 +187,7 @@ proptest! {
             directory: None,
             transactions: Bytes::new(),
             level: revisions[0].unsigned_abs() as u32,
+            events: None,
         };
         prop_assert_eq!(decode_meta(encode_meta(&meta)), Ok(meta.clone()));
         let cut = encode_meta(&meta);
@@ -212,5 +213,37 @@ proptest! {
         let _ = take_record(place, &data);
         let _ = take_body(data.clone().into());
         let _ = decode_meta(data.into());
+    }
+}
+
+#[test]
+fn applications_the_trash_and_events_are_stored() {
+    use application::{Application, ApplicationChange, Credential};
+    let credentials = vec![Credential { login: "app.shop.1".into(), secret: Secret("secret".into()) }];
+    let shop = Application { id: 1, name: "shop".into(), credentials, ..Application::default() };
+    let deletion = Deletion { deleted_ms: 1, expires_ms: 2, application: 0 };
+    let directory = [
+        DirectoryChange::CloseKeyspaces(true),
+        DirectoryChange::Initialized,
+        DirectoryChange::Create {
+            name: "a".into(),
+            settings: Default::default(),
+            write_quorum: 0,
+            replicas: vec![],
+        },
+        DirectoryChange::Trash(TrashChange::Delete { id: 2, deletion }),
+    ];
+    let auth = [
+        AuthChange::UserAdd { name: ROOT.into(), password: None },
+        AuthChange::UserGrantRole { user: ROOT.into(), role: ROOT.into() },
+        AuthChange::Enable,
+        AuthChange::Application(ApplicationChange::Create(shop)),
+    ];
+    let commands =
+        directory.map(Command::Keyspace).into_iter().chain(auth.map(|it| Command::Auth(it.into())));
+    let mut state = State::restore(MemoryStorage::default());
+    for (command, index) in commands.chain([Command::Events(vec![ClusterEvent::default()])]).zip(1..) {
+        state.apply_by(&Principal::Node, index, (1, 1), &command).outcome.expect("it is allowed");
+        assert_eq!(decode_meta(encode_meta(state.meta())).as_ref(), Ok(state.meta()));
     }
 }

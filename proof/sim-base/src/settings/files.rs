@@ -63,6 +63,8 @@ pub struct Store {
     pub has_one_victim: bool,
     /// Whether the members also serve topics.
     pub has_topics: bool,
+    /// Whether an operator moves topics to the trash and restores them. No seed draws this.
+    pub has_trash: bool,
 }
 
 impl Store {
@@ -87,6 +89,7 @@ impl Store {
             is_attended,
             has_one_victim,
             has_topics: false,
+            has_trash: false,
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use quorate_checker::topics::{self, Commit, Operation, Record, Retention, Step};
+use quorate_kv::Deletion;
 use quorate_streams::batch::HEADER_BYTES;
 use quorate_streams::settings::{Edit, Settings};
 use quorate_streams::{Bounds, Error, NewTopic, PartitionId, Streams, Topic};
@@ -122,12 +123,44 @@ pub async fn run(sim: Sim) -> Option<Client> {
         (producer, sim.runtime.run(None, Consumer::new(client).run()))
     };
     let transactional = sim.runtime.run(None, transactions::run(admin.clone()));
+    let operator =
+        sim.settings.store.has_trash.then(|| sim.runtime.run(None, trash_and_restore(admin.clone())));
     for (producer, consumer) in Vec::from_iter(clients.map(start)) {
         producer.await;
         consumer.await;
     }
     transactional.await;
+    if let Some(operator) = operator {
+        operator.await;
+    }
     Some(admin)
+}
+
+/// Moves topics to the trash and restores them until the faults have ended. The history does not record this,
+/// so the checker demands the same of these topics as of any other.
+async fn trash_and_restore(client: Client) -> Option<()> {
+    let sim = &client.sim;
+    while client.is_faulty() {
+        sim.idle(sim.settings.faults_ms / 10).await;
+        let topic = client.any_partition().id.topic;
+        let deleted_ms = client.stamp();
+        let deletion = Deletion { deleted_ms, expires_ms: u64::MAX, application: 0 };
+        let read = || client.request(|streams| async move { streams.catalog().await });
+        let seen = client.insist("a read of the catalog", read).await?;
+        let trash = || {
+            let seen = seen.clone();
+            client
+                .request(move |streams| async move { streams.trash_topics(&seen, &[topic], deletion).await })
+        };
+        client.insist("the deletion of a topic", trash).await?;
+        sim.idle(sim.settings.faults_ms / 5).await;
+        let restore = || {
+            client.request(move |streams| async move { streams.restore_topic(topic, deleted_ms, None).await })
+        };
+        client.insist("the restore of a topic", restore).await?;
+        sim.world().count("topics restored");
+    }
+    Some(())
 }
 
 /// Reads all records and committed offsets, and checks the history.
@@ -252,6 +285,9 @@ impl Client {
         match result {
             Ok(_) | Err(Error::OffsetOutOfRange | Error::OutOfOrderSequence) => {}
             Err(Error::TransactionFenced | Error::NotInTransaction | Error::TransactionIsEnding) => {}
+            Err(Error::NoSuchTopic) if self.sim.settings.store.has_trash => {
+                world.count("requests for trashed topics")
+            }
             Err(
                 error @ (Error::Unavailable
                 | Error::OutcomeUnknown

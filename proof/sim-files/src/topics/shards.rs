@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_files::Blob;
 use quorate_kv::MemoryStorage;
-use quorate_streams::{Answer, Command, Data, Found, PartitionId, Query, Read, ShardState};
+use quorate_streams::{Answer, Command, Data, Fence, Found, PartitionId, Query, Read, ShardState};
 
 use super::mirror::restore;
 use crate::base::notice::ShardNotice;
@@ -24,6 +24,18 @@ fn segments(state: &ShardState<MemoryStorage>, partition: PartitionId) -> Vec<Bl
     }
 }
 
+/// Restores a copy of a shard in which the topics in the trash can be fetched, too.
+fn unfenced(storage: MemoryStorage) -> ShardState<MemoryStorage> {
+    let mut state = restore(storage);
+    if let Answer::Fences(fences) = state.query(&Query::Fences)
+        && !fences.is_empty()
+    {
+        let lifted = fences.into_iter().map(|it| Fence { version: u64::MAX, is_fenced: false, ..it });
+        state.apply(0, 0, Command::Fence(lifted.collect()));
+    }
+    state
+}
+
 impl World {
     /// Handles a notice from a member's replica of the shard `id`.
     pub fn observe_shard(&mut self, member: u64, id: u32, notice: ShardNotice) {
@@ -35,7 +47,7 @@ impl World {
             ShardNotice::Served { request, response } => {
                 complete(&mut self.waiting.shards, request, response)
             }
-            ShardNotice::Committed { command, state } => self.check_segments(id, &command, &restore(state)),
+            ShardNotice::Committed { command, state } => self.check_segments(id, &command, &unfenced(state)),
         }
     }
 

@@ -88,6 +88,7 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
         MemberChange::Add { id, .. } => members.get(*id).is_some() || members.is_removed(*id),
         MemberChange::Remove { id, .. } => members.is_removed(*id),
         MemberChange::Promote { id, .. } => members.get(*id).is_none_or(|member| !member.is_learner),
+        MemberChange::Join { id, .. } => members.get(*id).is_some() || members.is_removed(*id),
         MemberChange::Replace { old, new } => members.is_removed(*old) || members.get(*new).is_some(),
         MemberChange::Update { .. } => true,
     }

@@ -115,6 +115,19 @@ mod long {
     const CORRECT: u64 = 2;
 
     #[test]
+    fn topics_come_back_from_the_trash_with_every_acknowledged_write() {
+        let mut missing = vec!["topics restored", "requests for trashed topics"];
+        for seed in 0..8 {
+            let mut options = options(seed);
+            options.plan.set("files.has_trash=1").expect("a setting");
+            let report = run(&options, None);
+            assert_eq!(report.failure, None);
+            missing.retain(|name| !report.stats.files.contains_key(name));
+        }
+        assert!(missing.is_empty(), "no run had {missing:?}");
+    }
+
+    #[test]
     fn no_property_is_violated() {
         let mut missing = vec![
             "batches acknowledged",

@@ -13,7 +13,7 @@ mod access;
 pub mod batch;
 pub mod closing;
 pub mod connection;
-mod console;
+
 mod content_type;
 mod counting;
 mod forward;
@@ -27,6 +27,7 @@ pub mod port_kind;
 mod relay;
 mod reply;
 pub mod routing;
+mod tenancy;
 mod websocket;
 pub mod worker;
 

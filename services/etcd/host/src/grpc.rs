@@ -15,6 +15,7 @@ pub mod consistency;
 pub mod credentials;
 mod deletion;
 mod election;
+pub mod gate;
 pub mod guards;
 mod health;
 mod keyspace_admin;
@@ -39,6 +40,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use futures_util::FutureExt;
+use quorate_admin::Api;
+use quorate_admin::audit::audited;
 use quorate_api::limits::max_receive_bytes;
 use quorate_api::proto::health::health_server;
 use quorate_api::proto::reflection::server_reflection_server as reflection_server;
@@ -77,8 +80,30 @@ const REFLECTION: [Route<Reflection>; 2] = [
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
     let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
-    let own = router(Arc::new(Service::new(Arc::clone(group))), SERVICES, accept);
-    own.merge(router(Arc::clone(group), group.shared.admin, accept)).layer(wait)
+    let apis = group.shared.registry.apis();
+    apis.fold(Router::new(), |router, api| route(router, api.name, accept, dispatcher(group, api)))
+        .layer(wait)
+}
+
+/// Returns the function that passes the calls of a registered API to their handlers.
+fn dispatcher(
+    group: &Arc<KeyspaceReplica>,
+    api: &'static Api,
+) -> impl Fn(Call) -> ResponseFuture + Clone + use<> {
+    let cluster = Arc::clone(&group.cluster);
+    let service = Arc::new(Service::new(Arc::clone(group)));
+    let gate = Arc::new(gate::KeyspaceGate::new(group, backup::is_call(api.name)));
+    let own = SERVICES.iter().find(|(name, _)| *name == api.name);
+    move |call| {
+        let Some(route) = api.routes.iter().find(|route| route.method == call.method()) else {
+            return call.unknown();
+        };
+        audited(&cluster, route, call, |call| match (api.dispatch, own) {
+            (Some(dispatch), _) => dispatch(quorate_admin::Service::new(Arc::clone(&gate) as _, route), call),
+            (None, Some((_, dispatch))) => dispatch(Arc::clone(&service), call),
+            (None, None) => call.unknown(),
+        })
+    }
 }
 
 /// Returns the routes of gRPC's standard services: health checks and reflection. They touch no data, so their
@@ -86,8 +111,7 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
 pub fn common_routes(group: &KeyspaceReplica) -> Router {
     // These are gRPC's default settings.
     let accept = Accept { max_bytes: 4 << 20, gzip: false };
-    let names =
-        SERVICES.iter().map(|(name, _)| *name).chain(group.shared.admin.iter().map(|(name, _)| *name));
+    let names = group.shared.registry.apis().map(|api| api.name);
     let names = names.chain([health_server::NAME, reflection_server::NAME]);
     let health = health::Health { node: Arc::clone(&group.node) };
     router(Arc::new(health), &[(health_server::NAME, health_server::dispatch)], accept).merge(router(
@@ -100,10 +124,18 @@ pub fn common_routes(group: &KeyspaceReplica) -> Router {
 fn router<T: Send + Sync + 'static>(handlers: Arc<T>, routes: &[Route<T>], accept: Accept) -> Router {
     routes.iter().fold(Router::new(), |router, &(name, dispatch)| {
         let handlers = Arc::clone(&handlers);
-        let service = tower::service_fn(move |request: Request| {
-            let call = Call { request: request.map(tonic::body::Body::new), accept };
-            dispatch(Arc::clone(&handlers), call).map(Ok::<_, Infallible>)
-        });
-        router.route_service(&format!("/{name}/{{*method}}"), service)
+        route(router, name, accept, move |call| dispatch(Arc::clone(&handlers), call))
     })
+}
+
+fn route(
+    router: Router,
+    name: &str,
+    accept: Accept,
+    dispatch: impl Fn(Call) -> ResponseFuture + Clone + Send + Sync + 'static,
+) -> Router {
+    let service = tower::service_fn(move |request: Request| {
+        dispatch(Call { request: request.map(tonic::body::Body::new), accept }).map(Ok::<_, Infallible>)
+    });
+    router.route_service(&format!("/{name}/{{*method}}"), service)
 }

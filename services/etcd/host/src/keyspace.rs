@@ -35,6 +35,7 @@ use tokio::sync::Notify;
 use authenticator::Authenticator;
 use capacity::Capacity;
 use inputs::WatchInput;
+pub use quorate_admin::api_error;
 use quorate_etcd_memory::KeyspaceMemory;
 use quorate_node::mailbox::Sender;
 use quorate_node::replica::apply::SharedMachine;
@@ -43,7 +44,6 @@ use quorate_node::replica::waiters::Waiters;
 use quorate_node::replica::{MAX_REQUESTS, Replica};
 use quorate_node::{Cluster, NodeContext, entropy};
 use shared::Shared;
-pub use waits::api_error;
 use write_limit::WriteLimit;
 
 pub type StateMachine = Keyspace<Store>;
@@ -76,6 +76,7 @@ pub struct KeyspaceReplica {
     /// True if keyspaces without users of their own are closed. It is a copy of [`users::is_closing`] that
     /// can be read without a lock.
     is_closing: AtomicBool,
+    pub(crate) is_trashed: AtomicBool,
     /// Wakes the task that expires leases, which sleeps while there are none.
     leases_due: Notify,
     /// Clients that wait for their commands to be applied.
@@ -128,6 +129,7 @@ impl KeyspaceReplica {
             ),
             is_closing: users::is_closing(&state).into(),
             state: RwLock::new(state),
+            is_trashed: false.into(),
             leases_due: Notify::new(),
             proposer: Proposer::new(replica),
             transactions: Waiters::new(entropy() | 1, MAX_REQUESTS),
@@ -148,6 +150,18 @@ impl KeyspaceReplica {
             Scope::Default => None,
             Scope::Keyspace { default, .. } => Some(default),
         }
+    }
+
+    /// Returns the keyspace's name, or `None` if this is the default keyspace.
+    pub fn name(&self) -> Option<&str> {
+        match &self.scope {
+            Scope::Default => None,
+            Scope::Keyspace { name, .. } => Some(name),
+        }
+    }
+
+    pub fn is_trashed(&self) -> bool {
+        self.is_trashed.load(Ordering::SeqCst)
     }
 
     /// Returns the part of a response header that does not depend on the request.

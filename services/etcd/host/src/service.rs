@@ -9,6 +9,7 @@ mod replicas;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quorate_admin::Registry;
 
 use quorate_config::{AuthToken, Config};
 use quorate_keyspace::Executor;
@@ -27,7 +28,7 @@ use crate::edge::frontend::EtcdFrontend;
 use crate::edge::routing::KeyspaceRouter;
 use crate::edge::{PortKind, metrics};
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
-use crate::keyspace::shared::{AdminService, Shared};
+use crate::keyspace::shared::Shared;
 use crate::keyspace::{KeyspaceReplica, corruption};
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
@@ -38,21 +39,20 @@ const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::
 
 pub struct EtcdBuilder {
     signer: Option<Arc<Jwt>>,
-    admin: &'static [AdminService],
+    registry: &'static Registry,
 }
 
 impl EtcdBuilder {
-    /// Creates the builder. `admin` lists the gRPC services of other kinds of groups, which share etcd's
-    /// client ports and users.
+    /// Creates the builder. The APIs of all services in `registry` share etcd's client ports and users.
     ///
     /// # Errors
     /// Fails if JWTs are configured and their keys cannot be loaded.
-    pub fn new(config: &Config, admin: &'static [AdminService]) -> Result<Self, KeyError> {
+    pub fn new(config: &Config, registry: &'static Registry) -> Result<Self, KeyError> {
         let signer = match &config.auth_token {
             AuthToken::Simple => None,
             AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
         };
-        Ok(EtcdBuilder { signer, admin })
+        Ok(EtcdBuilder { signer, registry })
     }
 }
 
@@ -88,7 +88,7 @@ impl ServiceBuilder for EtcdBuilder {
             relay_memory: KeyspaceMemory::new(&memory),
             memory,
             signer: self.signer,
-            admin: self.admin,
+            registry: self.registry,
         };
         Arc::new(EtcdService {
             cluster: Arc::clone(cluster),
@@ -155,12 +155,13 @@ impl Service for EtcdService {
     /// Runs before local replicas stop. Closes the ports of deleted keyspaces, and routes the clients of
     /// keyspaces that are not served here to other members.
     fn before_replicas_change(&self, directory: &Directory) {
+        self.shared.keyspaces.follow_trash(directory);
         let deleted = self.ports.lock().as_mut().map(|(ports, _)| ports.close_deleted(directory));
         for name in deleted.unwrap_or_default() {
             self.shared.keyspaces.set_remote(&name, None);
             tracing::info!(keyspace = name, "deleted");
         }
-        for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
+        for (name, keyspace) in directory.live(GroupKind::Keyspace) {
             if !self.is_served_here(keyspace) {
                 self.shared.keyspaces.set_remote(name, Some(self.remote(name, keyspace)));
             }
@@ -176,7 +177,7 @@ impl Service for EtcdService {
     fn after_replicas_change(&self, directory: &Directory, is_waiting: &dyn Fn(GroupId) -> bool) {
         let config = &self.cluster.node.config;
         let keyspaces = &self.shared.keyspaces;
-        for (name, entry) in directory.of_kind(GroupKind::Keyspace) {
+        for (name, entry) in directory.live(GroupKind::Keyspace) {
             if let Some(keyspace) = keyspaces.get(name) {
                 keyspace.capacity.set_limit(config.keyspace_quota_bytes(entry.settings.quota_bytes));
                 keyspace.write_limit.set(entry.settings.writes_per_second);
@@ -201,7 +202,7 @@ impl Service for EtcdService {
 
     fn report_refusals(&self, leads: &dyn Fn(GroupId) -> bool, refusals: &mut Refusals) {
         let directory = self.cluster.directory();
-        let ids = directory.of_kind(GroupKind::Keyspace).map(|(_, entry)| entry.id).chain([FIRST_GROUP]);
+        let ids = directory.live(GroupKind::Keyspace).map(|(_, entry)| entry.id).chain([FIRST_GROUP]);
         for id in ids {
             let Some(keyspace) = self.cluster.host::<KeyspaceReplica>(id) else { continue };
             refusals

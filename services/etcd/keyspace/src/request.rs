@@ -97,7 +97,8 @@ pub fn encode_request_by(
         return Err(EncodeError::Depth);
     }
     let mut out = Writer::new();
-    let is_anonymous = matches!(principal, Principal::Anonymous | Principal::ClusterUser { .. });
+    let is_anonymous =
+        matches!(principal, Principal::Anonymous | Principal::ClusterUser { .. } | Principal::Application(_));
     out.u8(if is_anonymous { ANONYMOUS_VERSION } else { PRINCIPAL_VERSION });
     out.u64(origin);
     out.u64(request);
@@ -151,7 +152,7 @@ fn is_deeper(txn: &Txn, depth: usize) -> bool {
 
 fn put_principal(out: &mut Writer, principal: &Principal) {
     match principal {
-        Principal::Anonymous | Principal::ClusterUser { .. } => {}
+        Principal::Anonymous | Principal::ClusterUser { .. } | Principal::Application(_) => {}
         Principal::Node => out.u8(1),
         Principal::User { name, revision } => {
             out.u8(2);

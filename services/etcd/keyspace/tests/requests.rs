@@ -1,5 +1,7 @@
 //! Tests that commands are decoded correctly, and that invalid encodings never cause a panic.
 
+mod administration;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -176,6 +178,9 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::Zone { member, zone: name() }),
         strategy!(Placement { id, replicas: members() }).prop_map(DirectoryChange::Pin),
         vec(strategy!(Move { id, generation }), 0..3).prop_map(DirectoryChange::Unpin),
+        Just(DirectoryChange::Initialized),
+        strategy!(DirectoryChange::BackedUp { begun_ms }),
+        administration::trash_change().prop_map(DirectoryChange::Trash),
         (strategy!(Move { id, generation }), vec(any::<u64>(), 0..3))
             .prop_map(|(during, voters)| DirectoryChange::Sources { during, voters }),
         strategy!(DirectoryChange::Node {
@@ -249,6 +254,7 @@ fn command() -> impl Strategy<Value = Command> {
         proptest::option::of(".{0,8}").prop_map(Command::Downgrade),
         (0..=LEVEL + 1).prop_map(Command::Level),
         keyspace_change().prop_map(Command::Keyspace),
+        administration::command(),
         load().prop_map(|load| Command::Load(Box::new(load))),
     ]
 }

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use quorate_kafka::Users;
 use quorate_kafka::records::Codecs;
 use quorate_kv::Auth;
+use quorate_kv::application::Applications;
 use quorate_node::Cluster;
 use quorate_node::panics::contain;
 use quorate_node::replica::apply::KindHost;
@@ -113,6 +114,10 @@ impl ShardHost for MemberHost {
         self.shard(shard).map_or(0, |shard| shard.replica().unsaved_log.bytes())
     }
 
+    fn applications(&self) -> Arc<Applications> {
+        self.auth().map(|auth| Arc::clone(auth.applications())).unwrap_or_default()
+    }
+
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
         change(&mut self.cache.lock());
     }
@@ -121,6 +126,23 @@ impl ShardHost for MemberHost {
 impl Users for MemberHost {
     fn auth(&self) -> Option<Arc<Auth>> {
         self.cluster.upgrade()?.users()
+    }
+
+    fn tenants(&self) -> Option<Arc<quorate_budget::Tenants>> {
+        Some(Arc::clone(&self.cluster.upgrade()?.node.tenants))
+    }
+
+    fn record(
+        &self,
+        (user, address): (Option<&str>, Option<std::net::IpAddr>),
+        action: &str,
+        detail: &str,
+        is_uncertain: bool,
+    ) {
+        let actor = quorate_node::events::Actor::client(user, address);
+        self.cluster
+            .upgrade()
+            .inspect(|cluster| cluster.node.events.record(&actor, action, detail, is_uncertain));
     }
 
     fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>> {

@@ -205,6 +205,15 @@ impl Service for KafkaService {
         }
     }
 
+    fn sweep(&self) -> quorate_node::Task<'_, bool> {
+        Box::pin(async { self.streams.sweep_all().await.is_ok() })
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let auth = self.cluster.users().filter(|auth| auth.is_enabled() && self.streams.has_shards());
+        auth.and_then(|auth| quorate_kafka::warn_of_shared_rights(&auth)).into_iter().collect()
+    }
+
     fn metrics(&self) -> Vec<Family> {
         let mut families = metrics::families(&self.cluster, &self.kafka, &self.streams);
         families.extend(metrics::of_usage(&self.usage.lock()));

@@ -146,7 +146,8 @@ impl ShardReplica {
     pub fn limits(&self, is_catalog: bool) -> Vec<(&'static str, u64, u64)> {
         let state = self.state.read();
         if is_catalog && let Answer::Catalog(catalog) = state.query(&Query::Catalog) {
-            let used = catalog.topics().map(|topic| u64::from(topic.partitions)).sum();
+            let all = catalog.topics().chain(catalog.trashed().map(|(topic, _)| topic));
+            let used = all.map(|topic| u64::from(topic.partitions)).sum();
             return vec![("partitions", used, MAX_PARTITIONS.into())];
         }
         let machine = self.machine.lock();

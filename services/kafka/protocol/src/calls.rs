@@ -21,6 +21,7 @@ use std::io;
 use bytes::Bytes;
 use quorate_budget::Lease;
 
+use crate::code::Code;
 use crate::connection::{Connection, Peer};
 use crate::messages::{self, APIS, Request, api_versions};
 use crate::rights::Rights;
@@ -72,6 +73,14 @@ impl<'a> Call<'a> {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         Ok((Call { service: connection.service, peer: &connection.peer, connection, rights, header }, reader))
+    }
+
+    /// Records an administrative change that has been made, or may have been.
+    fn record(&self, action: &str, detail: &str, code: Code) {
+        let is_uncertain = code == Code::REQUEST_TIMED_OUT;
+        if code == Code::NONE || is_uncertain {
+            self.service.users.record((self.rights.user(), self.peer.ip), action, detail, is_uncertain);
+        }
     }
 
     fn version(&self) -> i16 {

@@ -95,6 +95,8 @@ impl Code {
             | Error::TooManyGroups
             | Error::TooManyProducers
             | Error::TooManyTransactions
+            | Error::PartitionQuotaExceeded
+            | Error::ApplicationFull
             | Error::NoRoomForShards => Code::POLICY_VIOLATION,
             Error::PartitionsCannotShrink => Code::INVALID_PARTITIONS,
             Error::OffsetOutOfRange => Code::OFFSET_OUT_OF_RANGE,

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -143,7 +143,9 @@ impl Connection<'_> {
             }
             let busy = client.begin_request();
             read_exact(&mut input, &mut length[1..], &mut pace).await?;
-            let length = self.check_length(length)?;
+            let rights = self.rights();
+            let length = self.check_length(length, rights.is_known())?;
+            self.throttle(rights).await?;
             let has_room = |queued: &usize| *queued == 0 || queued + length <= MAX_QUEUED_BYTES;
             _ = self.queued_bytes.subscribe().wait_for(has_room).await;
             let key = &mut [0; 2][..length.min(2)];
@@ -176,8 +178,26 @@ impl Connection<'_> {
         budget.acquire(&self.peer.client, length).await.map(Some).map_err(io::Error::other)
     }
 
-    fn check_length(&self, length: [u8; 4]) -> io::Result<usize> {
-        let is_known = self.rights().is_known();
+    /// Counts a request towards the quotas of its application, and delays it if it is over the rate.
+    async fn throttle(&self, rights: Rights) -> io::Result<()> {
+        let Some(application) = rights.application() else { return Ok(()) };
+        let Some(tenants) = self.service.users.tenants() else { return Ok(()) };
+        let tenant = self
+            .peer
+            .client
+            .join(&tenants, (application.id, "Kafka"), application.quota.connections)
+            .ok_or_else(|| {
+                let why = format!("the application {} is at its quota of connections", application.name);
+                io::Error::new(io::ErrorKind::InvalidData, why)
+            })?;
+        let pause = tenant.charge(application.quota.rate, 1, Instant::now());
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    fn check_length(&self, length: [u8; 4], is_known: bool) -> io::Result<usize> {
         let why = match u32::from_be_bytes(length) as usize {
             length if length <= if is_known { MAX_REQUEST_BYTES } else { MAX_STRANGER_BYTES } => {
                 self.peer.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });

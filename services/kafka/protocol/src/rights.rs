@@ -1,11 +1,17 @@
 //! Checks Kafka's clients against the users of the cluster.
 //!
-//! A right is a permission for a key of the default keyspace. The keys need not exist. Rights are looked up
-//! for each request, so a change holds on open connections as soon as this member has applied it.
+//! A user's right is a permission for a key of the default keyspace. The keys need not exist. An
+//! application's right is its [privilege](quorate_kv::application) on the topic, group or transactional id.
+//!
+//! Rights are looked up for each request, so a change holds on open connections as soon as this member has
+//! applied it.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_budget::Tenants;
+use quorate_kv::application::{Application, Privilege, Resource};
 use quorate_kv::{Auth, KeyRange, Principal};
 use quorate_streams::Task;
 
@@ -16,6 +22,15 @@ pub trait Users: Send + Sync {
 
     /// Compares a password with that of a user in `auth`. Returns `None` if too many comparisons are waiting.
     fn is_password<'a>(&'a self, auth: &'a Auth, name: &'a str, password: &'a str) -> Task<'a, Option<bool>>;
+
+    /// Returns what counts the connections and requests of applications, if anything does.
+    fn tenants(&self) -> Option<Arc<Tenants>> {
+        None
+    }
+
+    /// Records an administrative change, which a user has made from an address.
+    fn record(&self, _by: (Option<&str>, Option<IpAddr>), _action: &str, _detail: &str, _is_uncertain: bool) {
+    }
 }
 
 /// What a caller wants to do with a topic, a consumer group or a transactional id.
@@ -23,7 +38,7 @@ pub trait Users: Send + Sync {
 pub enum Right {
     /// Consume a topic. Requires read permission on the key `kafka/topic/NAME`.
     Consume,
-    /// Produce to a topic, or create it. Requires write permission on the key `kafka/topic/NAME`.
+    /// Produce to a topic. Requires write permission on the key `kafka/topic/NAME`.
     Produce,
     /// Change, trim or delete a topic. Requires write permission on the key `kafka/admin/NAME`.
     Manage,
@@ -33,12 +48,29 @@ pub enum Right {
     Group,
     /// Do anything with a transactional id. Requires write permission on the key `kafka/transaction/NAME`.
     Transaction,
+    /// Create a topic. A user requires `Produce` or `Manage`, and an application `Manage`.
+    Create,
 }
 
 impl Right {
+    /// Returns what an application needs for this right.
+    fn privilege(self) -> (Resource, Privilege) {
+        match self {
+            Right::Consume | Right::Describe => (Resource::Topic, Privilege::Read),
+            Right::Produce => (Resource::Topic, Privilege::Write),
+            Right::Manage | Right::Create => (Resource::Topic, Privilege::Admin),
+            Right::Group => (Resource::Group, Privilege::Write),
+            Right::Transaction => (Resource::Transaction, Privilege::Write),
+        }
+    }
+
     /// Returns true if the principal has this right for the topic, consumer group or transactional id `name`.
     pub fn is_granted(self, auth: &Auth, principal: &Principal, name: &str) -> bool {
         let Ok(access) = auth.access(principal) else { return false };
+        if let Some(application) = auth.application_of(principal) {
+            let (resource, least) = self.privilege();
+            return application.privilege(resource, name) >= Some(least);
+        }
         let key = |folder: &str| KeyRange::single(format!("kafka/{folder}/{name}"));
         match self {
             _ if !auth.is_enabled() => true,
@@ -47,11 +79,27 @@ impl Right {
             Right::Manage => access.write(&key("admin")).is_ok(),
             Right::Group => access.write(&key("group")).is_ok(),
             Right::Transaction => access.write(&key("transaction")).is_ok(),
+            Right::Create => access.write(&key("topic")).or(access.write(&key("admin"))).is_ok(),
             Right::Describe => [Right::Consume, Right::Produce, Right::Manage]
                 .into_iter()
                 .any(|right| right.is_granted(auth, principal, name)),
         }
     }
+}
+
+/// Returns a warning if roles have permissions that are rights to both keys and topics.
+pub fn warn_of_shared_rights(auth: &Auth) -> Option<String> {
+    const MAX_NAMED: usize = 10;
+    let reaches_topics = |KeyRange { key, end }: &KeyRange| {
+        key.starts_with(b"kafka/") || key[..] < b"kafka/"[..] && (end[..] == [0] || end[..] > b"kafka/"[..])
+    };
+    let roles = auth
+        .roles()
+        .filter(|(name, all)| *name != quorate_kv::ROOT && all.iter().any(|it| reaches_topics(&it.range)));
+    let names = Vec::from_iter(roles.map(|(name, _)| name).take(MAX_NAMED)).join(", ");
+    let remedy = "An application of `quorate app` has separate rights to each.";
+    (!names.is_empty())
+        .then(|| format!("These roles have permissions that reach both keys and topics: {names}. {remedy}"))
 }
 
 /// The user as whom a connection has authenticated.
@@ -93,6 +141,20 @@ impl Rights {
     /// Returns true if the caller is authenticated, or if authentication is off.
     pub fn is_known(&self) -> bool {
         self.auth.as_ref().is_some_and(|auth| auth.access(&self.principal).is_ok())
+    }
+
+    pub fn application(&self) -> Option<&Arc<Application>> {
+        self.auth.as_ref()?.application_of(&self.principal)
+    }
+
+    pub fn user(&self) -> Option<&str> {
+        let Principal::User { name, .. } = &self.principal else { return None };
+        str::from_utf8(name).ok()
+    }
+
+    /// Returns true if the application that owns a topic is above its quota of bytes.
+    pub fn is_full(&self, topic: &str) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.applications().is_full(Resource::Topic, topic))
     }
 
     pub fn is_root(&self) -> bool {

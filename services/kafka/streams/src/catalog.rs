@@ -2,12 +2,17 @@
 //!
 //! Deleting a topic takes three steps. [`CatalogChange::Delete`] hides it, each shard
 //! [closes](crate::Command::CloseTopics) its id, and [`CatalogChange::Forget`] frees its name. So a member
-//! with a stale catalog cannot get a batch acknowledged for the old topic once there is a new one.
+//! with a stale catalog cannot get a batch acknowledged for the old topic once there is a new one. The
+//! [`trash`] keeps the same rule with fences, which can be lifted.
+
+mod quota;
+mod trash;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
@@ -17,6 +22,12 @@ use crate::error::Error;
 use crate::limits::MAX_PARTITIONS;
 use crate::settings::{Edit, Settings};
 use crate::topic::{SHARDS, Topic, TopicId};
+pub use quota::PartitionQuota;
+use trash::Move;
+pub use trash::{Fence, TrashChange};
+
+/// Stands in place of the number of topics if an encoded catalog begins with moves, which level 6 lacks.
+const MOVES_MARKER: u32 = u32::MAX;
 
 /// Where clients reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,16 +99,32 @@ pub(crate) struct Counters {
     first_new_producer: i64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// All topics, including those that are being deleted.
+    /// All topics, including those that are being deleted or are in the trash.
     topics: BTreeMap<TopicId, Entry>,
+    /// The topics that are not in the trash, by name.
     ids: BTreeMap<Arc<str>, TopicId>,
     /// The number of partitions in `topics`.
     partitions: u32,
     /// The brokers by member id. Members that have left the cluster stay listed.
     pub brokers: BTreeMap<u64, Broker>,
     pub(crate) counters: Counters,
+    /// The latest move of each topic that has been in the trash. It must be set before its topic is inserted.
+    pub(crate) moves: BTreeMap<TopicId, Move>,
+}
+
+/// Omits the field of level 7 while it is not in use, because recorded encodings include this text.
+impl fmt::Debug for Catalog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Catalog");
+        out.field("topics", &self.topics).field("ids", &self.ids).field("partitions", &self.partitions);
+        out.field("brokers", &self.brokers).field("counters", &self.counters);
+        if !self.moves.is_empty() {
+            out.field("moves", &self.moves);
+        }
+        out.finish()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,9 +136,9 @@ pub(crate) struct Entry {
     pub is_restoring: bool,
 }
 
-/// The topic or broker in the catalog that a change has touched.
+/// The topics or the broker in the catalog that a change has touched.
 pub(crate) enum Touched {
-    Topic(TopicId),
+    Topics(Vec<TopicId>),
     Broker(u64),
 }
 
@@ -136,7 +163,7 @@ impl Catalog {
     }
 
     fn undeleted(&self, id: TopicId) -> Option<&Entry> {
-        self.topics.get(&id).filter(|entry| !entry.is_deleted)
+        self.topics.get(&id).filter(|entry| !entry.is_deleted && self.deletion(id).is_none())
     }
 
     pub fn by_uuid(&self, uuid: u128) -> Option<&Arc<Topic>> {
@@ -169,7 +196,7 @@ impl Catalog {
             Some(id) if self.by_id(*id).is_some() => Err(Error::TopicExists),
             Some(id) if self.undeleted(*id).is_some() => Err(Error::TopicIsBeingRestored),
             Some(_) => Err(Error::TopicIsBeingDeleted),
-            None => self.check_room(topic.partitions),
+            None => self.check_unreserved(&topic.name).and(self.check_room(topic.partitions)),
         }
     }
 
@@ -196,14 +223,18 @@ impl Catalog {
     pub(crate) fn insert(&mut self, entry: Entry) {
         self.remove(entry.topic.id);
         self.partitions = self.partitions.saturating_add(entry.topic.partitions);
-        self.ids.insert(entry.topic.name[..].into(), entry.topic.id);
+        if self.deletion(entry.topic.id).is_none() {
+            self.ids.insert(entry.topic.name[..].into(), entry.topic.id);
+        }
         self.topics.insert(entry.topic.id, entry);
     }
 
     fn remove(&mut self, id: TopicId) {
         if let Some(Entry { topic, .. }) = self.topics.remove(&id) {
             self.partitions = self.partitions.saturating_sub(topic.partitions);
-            self.ids.remove(&*topic.name);
+            if self.ids.get(&*topic.name) == Some(&id) {
+                self.ids.remove(&*topic.name);
+            }
         }
     }
 
@@ -241,9 +272,10 @@ impl Catalog {
             CatalogChange::Forget(id) => {
                 if self.entry(id).is_some_and(|entry| entry.is_deleted) {
                     self.remove(id);
+                    self.moves.remove(&id);
                     self.counters.first_new_producer = next_producer;
                 }
-                return Ok(Touched::Topic(id));
+                return Ok(Touched::Topics([id].into()));
             }
             CatalogChange::Announce { member, addresses } => {
                 self.announce(member, addresses);
@@ -251,10 +283,14 @@ impl Catalog {
             }
         };
         let id = topic.id;
+        let mut touched = Vec::from([id]);
+        if self.entry(id).is_none() {
+            touched.extend(self.note_successor(&topic.name));
+        }
         let is_restoring = new_origin.is_some();
         let origin = new_origin.or_else(|| self.entry(id)?.origin.clone());
         self.insert(Entry { topic: Arc::new(topic), is_deleted, origin, is_restoring });
-        Ok(Touched::Topic(id))
+        Ok(Touched::Topics(touched))
     }
 
     fn create(&mut self, new: NewTopic, salt: u64, time_ms: u64) -> Result<Topic, Error> {
@@ -277,6 +313,10 @@ impl Catalog {
 
 impl Encode for Catalog {
     fn encode(&self, out: &mut Writer) {
+        if !self.moves.is_empty() {
+            out.u32(MOVES_MARKER);
+            self.moves.encode(out);
+        }
         out.items(self.topics.values());
         (&self.brokers, self.counters).encode(out);
     }
@@ -285,7 +325,13 @@ impl Encode for Catalog {
 impl Decode for Catalog {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         let mut catalog = Catalog::default();
-        input.list()?.into_iter().for_each(|entry| catalog.insert(entry));
+        let mut count = input.u32()?;
+        if count == MOVES_MARKER {
+            (catalog.moves, count) = Decode::decode(input)?;
+        }
+        for _ in 0..count {
+            catalog.insert(Entry::decode(input)?);
+        }
         (catalog.brokers, catalog.counters) = Decode::decode(input)?;
         Ok(catalog)
     }

@@ -8,11 +8,11 @@ use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::Blob;
 
-use crate::catalog::CatalogChange;
+use crate::catalog::{CatalogChange, Fence, PartitionQuota, TrashChange};
 use crate::compaction::{Due, Replacement};
 use crate::error::Error;
 use crate::group::{GroupRecord, Offset};
-use crate::limits::Limit;
+use crate::limits::{LIMITS_LEVEL, Limit, TRASH_LEVEL};
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Marker, Step, Ticket, Transaction};
 
@@ -102,7 +102,8 @@ pub enum Command {
     NewProducer,
     /// Saves the members and the assignment of a consumer group.
     StoreGroup { name: String, record: GroupRecord },
-    /// Sets a consumer group's offsets, or deletes those that are `None`.
+    /// Sets a consumer group's offsets, or deletes those that are `None`. If a topic is fenced, nothing
+    /// changes, and the outcome is [`Outcome::Each`] with one error.
     SetOffsets { group: String, offsets: Vec<(PartitionId, Option<Offset>)> },
     /// Deletes a consumer group with all its offsets.
     DeleteGroup(String),
@@ -126,8 +127,14 @@ pub enum Command {
     /// Records that a compaction is done, and whether it left tombstones for a later compaction to remove.
     Compacted { done: Due, has_tombstones: bool },
     /// Changes these limits. The first such command, even an empty one, also switches the shard to the rules
-    /// of [`LIMITS_LEVEL`](crate::limits::LIMITS_LEVEL), which the cluster must have reached.
+    /// of [`LIMITS_LEVEL`], which the cluster must have reached.
     SetLimits(Vec<(Limit, u64)>),
+    /// Changes the catalog's trash. The outcome is [`Outcome::Each`].
+    Trash(Vec<TrashChange>),
+    /// Fences or unfences topics in a shard. A fence is ignored unless its version is new.
+    Fence(Vec<Fence>),
+    /// Like `Catalog`, but refuses a change that would exceed the quota beside it.
+    CatalogWithQuotas(Vec<(CatalogChange, Option<PartitionQuota>)>),
 }
 
 /// Where a batch is, after it was appended or recognized as a duplicate.
@@ -152,12 +159,21 @@ pub enum Outcome {
 }
 
 impl Command {
+    /// Returns true if a member whose highest level is `level` can apply the command.
+    pub(crate) fn is_known_at(&self, level: u32) -> bool {
+        match self {
+            Command::SetLimits(_) => level >= LIMITS_LEVEL,
+            Command::Trash(_) | Command::Fence(_) | Command::CatalogWithQuotas(_) => level >= TRASH_LEVEL,
+            _ => true,
+        }
+    }
+
     /// Returns true if the command must be proposed with a timestamp, which it stores or uses to allocate
     /// ids.
     pub fn needs_time(&self) -> bool {
         match self {
             Command::Append(appends) => !appends.is_empty(),
-            Command::Import(_) => true,
+            Command::Import(_) | Command::Trash(_) | Command::CatalogWithQuotas(_) => true,
             Command::Catalog(_)
             | Command::NewProducer
             | Command::Sweep { .. }
@@ -224,6 +240,9 @@ layout!(enum Command "shard: unknown command" {
     17 => Replace(replacement),
     18 => Compacted { done, has_tombstones },
     19 => SetLimits(values),
+    20 => Trash(changes),
+    21 => Fence(fences),
+    22 => CatalogWithQuotas(changes),
 });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,

@@ -71,6 +71,10 @@ pub enum Error {
     Internal,
     /// The shard has no room to remember another producer of this topic.
     TooManyProducers,
+    /// The application that owns the topic would have more partitions than its quota allows.
+    PartitionQuotaExceeded,
+    /// The application that owns the topic has more bytes than its quota allows.
+    ApplicationFull,
 }
 
 impl From<quorate_volumes::Error> for Error {
@@ -103,6 +107,9 @@ const TOO_MANY_GROUPS: &str = "\
     shard.max.groups or shard.max.offset.bytes";
 const TOO_MANY_PRODUCERS: &str = "\
     the topic has too many idempotent producers: reuse them, or raise shard.max.producers";
+const PARTITION_QUOTA_EXCEEDED: &str = "\
+    the application would exceed its quota of partitions, which includes its topics in the trash: \
+    purge some, or raise the quota";
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -140,6 +147,8 @@ impl fmt::Display for Error {
             Error::GroupTooLarge => GROUP_TOO_LARGE,
             Error::TooManyGroups => TOO_MANY_GROUPS,
             Error::TooManyProducers => TOO_MANY_PRODUCERS,
+            Error::PartitionQuotaExceeded => PARTITION_QUOTA_EXCEEDED,
+            Error::ApplicationFull => "the application is above its quota of bytes",
             Error::UnknownMember => "the consumer group has no such member",
             Error::IllegalGeneration => "the consumer group has another generation",
             Error::RebalanceInProgress => "the consumer group is rebalancing",
@@ -202,4 +211,6 @@ layout!(enum Error "error: unknown kind" {
     37 => TooManyPendingOffsets,
     38 => NoProducerId,
     39 => TooManyProducers,
+    40 => PartitionQuotaExceeded,
+    41 => ApplicationFull,
 });

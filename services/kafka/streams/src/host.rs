@@ -1,7 +1,9 @@
 //! The interface through which [`Streams`](crate::Streams) reaches a member's replicas and the other members.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use quorate_kv::application::Applications;
 use quorate_volumes::Task;
 
 use crate::command::{Command, Outcome};
@@ -69,6 +71,11 @@ pub trait ShardHost: Send + Sync {
     /// Returns the size of the entries that the replica has applied since its last checkpoint.
     fn unsaved_log_bytes(&self, _shard: u32) -> u64 {
         0
+    }
+
+    /// Returns the cluster's applications, as far as this member knows them.
+    fn applications(&self) -> Arc<Applications> {
+        Arc::default()
     }
 
     /// Calls `change` on the member's `SegmentCache`, under a lock. `change` must not call this `ShardHost`.

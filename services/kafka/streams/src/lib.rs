@@ -20,6 +20,7 @@
 //! 5. A [transaction] ends in the same way in all its partitions, unless a recovery loses its last writes.
 //!    No partition takes its batches after its marker.
 //! 6. A [compaction] keeps the newest committed record of each key, unless that is an old tombstone.
+//! 7. A topic in the trash loses no records and no committed offsets to retention, compaction or expiry.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -44,7 +45,7 @@ mod shard;
 mod topic;
 pub mod transaction;
 
-pub use catalog::{Address, Broker, Catalog, CatalogChange, NewTopic};
+pub use catalog::{Address, Broker, Catalog, CatalogChange, Fence, NewTopic, PartitionQuota, TrashChange};
 pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal};
 pub use error::Error;
 pub use host::{Call, ShardHost};

@@ -76,6 +76,9 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The level from which shards store their [`Limits`], and never forget a producer to make room for another.
 pub const LIMITS_LEVEL: u32 = 7;
 
+/// The level from which topics can be in the trash, and applications have quotas of partitions.
+pub const TRASH_LEVEL: u32 = 7;
+
 /// A limit on what all clients of one shard hold together. An operator can change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {

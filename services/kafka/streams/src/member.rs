@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `routing` | creates the shards, and sends requests to their replicas |
 //! | `topics` | reads and changes the catalog |
+//! | `trash` | moves topics into and out of the trash |
 //! | `admission` | makes appends wait until all replicas have room |
 //! | `limits` | reads and changes the limits of shards |
 //! | `records` | appends, fetches and trims |
@@ -46,6 +47,7 @@ mod routing;
 mod sweep;
 mod topics;
 mod transactions;
+mod trash;
 mod upkeep;
 
 use alloc::boxed::Box;

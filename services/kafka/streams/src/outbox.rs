@@ -19,7 +19,8 @@
 //! # Caveats
 //!
 //! A topic that is deleted while a transaction is prepared takes no records, and the transaction commits all
-//! the same. The result equals that of a deletion just after the commit.
+//! the same. The result equals that of a deletion just after the commit. For the same reason, a topic in the
+//! trash does take the records, and has them when it is restored.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

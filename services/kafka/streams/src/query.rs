@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_protocol::layout;
 use quorate_volumes::{Blob, BlobId};
 
-use crate::catalog::{Catalog, take_shared};
+use crate::catalog::{Catalog, Fence, take_shared};
 use crate::command::GroupOffset;
 use crate::compaction::{Due, Rule};
 use crate::error::Error;
@@ -110,6 +110,8 @@ pub enum Query {
     DueCompactions(Vec<Rule>),
     /// Asks for the limits, which are `None` before the first [`SetLimits`](crate::Command::SetLimits).
     Limits,
+    /// Asks for the latest fence of each topic that has been in the trash.
+    Fences,
 }
 
 /// The offsets and the size of a partition.
@@ -196,6 +198,7 @@ pub enum Answer {
     Producers(Result<Vec<ActiveProducer>, Error>),
     DueCompactions(Vec<Due>),
     Limits(Option<Limits>),
+    Fences(Vec<Fence>),
 }
 
 layout!(struct Read { partition, offset, max_bytes, is_committed });
@@ -226,6 +229,7 @@ layout!(enum Query "shard: unknown query" {
     17 => Producers(partition),
     18 => DueCompactions(rules),
     19 => Limits,
+    20 => Fences,
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -245,4 +249,5 @@ layout!(enum Answer "shard: unknown answer" {
     15 => Producers(producers),
     16 => DueCompactions(all),
     17 => Limits(limits),
+    18 => Fences(fences),
 });

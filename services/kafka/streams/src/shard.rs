@@ -6,6 +6,7 @@
 mod aborted;
 mod apply;
 mod compaction;
+mod fences;
 mod groups;
 mod import;
 mod keys;
@@ -35,7 +36,7 @@ use crate::command::{Command, Outcome, Proposal};
 use crate::coordinator::Coordinator;
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRequest};
-use crate::limits::{LIMITS_LEVEL, Limit};
+use crate::limits::Limit;
 use crate::outbox::Part;
 use crate::topic::PartitionId;
 pub use site::ShardSite;
@@ -117,7 +118,7 @@ impl<S: Storage> Kind for ShardKind<S> {
     fn decode(entry: Bytes, max_level: u32) -> Result<Entry, Malformed> {
         let Some(record) = decode_record(&entry).transpose()? else {
             return match Reader::whole(entry)? {
-                Proposal { command: Command::SetLimits(_), .. } if max_level < LIMITS_LEVEL => {
+                Proposal { command, .. } if !command.is_known_at(max_level) => {
                     Err(Malformed("shard: unknown command"))
                 }
                 proposal => Ok(Entry::Proposal(proposal)),

@@ -98,6 +98,11 @@ impl Connection {
         self.framer.input()
     }
 
+    /// Returns the requests of the call in progress.
+    pub fn unanswered(&self) -> &[u8] {
+        &self.requests
+    }
+
     pub fn wants_input(&self) -> bool {
         let buffered = self.framer.buffered();
         match self.is_authenticated() {

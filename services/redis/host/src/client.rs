@@ -87,7 +87,9 @@ impl Served {
     }
 
     fn wants_input(&self) -> bool {
-        !self.session.has_input_ended && self.session.connection.wants_input()
+        !self.session.has_input_ended
+            && self.session.connection.wants_input()
+            && self.session.paused_until_ms().is_none()
     }
 
     fn read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {

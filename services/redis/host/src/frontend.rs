@@ -10,6 +10,7 @@ use quorate_node::panics::contain_future;
 use quorate_node::ports::{Accepted, Frontend};
 use quorate_node::{NodeContext, Task};
 
+use crate::meter::Meter;
 use crate::route::{Mail, Route};
 use crate::session::Session;
 use crate::shared::Shared;
@@ -50,9 +51,14 @@ impl Frontend for CacheFrontend {
             let text = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port()).to_string();
             let [address, local_address] = socket.addresses().map(|both| both.map(text)).unwrap_or_default();
             let id = self.shared.new_id();
-            let session =
+            let mut session =
                 Session::new(&self.route, id, Origin { address, local_address, is_operator: false });
             let client = open.client();
+            session.meter =
+                Meter::new(&self.shared.cluster, self.route.group, client.clone(), socket.peer_ip());
+            if session.meter.is_none() {
+                return;
+            }
             let thread = self.shared.threads().near(self.route.home, id);
             let served =
                 thread.spawn(contain_future(Box::pin(crate::client::serve(socket, session, client.clone()))));

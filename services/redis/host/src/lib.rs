@@ -33,6 +33,7 @@ mod inbox;
 mod journal;
 mod link;
 mod mailbox;
+mod meter;
 mod metrics;
 mod pushes;
 mod reports;
@@ -47,5 +48,6 @@ mod transit;
 
 pub use holders::Holders;
 pub use link::Message as LinkMessage;
+pub use meter::administrative_commands;
 pub use runner::is_running_cache;
 pub use service::{RedisBuilder, RedisService, Unavailable};

@@ -301,6 +301,10 @@ impl Route {
         state.buffers.bytes().saturating_sub(duplicate_bytes) + state.removals.bytes() + transit_bytes
     }
 
+    pub fn abort_sessions(&self) {
+        self.state.lock().broadcast(&Mail::Abort);
+    }
+
     /// Aborts all present and future sessions.
     pub fn close(&self) {
         let closed = State { is_closed: true, ..State::default() };

@@ -61,7 +61,7 @@ impl ServiceBuilder for RedisBuilder {
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         let shared = Shared::new(cluster);
         let exports = Arc::new(Exports { shared: Arc::clone(&shared), running: Mutex::default() });
-        Arc::new(RedisService { shared, exports, ports: Mutex::default() })
+        Arc::new(RedisService { shared, exports, ports: Mutex::default(), trashed: Mutex::default() })
     }
 }
 
@@ -70,6 +70,8 @@ pub struct RedisService {
     exports: Arc<Exports>,
     /// `None` while the service is not running.
     ports: Mutex<Option<GroupPorts>>,
+    /// The caches in the trash, whose connections have been closed.
+    trashed: Mutex<BTreeSet<GroupId>>,
 }
 
 impl RedisService {
@@ -205,6 +207,10 @@ impl Service for RedisService {
         let mut routes = self.shared.routes.write();
         let unlisted = routes.extract_if(..=directory.last_id(), |group, _| !listed.contains(group));
         unlisted.for_each(|(_, route)| route.close());
+        let before =
+            std::mem::replace(&mut *self.trashed.lock(), directory.trash().keys().copied().collect());
+        let trashed = directory.trash().keys().filter(|id| !before.contains(id));
+        trashed.filter_map(|id| routes.get(id)).for_each(|route| route.abort_sessions());
     }
 
     fn before_replica_stops(&self, group: GroupId) {
@@ -233,7 +239,7 @@ impl Service for RedisService {
             if route.memory_bytes.swap(memory_bytes, Ordering::Relaxed) != memory_bytes || has_new_holders {
                 route.runner().inspect(|runner| runner.inbox.due.notify_one());
             }
-            if let Some(ports) = self.ports.lock().as_mut() {
+            if let Some(ports) = self.ports.lock().as_mut().filter(|_| !directory.is_trashed(entry.id)) {
                 // `update` asks for a frontend only when it has just bound the port, so the member then
                 // listens.
                 let listens = Cell::new(before.listens_for(entry));
@@ -245,6 +251,11 @@ impl Service for RedisService {
             }
         }
         self.shared.report(|health| health.listening = listening);
+    }
+
+    fn readings(&self) -> Vec<quorate_node::cluster::Reading> {
+        let runners = self.shared.all_routes().into_iter().filter_map(|route| route.runner());
+        vec![("cache_commands_total", runners.map(|runner| runner.figures().counters.commands).sum())]
     }
 
     fn group_sockets(&self) -> usize {
@@ -272,7 +283,7 @@ impl Service for RedisService {
         refusals.groups.extend(congested.map(|route| (route.group, Cause::ShortOfMemory)));
         let health = self.shared.own_health();
         let directory = self.shared.cluster.directory();
-        for (_, cache) in directory.of_kind(GroupKind::Cache) {
+        for (_, cache) in directory.live(GroupKind::Cache) {
             let is_closed = cache.settings.port != 0 && !health.listens_for(cache);
             refusals.closed_ports.extend(is_closed.then_some(cache.id));
             let Some(runner) = self.runner(cache.id).filter(|_| leads(cache.id)) else { continue };

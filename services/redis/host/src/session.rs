@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use quorate_cache::{Address, Connection, Request, Step};
-use quorate_commands::{ClientId, Origin, new_session};
+use quorate_commands::{Answer, ClientId, Origin, Response, new_session};
 
 use crate::buffers::{PROGRESS_MS, Usage};
 use crate::link::{LOCAL_LINK, Message};
 use crate::mailbox::Mailbox;
+use crate::meter::Meter;
 use crate::route::{Claim, Mail, Route, Target};
 use crate::time::{Alarm, monotonic_ms};
 
@@ -17,6 +18,7 @@ const CHARGE_UNIT_BYTES: usize = 64 << 10;
 
 /// Without a leader, a call is offered again to a busy follower after this time.
 const BUSY_RETRY_MS: u64 = 2;
+const TOO_MANY_CONNECTIONS: &str = "ERR max number of clients reached: the application is at its quota";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
@@ -34,6 +36,8 @@ pub struct Session {
     pub connection: Connection,
     /// No more input will be read.
     pub has_input_ended: bool,
+    /// `None` for an operator's session.
+    pub meter: Option<Meter>,
     id: ClientId,
     route: Arc<Route>,
     mailbox: Arc<Mailbox<Mail>>,
@@ -53,6 +57,7 @@ impl Session {
         Session {
             connection: Connection::new(new_session(origin)),
             has_input_ended: false,
+            meter: None,
             id,
             route: Arc::clone(route),
             mailbox: route.join(id),
@@ -69,6 +74,9 @@ impl Session {
     /// Takes one step. A call to a leader on this member is often answered within it.
     pub fn advance(&mut self) -> Progress {
         let now_ms = monotonic_ms();
+        if let Some(meter) = &mut self.meter {
+            meter.paused_until_ms.take_if(|until_ms| *until_ms <= now_ms);
+        }
         self.take_mail(now_ms);
         if self.is_aborted {
             return Progress::Aborted;
@@ -102,7 +110,11 @@ impl Session {
             && let Some(runner) = self.route.runner()
             && let Some(answer) = std::task::ready!(runner.read_locally(call))
         {
+            let is_admitted = count(&mut self.meter, &self.connection, &answer, monotonic_ms());
             self.connection.on_local_answer(answer);
+            if !is_admitted {
+                self.connection.fail(TOO_MANY_CONNECTIONS);
+            }
             self.has_called = true;
             return Poll::Ready(true);
         }
@@ -115,8 +127,14 @@ impl Session {
         !self.connection.is_idle()
     }
 
+    /// Returns the time until which the rate of the cache's owner allows no input.
+    pub fn paused_until_ms(&self) -> Option<u64> {
+        self.meter.as_ref()?.paused_until_ms
+    }
+
     /// Arranges for the task to be woken by mail, or at `until_ms`. Returns false if either has come already.
     pub fn park(&mut self, until_ms: Option<u64>, context: &mut Context<'_>) -> bool {
+        let until_ms = until_ms.into_iter().chain(self.paused_until_ms()).min();
         !self.alarm.poll(until_ms, context) && self.mailbox.park(context)
     }
 
@@ -147,7 +165,14 @@ impl Session {
         for mail in self.mail.drain(..) {
             match mail {
                 Mail::Response { attachment, response, .. } => {
-                    connection.on_response(attachment, response, now_ms)
+                    let is_admitted = match &response {
+                        Response::Answer(answer) => count(&mut self.meter, connection, answer, now_ms),
+                        _ => true,
+                    };
+                    connection.on_response(attachment, response, now_ms);
+                    if !is_admitted {
+                        connection.fail(TOO_MANY_CONNECTIONS);
+                    }
                 }
                 Mail::Leader(leader) => self.leader = leader,
                 Mail::Lost(member) if connection.member() == Some(member) => connection.on_lost(now_ms),
@@ -180,6 +205,10 @@ impl Session {
             None => {}
         }
     }
+}
+
+fn count(meter: &mut Option<Meter>, connection: &Connection, answer: &Answer, now_ms: u64) -> bool {
+    meter.as_mut().is_none_or(|meter| meter.count(connection.unanswered(), answer, now_ms))
 }
 
 impl Drop for Session {

@@ -73,7 +73,7 @@ impl fmt::Display for Error {
             Error::NoSuchBucket => "there is no such bucket",
             Error::BucketExists => "the bucket exists already",
             Error::BucketNotEmpty => "the bucket has objects or versions: delete them first",
-            Error::TooManyBuckets => "the cluster has as many buckets and keyspaces as it can have",
+            Error::TooManyBuckets => "the cluster or the application has as many buckets as it can have",
             Error::NoDescriptors => {
                 "a member that would hold the bucket is at its limit of open files: raise it (ulimit -n, LimitNOFILE)"
             }
@@ -103,7 +103,9 @@ impl fmt::Display for Error {
             Error::Locked => "the version is protected by object lock",
             Error::NoLock => "object lock is not enabled for the bucket",
             Error::LockNeedsVersioning => "a bucket with object lock must have versioning enabled",
-            Error::QuotaExceeded => "the bucket would exceed its quota: delete versions and uploads, or raise the quota",
+            Error::QuotaExceeded => {
+                "the bucket would exceed its quota, or its application's: delete versions and uploads, or raise the quota"
+            }
             Error::TokenReused => "the client token has been used for a request with other parameters",
             Error::ReservedName => "the name of the document or attribute is reserved",
             Error::IndexFull => {

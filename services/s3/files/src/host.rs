@@ -39,6 +39,12 @@ pub trait BucketHost: Send + Sync {
     /// Like `local_info`, for the bucket's [count of changes](Query::Changes).
     fn local_changes(&self, bucket: u32) -> Option<u64>;
 
+    /// Returns true if the application that owns a bucket is above its quota. `name` has the prefix of its
+    /// kind.
+    fn is_owner_full(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Like [`quorate_volumes::Host::call`], for [`Request::Query`], [`Request::Execute`] and
     /// [`Request::Dates`], which the member's object store [serves](crate::ObjectStore::serve).
     fn call(&self, member: u64, request: Request) -> Call;

@@ -6,6 +6,7 @@ use quorate_files::{
     Answer, BucketHost, Call, Command, Error, Info, ObjectStore, Options, Outcome, Query, Request, Response,
     Task,
 };
+use quorate_kv::application::Resource;
 use quorate_node::Cluster;
 use quorate_node::cluster::VolumeAccess;
 use quorate_node::rpc::Interface;
@@ -65,6 +66,11 @@ impl MemberHost {
 impl BucketHost for MemberHost {
     fn query(&self, bucket: u32, query: Query) -> Task<'_, Result<Answer, Error>> {
         Box::pin(async move { self.bucket(bucket)?.query(&query).await })
+    }
+
+    fn is_owner_full(&self, name: &str) -> bool {
+        let bucket = name.split_once('/').map_or(name, |(_, bucket)| bucket);
+        self.cluster.users().is_some_and(|auth| auth.applications().is_full(Resource::Bucket, bucket))
     }
 
     fn local_info(&self, bucket: u32) -> Option<Info> {

@@ -5,8 +5,10 @@
 #![forbid(unsafe_code)]
 
 mod access_log;
+mod applications;
 mod bucket;
 mod comparison;
+mod events;
 mod frontend;
 mod host;
 mod key_file;

@@ -20,6 +20,7 @@ use quorate_volumes::Owner;
 use tokio::runtime::Handle;
 
 use crate::access_log::AccessLog;
+use crate::applications::ClusterApplications;
 use crate::bucket::BucketReplica;
 use crate::comparison::Comparisons;
 use crate::frontend::S3Frontend;
@@ -60,8 +61,6 @@ impl S3Builder {
         }
         let open = |path| AccessLog::open(path).map_err(|error| unusable("s3-access-log", path, error));
         let observer = Arc::new(Observer::new(files.s3_access_log.as_deref().map(open).transpose()?));
-        let recorder = Arc::clone(&observer);
-        settings.observer = Some(Arc::new(move |served| recorder.record(served)));
         Ok(S3Builder { settings, observer })
     }
 }
@@ -97,6 +96,13 @@ impl ServiceBuilder for S3Builder {
             domains: settings.s3_domains.clone(),
         };
         let S3Builder { mut settings, observer } = *self;
+        let recorder = Arc::clone(&observer);
+        let node = Arc::clone(&cluster.node);
+        settings.observer = Some(Arc::new(move |served| {
+            recorder.record(served);
+            crate::events::record(&node, served);
+        }));
+        settings.applications = Some(Arc::new(ClusterApplications(Arc::downgrade(cluster))));
         let probed = Arc::downgrade(cluster);
         settings.readiness = Some(Arc::new(move || Box::pin(is_ready(probed.clone()))));
         let master_keys = settings.master_keys.clone();
@@ -170,7 +176,7 @@ impl Service for S3Service {
         let has_port = !self.cluster.node.config.files.listen_s3_urls.is_empty();
         refusals.master_keys = has_port.then(|| self.master_keys.ids());
         let directory = self.cluster.directory();
-        for (_, entry) in directory.of_kind(GroupKind::Bucket).filter(|(_, entry)| leads(entry.id)) {
+        for (_, entry) in directory.live(GroupKind::Bucket).filter(|(_, entry)| leads(entry.id)) {
             let Some(bucket) = self.cluster.host::<BucketReplica>(entry.id) else { continue };
             let key = Envelope::master_key_in(|name| bucket.local_document(name));
             refusals.needed_keys.extend(key.map(|key| (entry.id, key)));

@@ -106,6 +106,10 @@ pub async fn admit(
     let (Some(demand), Some(ticket)) = (extensions.remove::<Demand>(), extensions.get::<Ticket>()) else {
         return Ok(());
     };
+    if let Some((caller, applications)) = caller.zip(gate.keys.applications.as_ref()) {
+        let admitted = applications.admit(&caller.access_key, ticket.client());
+        admitted.map_err(|quota| s3_error!(SlowDown, "the application is at its quota of {quota}"))?;
+    }
     if caller.is_some() {
         ticket.client().set_standing(Standing::Known);
     }

@@ -29,7 +29,7 @@ pub struct AccessKey {
     pub secret: String,
     /// A name for people to read; it need not be unique.
     pub name: String,
-    /// The creation time, in milliseconds since the Unix epoch.
+    /// The creation time, in milliseconds since the Unix epoch; 0 for the root key and for an application's.
     pub created_ms: u64,
     pub grants: Vec<Grant>,
 }
@@ -158,7 +158,20 @@ fn random_text(length: usize) -> Result<String, KeyError> {
         .collect())
 }
 
+/// The cluster's applications, whose logins are access keys, too.
+pub trait Applications: Send + Sync {
+    fn key(&self, id: &str) -> Option<AccessKey>;
+
+    /// Counts a request that is signed with the key `id` towards the quotas of its application, if it has
+    /// one.
+    ///
+    /// # Errors
+    /// Returns the quota that the request exceeds.
+    fn admit(&self, id: &str, client: &quorate_budget::Client) -> Result<(), &'static str>;
+}
+
 pub struct Keys {
+    pub applications: Option<Arc<dyn Applications>>,
     files: ObjectStore,
     root: Option<Arc<AccessKey>>,
     cache: Cache<Arc<AccessKey>>,
@@ -170,7 +183,7 @@ impl Keys {
             let grants = vec![Grant { bucket: "*".into(), access: Access::Admin }];
             Arc::new(AccessKey { id, secret, name: "root".into(), created_ms: 0, grants })
         });
-        Keys { files, root, cache: Cache::default() }
+        Keys { files, root, applications: None, cache: Cache::default() }
     }
 
     pub fn is_root(&self, id: &str) -> bool {
@@ -179,6 +192,9 @@ impl Keys {
 
     /// Returns an access key. It may come from the cache, and so be up to a second old.
     pub async fn find(&self, id: &str) -> Result<Arc<AccessKey>, KeyError> {
+        if let Some(key) = self.applications.as_ref().and_then(|all| all.key(id)) {
+            return Ok(Arc::new(key));
+        }
         match &self.root {
             Some(root) if root.id == id => Ok(root.clone()),
             _ => self.cache.get(id, || async { self.read(id).await.map(Arc::new) }).await,

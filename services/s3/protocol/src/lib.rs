@@ -45,7 +45,7 @@ use quorate_s3_policy::action;
 
 pub use checksum::ETagHasher;
 pub use encryption::Encryption;
-pub use keys::{Access, AccessKey, BUCKET as KEYS_BUCKET, Grant, KeyError};
+pub use keys::{Access, AccessKey, Applications, BUCKET as KEYS_BUCKET, Grant, KeyError};
 pub use operations::MAX_PUT_BYTES;
 pub use panics::is_reading_request;
 pub use quorate_s3_encryption::{Download, Envelope, Error as EncryptionError, MasterKeys, Writer};

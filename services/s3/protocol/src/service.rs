@@ -67,7 +67,9 @@ impl Service {
         memory: Memory,
         settings: Settings,
     ) -> Service {
-        let gate = Arc::new(Gate::new(files, options.root_key, settings.master_keys.clone()));
+        let mut gate = Gate::new(files, options.root_key, settings.master_keys.clone());
+        gate.keys.applications.clone_from(&settings.applications);
+        let gate = Arc::new(gate);
         let domains = Domains::new(&options.domains);
         let mut config = S3Config::default();
         config.xml_max_body_size = MAX_DOCUMENT_BYTES;

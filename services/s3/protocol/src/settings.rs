@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::keys::Applications;
 use crate::{MasterKeys, Network};
 
 /// Is called once for every request, when its answer has ended or was abandoned. It must not block.
@@ -20,6 +21,7 @@ pub struct Settings {
     /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count for a caller's rights.
     pub trusted_proxies: Vec<Network>,
     pub observer: Option<Observer>,
+    pub applications: Option<Arc<dyn Applications>>,
     /// The check behind readiness probes. If it is `None`, the member always reports that it is ready.
     pub readiness: Option<Readiness>,
     /// The member's name, for `x-amz-id-2` and the `HostId` of errors.

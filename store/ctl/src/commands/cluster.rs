@@ -11,6 +11,7 @@ mod view;
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
+use quorate_cli::{duration, escaped, now_ms};
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
@@ -81,7 +82,15 @@ pub(super) async fn lasting_status(context: &Context) -> Result<Option<View>, Cl
 pub(super) fn conclude(view: &View) -> Result<(), ClientError> {
     let findings = Findings::new(view);
     findings.sentences().iter().for_each(|sentence| eprintln!("{sentence}"));
+    view.status.warnings.iter().for_each(|warning| eprintln!("Warning: {}", escaped(warning)));
+    if let Some(seconds) = backup_age_seconds(&view.status) {
+        eprintln!("The last complete backup began {} ago.", duration(seconds * 1000));
+    }
     findings.failure().map_or(Ok(()), |failure| Err(ClientError::Input(failure)))
+}
+
+pub(super) fn backup_age_seconds(status: &pb::ClusterStatusResponse) -> Option<u64> {
+    (status.last_backup_ms > 0).then(|| now_ms().saturating_sub(status.last_backup_ms) / 1000)
 }
 
 /// Lists every keyspace, bucket, shard and volume with its state.
@@ -107,6 +116,9 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
         "open_keyspaces": status.open_keyspaces,
         "member": status.member,
         "minority": status.minority,
+        "warnings": status.warnings,
+        "last_backup_ms": (status.last_backup_ms > 0).then_some(status.last_backup_ms),
+        "last_backup_age_seconds": backup_age_seconds(status),
         "zones": Vec::from_iter(status.zones.iter().map(placement::zone_in_json)),
         "stalled_moves": Vec::from_iter(status.stalled_moves.iter().map(placement::stalled_in_json)),
         "cut_off": view.cut_off(),

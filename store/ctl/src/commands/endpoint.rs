@@ -1,11 +1,12 @@
 //! `quorate status` and `quorate endpoint`: one row for each endpoint.
 
 use quorate_api::proto::etcdserverpb as pb;
+use quorate_api::proto::quorate::ClusterStatusResponse;
 use quorate_client::{Client, ClientError, Reply};
 use serde_json::{Value, json};
 
 use super::names::Names;
-use super::output::{size, with_commas};
+use super::output::{Format, size, with_commas};
 use super::{Context, cluster, fields, json};
 
 /// Show the status of all members (or of --endpoints) and the cluster's health; exit code 1 if something is
@@ -49,11 +50,20 @@ impl Status {
         // Assess the cluster while the endpoints are being asked. If the assessment came afterwards, a
         // hanging endpoint would already have used up the command's timeout.
         let client = targets(context, !context.has_endpoints).await?;
-        let show = async {
-            let (replies, names) = statuses_and_names(context, &client).await;
-            show_status(context, replies, &names)
+        let ask = statuses_and_names(context, &client);
+        let assess = cluster::lasting_status(context);
+        // Only JSON includes a part of the assessment, so the other formats do not wait for it.
+        let (shown, assessed) = if context.output.write_out == Some(Format::Json) {
+            let ((replies, names), assessed) = tokio::join!(ask, assess);
+            let whole = assessed.as_ref().ok().and_then(Option::as_ref).map(|view| &view.status);
+            (show_status(context, replies, &names, whole), assessed)
+        } else {
+            let show = async {
+                let (replies, names) = ask.await;
+                show_status(context, replies, &names, None)
+            };
+            tokio::join!(show, assess)
         };
-        let (shown, assessed) = tokio::join!(show, cluster::lasting_status(context));
         match assessed {
             Ok(Some(assessed)) => cluster::conclude(&assessed).and(shown),
             Ok(None) => shown,
@@ -67,7 +77,7 @@ impl Endpoints {
         let client = targets(context, self.cluster).await?;
         match self.question {
             Question::Status => {
-                show_status(context, client.each(&pb::StatusRequest {}).await, &Names::default())
+                show_status(context, client.each(&pb::StatusRequest {}).await, &Names::default(), None)
             }
             Question::Health => health(context, &client).await,
             Question::Hashkv { rev } => hash(context, &client, rev).await,
@@ -144,10 +154,18 @@ fn show_status(
     context: &Context,
     replies: Vec<Reply<pb::StatusResponse>>,
     names: &Names,
+    whole: Option<&ClusterStatusResponse>,
 ) -> Result<(), ClientError> {
     let (answers, result) = answers(replies)?;
-    let one =
-        |(endpoint, status): &(String, _)| json!({ "Endpoint": endpoint, "Status": json::status(status) });
+    let one = |(endpoint, status): &(String, _)| {
+        let mut one = json!({ "Endpoint": endpoint, "Status": json::status(status) });
+        if let Some(whole) = whole {
+            one["warnings"] = whole.warnings.clone().into();
+            one["last_backup_ms"] = (whole.last_backup_ms > 0).then_some(whole.last_backup_ms).into();
+            one["last_backup_age_seconds"] = cluster::backup_age_seconds(whole).into();
+        }
+        one
+    };
     let rows: Vec<Vec<String>> =
         answers.iter().map(|(endpoint, status)| row(endpoint, status, names)).collect();
     let fields: String = answers.iter().map(|(endpoint, answer)| fields::status(endpoint, answer)).collect();

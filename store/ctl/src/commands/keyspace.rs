@@ -1,15 +1,18 @@
 //! `quorate keyspace`: creates, lists and deletes the keyspaces of a cluster, each an independent etcd.
 
+pub(super) mod backup;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
+use quorate_cli::{bytes, format_quota, parse_size};
 use quorate_client::ClientError;
 use serde_json::{Value, json};
 
 use super::endpoint::targets;
-use super::names::{MemberArgument, Names};
-use super::output::{size, with_commas};
+use super::names::{MemberArgument, Names, replicas};
+use super::output::with_commas;
 use super::{Context, Force, access, incomplete, load};
 
 /// How often the command checks whether a keyspace has finished moving.
@@ -64,7 +67,7 @@ enum Action {
     },
     /// Let the balancer move a keyspace again after `keyspace move`
     Unpin { name: String },
-    /// Permanently delete a keyspace and all its data
+    /// Delete a keyspace and all its data; permanently, unless the trash is on
     Delete {
         name: String,
         #[command(flatten)]
@@ -79,8 +82,8 @@ struct Settings {
     /// Port on which every member serves only this keyspace; 0 for none
     #[arg(long)]
     port: Option<u16>,
-    /// Data size in bytes above which writes are refused; 0 uses the quota configured on the members
-    #[arg(long, value_name = "BYTES")]
+    /// Data size above which writes are refused, such as 1GB; 0 uses the quota configured on the members
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     quota: Option<u64>,
     /// Number of replicas; 0 uses the number that `quorate replicas` shows
     #[arg(long, value_name = "NUMBER")]
@@ -148,7 +151,8 @@ impl Keyspaces {
             Action::InDoubt => in_doubt(context).await,
             Action::Delete { name, force } => {
                 let text = format!("Keyspace {name} deleted\n");
-                force.client(context).write(&pb::KeyspaceDeleteRequest { name }).await?;
+                force.client(context).write(&pb::KeyspaceDeleteRequest { name: name.clone() }).await?;
+                context.explain_undo("keyspace", &name).await;
                 context.output.show(&json!({}), text)
             }
         }
@@ -257,27 +261,18 @@ async fn show(context: &Context, keyspaces: &[pb::Keyspace]) -> Result<(), Clien
 
 fn row(keyspace: &pb::Keyspace, names: &Names) -> Vec<String> {
     let settings = keyspace.settings.unwrap_or_default();
-    let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
     let unless_0 = |number: u64, text: String| if number == 0 { "-".to_owned() } else { text };
     vec![
         keyspace.name.clone(),
         keyspace.id.to_string(),
         unless_0(settings.port.into(), settings.port.to_string()),
-        unless_0(settings.quota_bytes, bytes(settings.quota_bytes)),
+        unless_0(settings.quota_bytes, format_quota(settings.quota_bytes)),
         unless_0(keyspace.leader, names.of(keyspace.leader)),
         replicas(names, &keyspace.replicas, &keyspace.joining, &keyspace.leaving),
         keyspace.revision.to_string(),
         bytes(keyspace.in_use_bytes),
         access_name(keyspace),
     ]
-}
-
-pub(super) fn replicas(names: &Names, replicas: &[u64], joining: &[u64], leaving: &[u64]) -> String {
-    let moving = |what, members: &[u64]| match members {
-        [] => String::new(),
-        members => format!(" ({what} {})", names.list(members)),
-    };
-    names.list(replicas) + &moving("joining", joining) + &moving("leaving", leaving)
 }
 
 fn in_json(keyspace: &pb::Keyspace) -> Value {

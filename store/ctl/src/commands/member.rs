@@ -107,7 +107,7 @@ fn warn_of_blocks(answer: &pb::MemberRemoveResponse) {
     if answer.blocks_uncounted {
         eprintln!("Warning: blocks of objects may have no other copy; they could not be counted. {advice}");
     } else if answer.blocks_without_copy > 0 {
-        let blocks = super::files::counted(answer.blocks_without_copy, "block");
+        let blocks = quorate_cli::counted(answer.blocks_without_copy, "block");
         eprintln!(
             "Warning: this leaves {blocks} of objects without a copy at a member that answers. {advice}"
         );

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::names::MemberArgument;
 use super::output::with_commas;
 use super::progress::Progress;
-use super::{Context, Force, MOVE_TIMEOUT, cluster, files, incomplete, keyspace, not_done};
+use super::{Context, Force, MOVE_TIMEOUT, cluster, incomplete, keyspace, not_done};
 
 /// The interval between checks of a member that is being drained.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -135,10 +135,14 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
 async fn blocks_left(context: &Context, id: u64) -> String {
     let status = context.client.read(&pb::FilesStatusRequest {}).await.unwrap_or_default();
     let own = status.members.iter().find(|member| member.id == id).and_then(|member| member.report);
-    match (own.unwrap_or_default().bytes, files::total(&status, |report| report.missing)) {
+    match (own.unwrap_or_default().bytes, quorate_s3_ctl::total(&status, |report| report.missing)) {
         (0, 0) => String::new(),
         (bytes, missing) => {
-            format!(", with {}; {} to fetch", files::bytes(bytes), files::counted(missing, "block"))
+            format!(
+                ", with {}; {} to fetch",
+                quorate_cli::bytes(bytes),
+                quorate_cli::counted(missing, "block")
+            )
         }
     }
 }
@@ -194,7 +198,8 @@ async fn show(context: &Context) -> Result<(), ClientError> {
 /// disks, the figures are for the disk with less free space.
 fn state_and_space(member: &pb::MemberHealth) -> [String; 3] {
     let disk = member.data_disk.into_iter().chain(member.files_disk).min_by_key(|disk| disk.free_bytes);
-    let bytes = |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| files::bytes(read(disk)));
+    let bytes =
+        |read: fn(pb::DiskSpace) -> u64| disk.map_or("-".into(), |disk| quorate_cli::bytes(read(disk)));
     let state = if member.dropout.is_empty() { cluster::member_state(member) } else { "dropped-out".into() };
     [state, bytes(|disk| disk.used_bytes), bytes(|disk| disk.free_bytes)]
 }

@@ -22,7 +22,7 @@ use sha2::{Digest, Sha256};
 
 use super::Context;
 use super::output::size;
-use crate::restore::Restore;
+use crate::restore::{Restore, RestoreFn};
 
 /// Save one keyspace to a snapshot file, or restore a snapshot
 #[derive(Debug, Clone, clap::Args)]
@@ -56,10 +56,10 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 const SUM_BYTES: usize = 32;
 
 impl Snapshot {
-    pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
+    pub(super) async fn run(self, context: &Context, restore: RestoreFn) -> Result<(), ClientError> {
         let file = match self.action {
             Action::Save { file } => file,
-            Action::Restore(restore) => return (context.restore)(&restore).map_err(ClientError::Input),
+            Action::Restore(flags) => return restore(&flags).map_err(ClientError::Input),
         };
         let mut connection = context.client.connect().await?;
         let part = file.with_added_extension("part");

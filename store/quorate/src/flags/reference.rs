@@ -20,6 +20,8 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "first-client-port",
             "host-whitelist",
             "cors",
+            "refuse-other-origins",
+            "protect-metrics",
             "enable-grpc-gateway",
             "enable-console",
         ],
@@ -137,7 +139,18 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "peer-auto-tls",
         ],
     ),
-    ("TLS for both", &["tls-min-version", "tls-max-version", "cipher-suites", "self-signed-cert-validity"]),
+    (
+        "TLS for both",
+        &[
+            "tls-min-version",
+            "tls-max-version",
+            "cipher-suites",
+            "self-signed-cert-validity",
+            "authority-dir",
+            "certificate-lifetime",
+            "certificate-hosts",
+        ],
+    ),
 ];
 
 fn sections() -> impl Iterator<Item = (&'static str, impl Iterator<Item = &'static Flag>)> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_api::duration::parse_duration;
 use quorate_server::config::{
-    ClusterState, Config, ConfigError, FileSettings, KafkaSettings, LogFormat, LogLevel, LogSettings,
-    MAX_REQUEST_BYTES, MemoryLimit, RequestLimits, Url, parse_cluster, parse_compaction,
+    AuthoritySettings, ClusterState, Config, ConfigError, FileSettings, KafkaSettings, LogFormat, LogLevel,
+    LogSettings, MAX_REQUEST_BYTES, MemoryLimit, RequestLimits, Url, parse_cluster, parse_compaction,
 };
 
 use super::table::boolean;
@@ -53,7 +53,15 @@ impl Values {
     /// Builds the configuration, and validates it.
     pub(crate) fn resolve(mut self) -> Result<Serve, FlagError> {
         self.check_gates()?;
-        let config = self.config()?;
+        let mut config = self.config()?;
+        if let Some(folder) = self.path("authority-dir").map(quorate_tls::authority::Folder) {
+            let lifetime = self.duration("certificate-lifetime")?;
+            config.use_authority(AuthoritySettings {
+                folder,
+                lifetime,
+                hosts: self.list("certificate-hosts"),
+            })?;
+        }
         if self.number::<u64>("max-request-bytes")? > MAX_REQUEST_BYTES as u64 {
             self.warnings.push(format!(
                 "--max-request-bytes: members exchange messages of 64 MiB, so requests have at most {MAX_REQUEST_BYTES} bytes"
@@ -163,6 +171,8 @@ impl Values {
             has_extensive_metrics: self.get("metrics") == "extensive",
             warning_apply_duration: self.duration("warning-apply-duration")?,
             cors: self.origins()?,
+            refuses_other_origins: self.truth("refuse-other-origins"),
+            protects_metrics: self.truth("protect-metrics"),
             enable_grpc_gateway: self.truth("enable-grpc-gateway"),
             enable_console: self.truth("enable-console"),
             host_whitelist: self.whitelist("host-whitelist"),

@@ -1,74 +1,8 @@
 //! The table of flags: name, kind of value, default, and effect.
 
 use quorate_server::Protocol;
-use quorate_server::config::Url;
 
-use super::number::whole;
-
-/// The type of a flag's value, which determines the syntax that it accepts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Text,
-    /// `--flag` or `--flag=false`.
-    Bool,
-    /// A non-negative integer.
-    Number,
-    /// An integer.
-    Signed,
-    /// A duration, such as `5s` or `1h30m`.
-    Duration,
-    /// A comma-separated list of URLs: `http://host:port,...`.
-    Urls,
-    OneOf(&'static [&'static str]),
-}
-
-impl Kind {
-    /// Checks a value. The error describes the accepted values.
-    pub(super) fn check(self, value: &str) -> Result<(), String> {
-        let good = match self {
-            Kind::Text => true,
-            Kind::Bool => boolean(value).is_some(),
-            Kind::Number => !value.starts_with(['-', '+']) && whole(value).is_some(),
-            Kind::Signed => whole(value).is_some_and(|number| i64::try_from(number).is_ok()),
-            Kind::Duration => parse_duration(value).is_some(),
-            Kind::Urls => return Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
-            Kind::OneOf(choices) => choices.contains(&value),
-        };
-        let taken = match self {
-            _ if good => return Ok(()),
-            Kind::Bool => "write --flag, --flag=true or --flag=false".into(),
-            Kind::Number => "a whole number that is not negative".into(),
-            Kind::Signed => "a whole number".into(),
-            Kind::Duration => "a duration such as 100ms, 5s or 1h30m".into(),
-            Kind::OneOf(choices) => format!("one of {}", choices.join(", ")),
-            Kind::Text | Kind::Urls => String::new(),
-        };
-        Err(taken)
-    }
-
-    /// Normalizes a value: a number in any of Go's spellings, such as `0x10`, becomes decimal.
-    pub(super) fn normal(self, value: String) -> String {
-        match self {
-            Kind::Number | Kind::Signed => whole(&value).map_or(value, |number| number.to_string()),
-            _ => value,
-        }
-    }
-
-    /// Returns true if two texts mean the same value.
-    pub(super) fn same(self, a: &str, b: &str) -> bool {
-        match self {
-            Kind::Bool => boolean(a) == boolean(b),
-            Kind::Duration => parse_duration(a) == parse_duration(b),
-            Kind::Number | Kind::Signed => a.parse::<i128>().ok() == b.parse::<i128>().ok(),
-            _ => a == b,
-        }
-    }
-}
-
-/// Parses a boolean as Go does.
-pub(super) fn boolean(text: &str) -> Option<bool> {
-    quorate_client::truth(text).ok()
-}
+pub(super) use super::kind::{Kind, boolean};
 
 /// The effect of setting a flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,10 +36,9 @@ const fn refused(name: &'static str, kind: Kind, default: &'static str, why: &'s
     Flag { name, kind, default, effect: Effect::Refused(why), help: "" }
 }
 
-const DISCOVERY: &str = "list the members in --initial-cluster instead";
+const DISCOVERY: &str = "list the members in --initial-cluster";
 
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
-use quorate_api::duration::parse_duration;
 
 /// All flags: the honoured ones first, and each category in etcd's order.
 pub(super) const FLAGS: &[Flag] = &[
@@ -231,7 +164,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "write-quorum",
         Number,
         "",
-        "voters that must hold a write, of a cluster that is founded; as many elect as meet all of these \
+        "in a new cluster, the voters that must store a write; an election needs all the others and one more \
          [default: a majority of both]",
     ),
     honoured("election-quorum", Number, "", "a check of what follows from --write-quorum"),
@@ -255,7 +188,12 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     honoured("strict-reconfig-check", Bool, "true", "refuse changes of members that could cost the quorum"),
     honoured("max-learners", Number, "1", "learners at a time, at most"),
-    honoured("election-priority", Number, "0", "0 to 255: the cluster is led by the highest that is well"),
+    honoured(
+        "election-priority",
+        Number,
+        "0",
+        "0 to 255: the healthy member with the highest priority leads",
+    ),
     honoured("zone", Text, "", "the rack or building of this member; replicas are spread over zones"),
     honoured(
         "read-lease-drift-percent",
@@ -363,6 +301,9 @@ pub(super) const FLAGS: &[Flag] = &[
         "peers' certificates need not fit the address that they dial from",
     ),
     // TLS settings that apply to both clients and peers.
+    honoured("authority-dir", Text, "", "folder of the cluster's own authority, as quorate init writes it"),
+    honoured("certificate-lifetime", Duration, "2160h", "how long certificates of --authority-dir are valid"),
+    honoured("certificate-hosts", Text, "", "further names in those certificates, such as a load balancer's"),
     honoured("self-signed-cert-validity", Number, "1", "years that certificates of --auto-tls are valid"),
     honoured(
         "cipher-suites",
@@ -373,6 +314,13 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("tls-min-version", OneOf(&["", "TLS1.2", "TLS1.3"]), "TLS1.2", "TLS1.2 or TLS1.3"),
     honoured("tls-max-version", OneOf(&["", "TLS1.2", "TLS1.3"]), "", "TLS1.2 or TLS1.3 [default: TLS1.3]"),
     honoured("cors", Text, "*", "origins whose web pages may read answers, such as https://a.example.org"),
+    honoured(
+        "refuse-other-origins",
+        Bool,
+        "false",
+        "refuse all web pages but the console and those that --cors names",
+    ),
+    honoured("protect-metrics", Bool, "false", "/metrics on the client ports needs the role root"),
     honoured("host-whitelist", Text, "*", "host names by which HTTP without TLS may be asked for"),
     honoured(
         "keyspace-domain",

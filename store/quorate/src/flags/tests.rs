@@ -221,7 +221,7 @@ const REFUSALS: &[(&str, u8, &str)] = &[
     ("--kafka-auto-create=maybe", 2, "--kafka-auto-create"),
     ("--data-dir=/d --files-dir=/d/", 1, "--files-dir is the same as --data-dir"),
     ("--config-file=/nonexistent/a.yaml", 1, "--config-file=/nonexistent/a.yaml"),
-    ("--discovery-srv=a.b", 1, "--initial-cluster instead"),
+    ("--discovery-srv=a.b", 1, "list the members in --initial-cluster"),
 ];
 
 #[test]

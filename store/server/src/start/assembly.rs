@@ -21,8 +21,9 @@ use super::groups::{RunningGroup, StartGroup, Threads};
 use super::ports::Ports;
 use super::replica_manager::ReplicaManager;
 use super::running::Node;
-use super::services::{Services, Table};
+use super::services::Services;
 use super::tls;
+use quorate_admin::Registry;
 use quorate_config::Config;
 use quorate_kv::{DEFAULT_KEYSPACE, GroupKind, GroupSettings, State};
 use quorate_node::Cluster;
@@ -51,19 +52,19 @@ use quorate_node::{ManagerInput, NodeContext};
 use quorate_storage::{StorageError, Store};
 
 /// Starts a member whose groups run the consensus protocol `C`.
-pub fn start<C: Core>(config: Config, table: Table) -> Result<Node, StartError> {
-    assemble(config, table, C::NAME, RunningGroup::start::<C>)
+pub fn start<C: Core>(config: Config, registry: &'static Registry) -> Result<Node, StartError> {
+    assemble(config, registry, C::NAME, RunningGroup::start::<C>)
 }
 
 fn assemble(
     config: Config,
-    table: Table,
+    registry: &'static Registry,
     protocol: &'static str,
     start_group: StartGroup,
 ) -> Result<Node, StartError> {
     // Raise the limit on open files first, because the state of every group needs a file descriptor.
     raise_file_limit();
-    let services = Services::new(table, &config)?;
+    let services = Services::new(registry, &config)?;
     let listeners = services.listeners(&config);
     // A new member finds its identity before binding its ports, so no peer can connect while it has none.
     let asked = (!config.has_run()).then(|| first_bootstrap(&config, protocol, &listeners)).transpose()?;
@@ -189,6 +190,8 @@ fn context(
         disk_watch: Default::default(),
         metrics: Metrics::default(),
         workers: Workers::default(),
+        events: Default::default(),
+        tenants: Arc::default(),
         stop_signal: StopSignal::new(reasons),
         readiness: Readiness::default(),
         shutdown: Arc::default(),

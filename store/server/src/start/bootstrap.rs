@@ -250,7 +250,10 @@ impl<'a> Others<'a> {
     fn join(&self) -> Result<Bootstrap, StartError> {
         let (identity, roster) = self.search(|roster| {
             let member = self.find_self(roster)?;
-            self.check_initial_cluster(roster)?;
+            // After `quorate join`, others may have joined since the list was written.
+            if self.config.authority.is_none() {
+                self.check_initial_cluster(roster)?;
+            }
             Ok((Identity { cluster: roster.cluster, member: member.id }, roster.clone()))
         })?;
         tracing::info!(

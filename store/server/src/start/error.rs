@@ -38,6 +38,9 @@ pub enum StartError {
     /// A setting of the S3 port cannot be used.
     #[error("{0}")]
     S3(String),
+    /// Another service cannot use its settings.
+    #[error("{0}")]
+    Service(String),
     /// The keys for signed tokens cannot be used.
     #[error(transparent)]
     AuthToken(#[from] quorate_etcd_host::jwt::KeyError),

@@ -12,20 +12,20 @@ use quorate_zab::Zab;
 use super::assembly;
 use super::error::StartError;
 use super::running::Node;
-use super::services::Table;
+use quorate_admin::Registry;
 use quorate_config::{Config, Protocol};
 
 impl Node {
-    /// Starts a member. `table` says which service runs each kind of group.
-    pub(crate) fn start_with(config: Config, table: Table) -> Result<Node, StartError> {
+    /// Starts a member. `registry` says which service runs each kind of group.
+    pub(crate) fn start_with(config: Config, registry: &'static Registry) -> Result<Node, StartError> {
         match config.has_run() {
             true => config.validate_again()?,
             false => config.validate()?,
         }
         match config.protocol {
-            Protocol::Raft => assembly::start::<Raft>(config, table),
-            Protocol::Paxos => assembly::start::<Paxos>(config, table),
-            Protocol::Zab => assembly::start::<Zab>(config, table),
+            Protocol::Raft => assembly::start::<Raft>(config, registry),
+            Protocol::Paxos => assembly::start::<Paxos>(config, registry),
+            Protocol::Zab => assembly::start::<Zab>(config, registry),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use quorate_group::cluster::{self as placement, Action, Balancer, Origin, Replicas, Stored};
 use quorate_kv::{Command, Directory, DirectoryChange, DirectoryEntry, GroupKind};
 use quorate_protocol::{Index, NodeId, Recovered};
-use quorate_redis_host::Holders;
+
 use quorate_storage::StorageError;
 use rustix::io::Errno;
 use tokio::task::JoinHandle;
@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::data_dir::{self, OpenedGroup};
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup, quarantine_failed};
+use super::leaders::{is_unfit_to_lead, substitutes};
 use super::measurement::Measurement;
 use super::unread::{Removal, Unread};
 use super::waiting::Waiting;
@@ -160,12 +161,16 @@ impl ReplicaManager {
         let (cluster, own) = (Arc::clone(&self.cluster), self.cluster.member());
         let Some(meta) = cluster.read_meta(Clone::clone) else { return Ok(()) };
         let Some(directory) = meta.directory else { return Ok(()) };
-        self.directory = Arc::clone(&directory);
+        let before = std::mem::replace(&mut self.directory, Arc::clone(&directory));
         cluster.node.peers.fence(directory.recovery().lost.iter().copied().map(NodeId));
         let services = cluster.services();
         services.iter().for_each(|service| service.before_replicas_change(&directory));
         let names: BTreeMap<GroupId, _> =
             directory.iter().map(|(name, entry)| (entry.id, (name, entry))).collect();
+        let renamed = names.iter().filter(|(id, _)| before.is_trashed(**id) != directory.is_trashed(**id));
+        renamed
+            .filter(|(id, _)| cluster.first.other(**id).is_some())
+            .for_each(|(id, (name, _))| cluster.node.groups.set_name(*id, name));
         for (id, action) in
             self.replicas.follow(&directory, Index(meta.applied_index), meta.members.is_removed(own))
         {
@@ -468,11 +473,6 @@ impl ReplicaManager {
     }
 }
 
-/// Returns true if a peer hangs or is stopping.
-fn is_unfit_to_lead(cluster: &Cluster, peer: NodeId) -> bool {
-    cluster.node.peers.is_silent(peer) || cluster.is_peer_stopping(peer)
-}
-
 /// Returns true if the error is a lack of file descriptors. That can happen even if the member is within its
 /// own budget of descriptors, because the system as a whole has a limit, too.
 fn is_out_of_descriptors(error: &StartError) -> bool {
@@ -481,14 +481,4 @@ fn is_out_of_descriptors(error: &StartError) -> bool {
         return false;
     };
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
-}
-
-/// Finds the caches whose leader in `leaders` is a *witness*: a replica that votes but keeps no table.
-/// Returns, for each of these caches, a member that keeps a table and can lead instead.
-fn substitutes(directory: &Directory, leaders: &BTreeMap<GroupId, NodeId>) -> BTreeMap<GroupId, NodeId> {
-    let substitute = |(_, cache): (&str, &DirectoryEntry)| {
-        let holder = Holders::of(directory, cache).substitute(leaders.get(&cache.id)?.0)?;
-        Some((cache.id, NodeId(holder)))
-    };
-    directory.of_kind(GroupKind::Cache).filter_map(substitute).collect()
 }

@@ -114,6 +114,15 @@ impl Node {
         }
     }
 
+    /// Makes sure that a cache of this name exists, answers, and has this port. If the cache must be created,
+    /// it gets no password. Its memory is then `memory_bytes`, capped at this member's memory for caches.
+    ///
+    /// # Errors
+    /// Fails if the cluster refuses the cache, or does not answer.
+    pub fn provide_cache(&self, name: &str, port: u16, memory_bytes: u64) -> Result<(), tonic::Status> {
+        self.node.runtime.block_on(quorate_redis_admin::provide(&self.cluster, name, port, memory_bytes))
+    }
+
     /// Returns the channel that gets the reason if the member cannot continue or has been removed. The caller
     /// must then stop the member.
     pub fn stop_reasons(&self) -> &Receiver<StopReason> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_admin::Registry;
 use quorate_config::Config;
 use quorate_kv::GroupKind;
 use quorate_node::Cluster;
@@ -10,26 +11,21 @@ use quorate_node::ports::Listener;
 
 use super::error::StartError;
 
-/// Returns the service of a kind, or `None` for a kind without [consensus](GroupKind::has_consensus).
-pub type Table = fn(GroupKind, &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError>;
-
 pub struct Services(Vec<(GroupKind, Box<dyn ServiceBuilder>)>);
 
 impl Services {
-    /// Creates a builder for the service of each group kind that has consensus.
+    /// Creates a builder for each registered service.
     ///
     /// # Errors
     /// Fails if a service cannot use its configuration.
-    pub fn new(table: Table, config: &Config) -> Result<Self, StartError> {
-        let mut services = Vec::new();
+    pub fn new(registry: &'static Registry, config: &Config) -> Result<Self, StartError> {
         for kind in GroupKind::ALL {
-            let service = table(kind, config)?;
-            assert_eq!(
-                service.is_some(),
-                kind.has_consensus(),
-                "the table has a service for {kind:?} if it has groups"
-            );
-            services.extend(service.map(|service| (kind, service)));
+            let has_service = registry.services.iter().any(|service| service.kind == kind);
+            assert_eq!(has_service, kind.has_consensus(), "{kind:?} has a service if it has groups");
+        }
+        let mut services = Vec::new();
+        for service in registry.services {
+            services.push((service.kind, (service.build)(config, registry).map_err(start_error)?));
         }
         Ok(Services(services))
     }
@@ -46,5 +42,13 @@ impl Services {
     /// Builds the services and adds them to the cluster, in the order in which `listeners` returns them.
     pub fn build(self, cluster: &Arc<Cluster>) {
         self.0.into_iter().for_each(|(kind, service)| cluster.add_service(kind, service.build(cluster)));
+    }
+}
+
+fn start_error(error: Box<dyn std::error::Error + Send + Sync>) -> StartError {
+    match error.downcast() {
+        Ok(error) => StartError::AuthToken(*error),
+        Err(error) if error.is::<quorate_s3_admin::BadSetting>() => StartError::S3(error.to_string()),
+        Err(error) => StartError::Service(error.to_string()),
     }
 }

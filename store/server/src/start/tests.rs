@@ -11,6 +11,7 @@ mod failures;
 mod idle;
 mod keyspaces;
 mod levels;
+mod registry;
 mod shared_log;
 mod waiting;
 

@@ -44,8 +44,10 @@ pub fn for_clients(config: &Config, listeners: &[Listener]) -> Result<ClientTls,
     let anonymous = settings.clone().filter(|_| listeners.iter().any(asks_for_none));
     let anonymous =
         anonymous.map(|settings| ServerSettings { trusted_ca_file: None, crl_file: None, ..settings });
+    // Under the cluster's own authority, only administrators have certificates.
+    let new = if config.authority.is_some() { Server::with_optional_certificates } else { Server::new };
     let server = |settings: Option<ServerSettings>| {
-        settings.map(Server::new).transpose().map_err(|error| StartError::Tls { who: "clients", error })
+        settings.map(new).transpose().map_err(|error| StartError::Tls { who: "clients", error })
     };
     Ok(ClientTls { with_certificates: server(settings)?, without_certificates: server(anonymous)? })
 }

@@ -114,6 +114,7 @@ impl Roster {
                 member.is_learner = false;
                 member.is_returning = false;
             }
+            MemberChange::Join { .. } => unreachable!("no random member joins with a token"),
             MemberChange::Replace { old, new } => {
                 let mut member = self.find(old).ok_or(Error::MemberNotFound)?.clone();
                 self.free(new)?;

@@ -119,6 +119,7 @@ impl Model {
             }
             Command::Downgrade(_) => Ok(Outcome::Downgrade),
             Command::Level(_) => Ok(Outcome::Level),
+            Command::Events(_) => Ok(Outcome::Events),
             Command::Keyspace(_) => unreachable!("no random command is about keyspaces"),
             Command::Load(_) => unreachable!("no random command loads a snapshot"),
         }

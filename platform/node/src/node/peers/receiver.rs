@@ -199,6 +199,9 @@ fn shake_hands(peers: &Peers, socket: &mut Stream) -> io::Result<Option<NodeId>>
         node: local.node,
         dialled: None,
     };
+    if let Some(issuer) = socket.issuing_member().map(NodeId).filter(|issuer| !peers.accepts(*issuer)) {
+        return Err(removed(peers, issuer));
+    }
     match theirs.check(&expected) {
         Ok(()) if accepted => Ok(Some(theirs.from)),
         Ok(()) => Err(removed(peers, theirs.from)),

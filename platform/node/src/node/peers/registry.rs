@@ -185,7 +185,7 @@ impl Peers {
 
     /// Returns true if a connection from this peer is accepted: there is a link to it, or it is not known to
     /// have been removed.
-    pub(super) fn accepts(&self, from: NodeId) -> bool {
+    pub(crate) fn accepts(&self, from: NodeId) -> bool {
         self.links.read().contains_key(&from) || !self.removed.lock().contains(&from)
     }
 

@@ -85,6 +85,11 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// Returns the member that has issued the other side's certificate, if a member has.
+    pub fn issuing_member(&self) -> Option<u64> {
+        quorate_tls::authority::issuing_member(self.tls.as_ref()?.peer_certificates()?.first()?)
+    }
+
     fn plain(socket: TcpStream) -> Stream {
         Stream { socket, tls: None, read_timeout: None }
     }

@@ -1,6 +1,7 @@
 //! `quorate backup` and `quorate restore`.
 
 mod folder;
+mod options;
 mod settings;
 mod whole;
 

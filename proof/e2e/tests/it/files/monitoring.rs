@@ -74,7 +74,7 @@ fn requests_are_logged_and_counted_and_the_probe_needs_a_majority() {
     }
 
     files(cluster, "bucket quota bucket 8");
-    assert!(files(cluster, "bucket list").contains("quota 8 B"));
+    assert!(files(cluster, "bucket list").contains("quota 8B"));
     assert_eq!(cluster.s3(1).put(BUCKET, "b", b"1234").expect_err("a quota").status(), Some(403));
     files(cluster, "bucket quota bucket 0");
     cluster.s3(1).put(BUCKET, "b", b"1234").expect("no quota");

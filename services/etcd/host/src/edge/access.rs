@@ -23,6 +23,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 
 use super::routing::host;
 use super::{gateway, websocket};
+use quorate_admin::Registry;
 use quorate_config::Config;
 
 /// A marker in the extensions of an HTTP/1 request that came without TLS. HTTP/2 requests need no such
@@ -33,8 +34,10 @@ pub struct InTheClear;
 /// The name prefix of Quorate's own gRPC services, which etcd does not have.
 const OWN_PACKAGE: &str = "quorate.";
 
-#[derive(Debug)]
 pub struct Access {
+    registry: &'static Registry,
+    /// If true, etcd's API is treated like Quorate's own.
+    refuses_others: bool,
     /// The origins of the web pages that may read responses (CORS). An empty list allows all origins.
     origins: Vec<String>,
     /// The host names that `--host-whitelist` allows; empty allows all.
@@ -42,14 +45,19 @@ pub struct Access {
 }
 
 impl Access {
-    pub fn new(config: &Config) -> Arc<Access> {
-        Arc::new(Access { origins: config.cors.clone(), hosts: config.host_whitelist.clone() })
+    pub fn new(config: &Config, registry: &'static Registry) -> Arc<Access> {
+        Arc::new(Access {
+            registry,
+            refuses_others: config.refuses_other_origins,
+            origins: config.cors.clone(),
+            hosts: config.host_whitelist.clone(),
+        })
     }
 
     /// Returns the value for `Access-Control-Allow-Origin`, or `None` if the request's origin may not read
     /// the response.
     fn allowed_origin(&self, request: &Request) -> Option<HeaderValue> {
-        if self.origins.is_empty() {
+        if self.origins.is_empty() && !self.refuses_others {
             return Some(HeaderValue::from_static("*"));
         }
         let origin = request.headers().get(header::ORIGIN)?;
@@ -74,7 +82,8 @@ impl Access {
     }
 
     fn may_call(&self, request: &Request) -> bool {
-        !self.is_foreign(request) || !is_own_service(request.uri().path())
+        !self.is_foreign(request)
+            || !(self.refuses_others || is_own_service(self.registry, request.uri().path()))
     }
 
     fn is_host_allowed(&self, request: &Request) -> bool {
@@ -95,8 +104,8 @@ fn is_same_origin(request: &Request, origin: &HeaderValue) -> bool {
 
 /// Returns true if a path leads to a service that etcd does not have. It uses the gateway's own lookup, so
 /// every spelling that the gateway serves is recognized.
-fn is_own_service(path: &str) -> bool {
-    match gateway::method(path) {
+fn is_own_service(registry: &Registry, path: &str) -> bool {
+    match gateway::method(registry, path) {
         Some(method) => method.service.starts_with(OWN_PACKAGE),
         None => path.trim_start_matches('/').starts_with(OWN_PACKAGE),
     }

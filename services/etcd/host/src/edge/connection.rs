@@ -163,7 +163,7 @@ impl Connection {
                         }
                         Ok(Some(Target::Here(group))) => self.take_other(&group, request, reply),
                         Ok(Some(Target::RemoteKeyspace)) => worker.spawn_relay(request, reply),
-                        Err(error) => reply.send(Err(error.into())),
+                        Err(error) => worker.refuse(request, error, reply),
                     }
                 }
                 Poll::Ready(Some(Err(error))) => break Poll::Ready(Err(error)),

@@ -86,7 +86,10 @@ impl Frontend for EtcdFrontend {
         let client = open.client();
         client.set_standing(Standing::Known);
         open.hold(client.begin_request());
-        let router = self.router.clone();
+        let router = match self.kind {
+            PortKind::Clients | PortKind::Http => self.router.for_client(client),
+            PortKind::Metrics => self.router.clone(),
+        };
         Box::pin(async move {
             match begun == PREFACE {
                 // Sending fails only if the edge thread has ended, in which case the member is stopping.

@@ -2,7 +2,7 @@
 //!
 //! Each request is converted to a gRPC call, so that it passes the same admission checks as the calls of gRPC
 //! clients. The answer is converted to JSON. The [schema](quorate_api::schema) of the proto files drives the
-//! conversion; only the [paths] are listed by hand.
+//! conversion; the paths are those of the registered routes.
 //!
 //! | RPC | request | answer |
 //! |---|---|---|
@@ -13,12 +13,11 @@
 
 mod answers;
 mod headers;
-mod paths;
+
 mod requests;
 
-use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -27,8 +26,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use http::{Method, StatusCode, header};
 use http_body_util::BodyExt;
+use quorate_admin::Registry;
 use quorate_api::limits::max_receive_bytes;
-use quorate_api::schema::{self, Schema};
+use quorate_api::schema;
 use tokio::time::timeout;
 use tonic::Status;
 use tower::ServiceExt;
@@ -41,21 +41,26 @@ use requests::{Requests, frame};
 /// A response exists as a message, as its copy, and as JSON of up to twice the size.
 const RESPONSE_COPIES: usize = 4;
 
+/// The prefixes of a path. `/v3beta` is for clients of etcd 3.3 and 3.4, `/v3alpha` for those of 3.2 and 3.3.
+const PREFIXES: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
+
 struct Gateway {
+    registry: &'static Registry,
+
     /// The gRPC services.
     services: Router,
     max_body_bytes: usize,
 }
 
 /// Returns the gateway's routes, which pass each request on to the gRPC `services`.
-pub fn routes(services: Router, config: &Config) -> Router {
-    let gateway = Arc::new(Gateway { services, max_body_bytes: max_body_bytes(config) });
+pub fn routes(services: Router, config: &Config, registry: &'static Registry) -> Router {
+    let gateway = Arc::new(Gateway { services, registry, max_body_bytes: max_body_bytes(config) });
     route(Router::new(), any(serve)).with_state(gateway)
 }
 
 /// Routes the gateway's paths to `answer`.
 pub fn route<S: Clone + Send + Sync + 'static>(router: Router<S>, answer: MethodRouter<S>) -> Router<S> {
-    let routes = paths::PREFIXES.into_iter().map(|prefix| format!("{prefix}{{*rpc}}"));
+    let routes = PREFIXES.into_iter().map(|prefix| format!("{prefix}{{*rpc}}"));
     routes.fold(router, |router, path| router.route(&path, answer.clone()))
 }
 
@@ -66,15 +71,13 @@ pub fn max_body_bytes(config: &Config) -> usize {
 }
 
 /// Returns the gRPC method for a URL path of the JSON gateway, such as `Range` for `/v3/kv/range`.
-pub fn method(path: &str) -> Option<&'static schema::Method> {
-    static METHODS: LazyLock<HashMap<&str, &schema::Method>> =
-        LazyLock::new(|| paths::methods(Schema::get()));
-    let rpc = paths::PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))?;
-    METHODS.get(rpc).copied()
+pub fn method(registry: &Registry, path: &str) -> Option<&'static schema::Method> {
+    let rpc = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))?;
+    registry.method(rpc)
 }
 
 async fn serve(State(gateway): State<Arc<Gateway>>, request: Request) -> Response {
-    let Some(method) = method(request.uri().path()) else {
+    let Some(method) = method(gateway.registry, request.uri().path()) else {
         return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
     };
     if request.method() != Method::POST {

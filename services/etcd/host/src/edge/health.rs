@@ -9,8 +9,8 @@
 //! | `/livez/CHECK`, `/readyz/CHECK` | only that check |
 //!
 //! `exclude=NAME` leaves out an alarm or a check. `verbose` lists the checks that succeeded. Failed checks
-//! are always listed. `/readyz?include=caches` also waits for this member's replicas of caches, and
-//! `include=blocks` until it has the blocks of its volumes. While large states are being read after a start,
+//! are always listed. `/readyz?include=NAME` adds a [check that a service has registered](ReadinessCheck).
+//! While large states are being read after a start,
 //! `/readyz` also fails the check `replicas`, which holds up a rolling restart. It fails the check `disk`
 //! while the disk hangs, or while the member has dropped out for lack of space.
 
@@ -25,20 +25,26 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri, header};
+use quorate_admin::ReadinessCheck;
 use quorate_api::ApiError;
-use quorate_group::cluster::assessment::{self, Health, State as GroupState};
-use quorate_kv::{GroupKind, KeyRange, Range};
+use quorate_group::cluster::assessment::{self, State as GroupState};
+use quorate_kv::{KeyRange, Range};
 
 use crate::keyspace::KeyspaceReplica;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Check {
     DataCorruption,
     SerializableRead,
     LinearizableRead,
     NonLearner,
-    Caches,
-    Blocks,
+    Registered(&'static ReadinessCheck),
+}
+
+impl PartialEq for Check {
+    fn eq(&self, other: &Check) -> bool {
+        self.name() == other.name()
+    }
 }
 
 /// How long health probes and metrics scrapes reuse a survey of the cluster. They need no authentication, so
@@ -49,9 +55,6 @@ const LIVEZ: &[Check] = &[Check::SerializableRead];
 
 const READYZ: &[Check] =
     &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
-
-/// The health checks that run only if the URL asks for them, as in `?include=caches`.
-const OPTIONAL: &[Check] = &[Check::Caches, Check::Blocks];
 
 pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let mut router = Router::new().route("/health", any(health));
@@ -66,8 +69,10 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
             router = router.route(&format!("{root}/{}", check.name()), any(one));
         }
     }
-    router = router.route("/readyz/caches", any(|state, request| run(state, request, &[Check::Caches])));
-    router = router.route("/readyz/blocks", any(|state, request| run(state, request, &[Check::Blocks])));
+    for check in group.shared.registry.readiness() {
+        let one = move |state, request| async move { run(state, request, &[Check::Registered(check)]).await };
+        router = router.route(&format!("/readyz/{}", check.name), any(one));
+    }
     router.with_state(Arc::clone(group))
 }
 
@@ -151,33 +156,10 @@ fn disk_fault(group: &KeyspaceReplica) -> Option<&'static str> {
     has_failed.then_some(if detector.condition().handicap.has_slow_disk { "it hangs" } else { "it is full" })
 }
 
-async fn awaits_caches(group: &KeyspaceReplica) -> bool {
-    if group.cluster.directory().of_kind(GroupKind::Cache).next().is_none() {
-        return false;
-    }
-    let assessed = group.cluster.survey(SURVEY_AGE).await;
-    assessed.groups.iter().any(|health| is_behind_another(health, group.cluster.member()))
-}
-
-/// Returns true if `group` is a cache whose replica on `member` is behind while another replica is current.
-/// The readiness check then fails, which holds up a rolling restart. While no replica has loaded the cache,
-/// the check passes, so that clients can still reach their keyspaces.
-fn is_behind_another(group: &Health, member: u64) -> bool {
-    group.kind == GroupKind::Cache && group.absent.contains(&member) && !group.current.is_empty()
-}
-
-async fn awaits_blocks(group: &KeyspaceReplica) -> bool {
+async fn is_waiting(group: &KeyspaceReplica, check: &ReadinessCheck) -> bool {
     let cluster = &group.cluster;
-    let has_volumes = cluster.directory().of_kind(GroupKind::Volume).next().is_some();
-    has_volumes && lacks_blocks(&cluster.survey(SURVEY_AGE).await.groups, cluster.member())
-}
-
-/// Returns true if `member` may lack blocks that another member has. Returns false if `member` is current in
-/// at least one volume, because during a move every member may be joining some volume.
-fn lacks_blocks(groups: &[Health], member: u64) -> bool {
-    let volumes = || groups.iter().filter(|group| group.kind == GroupKind::Volume);
-    volumes().all(|volume| !volume.current.contains(&member))
-        && volumes().any(|volume| volume.absent.contains(&member) && !volume.current.is_empty())
+    let has_groups = cluster.directory().of_kind(check.kind).next().is_some();
+    has_groups && (check.is_waiting)(&cluster.survey(SURVEY_AGE).await.groups, cluster.member())
 }
 
 /// Answers a health probe by running `checks`, adjusted by the URL's `include` and `exclude` parameters. The
@@ -188,8 +170,11 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
     }
     let uri = request.uri();
     let (mut report, mut is_good) = (String::new(), true);
-    if parameters(uri, "include").any(|name| OPTIONAL.iter().all(|check| check.name() != name)) {
-        return (StatusCode::BAD_REQUEST, "only the checks `caches` and `blocks` can be included\n")
+    let optional = Vec::from_iter(group.shared.registry.readiness().into_iter().map(Check::Registered));
+    if parameters(uri, "include").any(|name| optional.iter().all(|check| check.name() != name)) {
+        let names =
+            Vec::from_iter(optional.iter().rev().map(|check| format!("`{}`", check.name()))).join(" and ");
+        return (StatusCode::BAD_REQUEST, format!("only the checks {names} can be included\n"))
             .into_response();
     }
     // The other checks would wait for their timeouts.
@@ -200,7 +185,7 @@ async fn run(State(group): State<Arc<KeyspaceReplica>>, request: Request, checks
         return (StatusCode::SERVICE_UNAVAILABLE, format!("[-]disk failed: {fault}\n\n")).into_response();
     }
     let is_included = |check: &&Check| parameters(uri, "include").any(|name| name == check.name());
-    let optional = Vec::from_iter(OPTIONAL.iter().filter(is_included));
+    let optional = Vec::from_iter(optional.iter().filter(is_included));
     for check in checks.iter().chain(optional) {
         if parameters(uri, "exclude").any(|excluded| excluded == check.name()) {
             continue;
@@ -233,8 +218,7 @@ impl Check {
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
-            Check::Caches => "caches",
-            Check::Blocks => "blocks",
+            Check::Registered(check) => check.name,
         }
     }
 
@@ -242,9 +226,8 @@ impl Check {
         match self {
             Check::DataCorruption if alarms(group).contains(&"CORRUPT") => Err("alarm activated: CORRUPT"),
             Check::NonLearner if group.replica.is_learner() => Err("not supported for learner"),
-            Check::Caches if awaits_caches(group).await => Err("a replica of a cache is not up to date"),
-            Check::Blocks if awaits_blocks(group).await => Err("blocks are missing, or not counted yet"),
-            Check::DataCorruption | Check::NonLearner | Check::Caches | Check::Blocks => Ok(()),
+            Check::Registered(check) if is_waiting(group, check).await => Err(check.failure),
+            Check::DataCorruption | Check::NonLearner | Check::Registered(_) => Ok(()),
             Check::SerializableRead => read(group, true).await.map_err(ApiError::text),
             Check::LinearizableRead => read(group, false).await.map_err(ApiError::text),
         }
@@ -263,40 +246,4 @@ fn parameters<'a>(uri: &'a Uri, name: &str) -> impl Iterator<Item = &'a str> {
 /// Returns the response to methods other than `GET` on read-only paths.
 pub fn only_get() -> Response {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")], "Method Not Allowed\n").into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn health(kind: GroupKind, current: &[u64], absent: &[u64]) -> Health {
-        Health {
-            id: 2,
-            kind,
-            name: String::new(),
-            state: GroupState::UnderReplicated,
-            wanted: 3,
-            current: current.into(),
-            absent: absent.into(),
-            tolerance: None,
-        }
-    }
-
-    #[test]
-    fn a_member_awaits_only_blocks_that_another_member_has() {
-        let volume = |current: &[u64], absent: &[u64]| health(GroupKind::Volume, current, absent);
-        assert!(lacks_blocks(&[volume(&[2], &[1, 3]), health(GroupKind::Bucket, &[1], &[])], 1));
-        assert!(!lacks_blocks(&[volume(&[], &[1, 2, 3])], 1));
-        assert!(!lacks_blocks(&[volume(&[2], &[1]), volume(&[1], &[2])], 1));
-    }
-
-    #[test]
-    fn a_member_awaits_only_a_cache_that_another_replica_has_loaded() {
-        let awaits =
-            |kind, current: &[u64], absent: &[u64]| is_behind_another(&health(kind, current, absent), 1);
-        assert!(awaits(GroupKind::Cache, &[2], &[1, 3]));
-        assert!(!awaits(GroupKind::Cache, &[], &[1, 2, 3]));
-        assert!(!awaits(GroupKind::Cache, &[2], &[3, 4]));
-        assert!(!awaits(GroupKind::Keyspace, &[2], &[1, 3]));
-    }
 }

@@ -6,7 +6,7 @@
 //! | `/metrics` | Prometheus' text formats: [`metrics`] | `Clients`, `Http`, `Metrics` |
 //! | `/version` | versions, as clients parse them | `Clients`, `Http` |
 //! | `/v3/…` | etcd's services, as JSON: [`gateway`], [`websocket`] | `Clients`, `Http` |
-//! | `/console/…` | a page for operators: [`console`] | `Clients`, `Http` |
+//! | `/console/…` | a page for operators: [`quorate_admin::console`] | `Clients`, `Http` |
 //! | gRPC | etcd's services, health checks and reflection | `Clients` |
 //! | anything else | 404, or gRPC's `Unimplemented` | all |
 //!
@@ -22,6 +22,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::{Method, StatusCode, header};
+use quorate_api::ApiError;
 use quorate_api::limits::unknown_path;
 use quorate_api::version::{CLUSTER_VERSION, STORAGE_VERSION, VERSION};
 use quorate_etcd_memory::{Messages, RequestBuffer};
@@ -30,7 +31,7 @@ use quorate_node::readings::MAX_SURVEY_AGE;
 use super::access::{self, Access};
 use super::content_type::is_grpc;
 use super::port_kind::PortKind;
-use super::{closing, console, counting, gateway, health, metrics, websocket};
+use super::{closing, counting, gateway, health, metrics, websocket};
 use crate::grpc;
 use crate::keyspace::KeyspaceReplica;
 
@@ -43,8 +44,12 @@ pub type App = Router;
 /// Returns the routes of a port of this kind.
 pub fn app(group: &Arc<KeyspaceReplica>, content: PortKind) -> App {
     let has_http_ports = !group.node.config.listen_client_http_urls.is_empty();
-    let calls =
-        || services(group).layer(from_fn_with_state(Access::new(&group.node.config), access::check_call));
+    let calls = || {
+        services(group).layer(from_fn_with_state(
+            Access::new(&group.node.config, group.shared.registry),
+            access::check_call,
+        ))
+    };
     let app = match content {
         PortKind::Clients if has_http_ports => calls().fallback(only_grpc),
         PortKind::Clients => calls().merge(plain(group)).fallback(not_found),
@@ -85,18 +90,20 @@ async fn catch_up(State(group): State<Arc<KeyspaceReplica>>, request: Request, n
 /// Returns the routes for plain HTTP, that is, for requests other than gRPC.
 fn plain(group: &Arc<KeyspaceReplica>) -> Router {
     let (node, config) = (&group.node, &group.node.config);
+    let registry = group.shared.registry;
     let mut plain = observation(group).route("/version", any(version));
     if config.enable_grpc_gateway {
-        let gateway = gateway::routes(services(group), config);
-        plain = plain.merge(gateway.layer(from_fn_with_state(Arc::clone(node), websocket::serve)));
+        let gateway = gateway::routes(services(group), config, registry);
+        plain =
+            plain.merge(gateway.layer(from_fn_with_state((Arc::clone(node), registry), websocket::serve)));
     }
     if config.has_console() {
-        plain = plain.merge(console::routes());
+        plain = plain.merge(registry.console().routes());
     }
-    plain.layer(from_fn_with_state(Access::new(config), access::check))
+    plain.layer(from_fn_with_state(Access::new(config, registry), access::check))
 }
 
-/// Returns the routes for health and metrics, which need no permissions.
+/// Returns the routes for health and metrics, which check no permissions themselves.
 fn observation(group: &Arc<KeyspaceReplica>) -> Router {
     let metrics = Router::new().route("/metrics", any(serve_metrics)).with_state(Arc::clone(group));
     metrics.merge(health::routes(group))
@@ -118,6 +125,19 @@ pub async fn not_found(request: Request) -> Response {
         return unknown_path(request.uri().path()).into_http::<Body>();
     }
     (StatusCode::NOT_FOUND, "404 page not found\n").into_response()
+}
+
+/// Answers a plain HTTP request that has been refused before it reached a keyspace.
+pub fn refusal(error: ApiError) -> Response {
+    let status = match error {
+        ApiError::UserNameEmpty | ApiError::InvalidAuthToken | ApiError::AuthRevisionOld => {
+            StatusCode::UNAUTHORIZED
+        }
+        ApiError::PermissionDenied | ApiError::UserNotFound => StatusCode::FORBIDDEN,
+        ApiError::TooManyRequests | ApiError::ApplicationConnections => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::NOT_FOUND,
+    };
+    (status, format!("{error}\n")).into_response()
 }
 
 async fn version(request: Request) -> Response {

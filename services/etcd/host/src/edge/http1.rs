@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
-use http::{Request, StatusCode};
+use axum::response::Response;
+use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -120,7 +120,7 @@ fn answer(
                 let response = app.oneshot(request).await;
                 response.map(|response| response.map(|body| Body::new(Sliced::new(body, memory))))
             }
-            Err(error) => Ok((StatusCode::NOT_FOUND, format!("{error}\n")).into_response()),
+            Err(error) => Ok(super::http::refusal(error)),
         }
     }
 }

@@ -21,6 +21,7 @@ use axum::routing::any;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use quorate_admin::{Registry, console};
 use quorate_api::ApiError;
 use quorate_protocol::NodeId;
 use tonic::Status;
@@ -33,9 +34,9 @@ use super::content_type::is_grpc;
 use super::http::{App, not_found};
 use super::port_kind::PortKind;
 use super::routing::{KEYSPACE, KeyspaceRouter};
-use super::{console, gateway, websocket};
+use super::{gateway, websocket};
 use crate::grpc::cluster::AskedHost;
-use crate::grpc::connection::{CERTIFICATE_NAME, mark};
+use crate::grpc::connection::{CERTIFICATE_NAME, CLIENT_ADDRESS, mark};
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace, Route};
 use quorate_budget::Share;
@@ -67,18 +68,18 @@ pub struct Relays {
 }
 
 impl Relays {
-    pub fn new(node: &Arc<NodeContext>) -> Self {
+    pub fn new(node: &Arc<NodeContext>, registry: &'static Registry) -> Self {
         let relay = Relay { node: Arc::clone(node), channels: Arc::default() };
         let all = Router::new().fallback(pass_on);
         let (calls, http) = if node.config.enable_grpc_gateway {
             let calls = all.with_state(relay);
-            (calls.clone(), calls.layer(from_fn_with_state(Arc::clone(node), websocket::serve)))
+            (calls.clone(), calls.layer(from_fn_with_state((Arc::clone(node), registry), websocket::serve)))
         } else {
             let calls = gateway::route(all, any(not_found)).with_state(relay);
             (calls.clone(), calls)
         };
         let http = if node.config.has_console() { http } else { console::route(http, any(not_found)) };
-        let http = http.layer(from_fn_with_state(Access::new(&node.config), access::check));
+        let http = http.layer(from_fn_with_state(Access::new(&node.config, registry), access::check));
         Relays { calls, http }
     }
 }
@@ -194,7 +195,8 @@ fn name_client(request: &mut Request) {
     let info = extensions.get::<Arc<ConnectionInfo>>();
     let certificate = info.and_then(|info| info.certificate_name.clone());
     let host = extensions.get::<AskedHost>().map(|AskedHost(host)| host.clone());
-    for (name, value) in [(CERTIFICATE_NAME, certificate), (ASKED_HOST, host)] {
+    let address = info.and_then(|info| info.address).map(|ip| ip.to_string());
+    for (name, value) in [(CERTIFICATE_NAME, certificate), (CLIENT_ADDRESS, address), (ASKED_HOST, host)] {
         request.headers_mut().remove(&name);
         // A name that is invalid in a header cannot be a user's name, so it is left out.
         if let Some(value) = value.and_then(|value| HeaderValue::from_str(&value).ok()) {
@@ -210,8 +212,12 @@ pub fn recall_client<B>(request: &mut http::Request<B>) {
         value.to_str().ok().map(str::to_owned)
     };
     let (certificate_name, host) = (take(CERTIFICATE_NAME), take(ASKED_HOST));
+    let address = take(CLIENT_ADDRESS).and_then(|ip| ip.parse().ok());
     if let Some(host) = host {
         request.extensions_mut().insert(AskedHost(host));
     }
-    mark(&Arc::new(ConnectionInfo { certificate_name, has_tls: true }), request);
+    mark(
+        &Arc::new(ConnectionInfo { certificate_name, has_tls: true, address, issuing_member: None }),
+        request,
+    );
 }

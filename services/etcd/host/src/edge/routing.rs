@@ -17,12 +17,13 @@ use std::time::{Duration, Instant};
 use http::{HeaderMap, HeaderName, Request, Uri, header};
 use parking_lot::Mutex;
 use quorate_api::ApiError;
+use quorate_budget::Client;
 use quorate_kv::DEFAULT_KEYSPACE;
 
-use super::closing;
 use super::http::{App, app};
 use super::port_kind::PortKind;
 use super::relay::{Relays, VIA, recall_client};
+use super::{closing, tenancy};
 use crate::grpc::backup;
 use crate::grpc::cluster::AskedHost;
 use crate::keyspace::KeyspaceReplica;
@@ -44,6 +45,8 @@ pub struct KeyspaceRouter {
     own: Option<(Arc<str>, GroupId)>,
     /// True if this router receives the calls that other members relay here because they have no replica.
     is_tunnel: bool,
+    /// The connection whose requests are routed, if it is one to a client port.
+    client: Option<Client>,
     apps: Arc<Apps>,
 }
 
@@ -67,8 +70,9 @@ pub enum Target {
 impl KeyspaceRouter {
     /// Creates a router for all keyspaces. It finds the other keyspaces through the default keyspace.
     pub fn new(default: Arc<KeyspaceReplica>) -> Self {
-        let apps = Apps { here: Mutex::default(), relays: Relays::new(&default.node) };
-        KeyspaceRouter { default, own: None, is_tunnel: false, apps: Arc::new(apps) }
+        let apps =
+            Apps { here: Mutex::default(), relays: Relays::new(&default.node, default.shared.registry) };
+        KeyspaceRouter { default, own: None, is_tunnel: false, client: None, apps: Arc::new(apps) }
     }
 
     /// Returns a router for one keyspace only.
@@ -79,6 +83,11 @@ impl KeyspaceRouter {
     /// Returns a router for calls that other members relay.
     pub fn for_members(&self) -> Self {
         KeyspaceRouter { is_tunnel: true, ..self.clone() }
+    }
+
+    /// Returns the router of one connection to a client port.
+    pub fn for_client(&self, client: Client) -> Self {
+        KeyspaceRouter { client: (!self.is_tunnel).then_some(client), ..self.clone() }
     }
 
     pub fn is_tunnel(&self) -> bool {
@@ -107,7 +116,13 @@ impl KeyspaceRouter {
     /// [`ApiError::KeyspaceUnreachable`] if another member has relayed the request, but this member does
     /// not know the keyspace.
     pub fn choose<B>(&self, request: &mut Request<B>) -> Result<Option<Target>, ApiError> {
+        if let Some(client) = &self.client {
+            tenancy::admit(&self.default, client, request)?;
+        }
         if let Some((name, id)) = &self.own {
+            if tenancy::is_for_cluster(&self.default, name, request.uri().path()) {
+                return Ok(None);
+            }
             // Backup calls bypass the keyspace's users, so they are refused on the keyspace's own port.
             if backup::is_call(request.uri().path()) {
                 return Err(ApiError::OnlyDefaultKeyspace);

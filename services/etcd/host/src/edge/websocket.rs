@@ -66,8 +66,12 @@ pub fn is_handshake(request: &Request) -> bool {
 }
 
 /// Upgrades WebSocket handshakes. This is a middleware for the gateway's routes.
-pub async fn serve(State(node): State<Arc<NodeContext>>, mut request: Request, next: Next) -> Response {
-    let method = gateway::method(request.uri().path()).filter(|_| is_handshake(&request));
+pub async fn serve(
+    State((node, registry)): State<(Arc<NodeContext>, &'static quorate_admin::Registry)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let method = gateway::method(registry, request.uri().path()).filter(|_| is_handshake(&request));
     let upgrade = method.and_then(|_| request.extensions_mut().remove::<OnUpgrade>());
     let (Some(method), Some(upgrade)) = (method, upgrade) else { return next.run(request).await };
     let headers = request.headers();

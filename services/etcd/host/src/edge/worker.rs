@@ -166,6 +166,15 @@ impl Worker {
         self.spawn(app, request, Bytes::new(), reply, None);
     }
 
+    /// Answers a request that has been refused before it reached a keyspace.
+    pub fn refuse(&self, request: Request<RecvStream>, error: quorate_api::ApiError, reply: StreamReply) {
+        if super::content_type::is_grpc(&request) {
+            return reply.send(Err(error.into()));
+        }
+        let app = App::new().fallback(move || async move { super::http::refusal(error) });
+        self.spawn(app, request, Bytes::new(), reply, None);
+    }
+
     /// Forwards a request to the gRPC services, in a task of its own. `first` is the part of its body that
     /// has already been read.
     pub fn spawn_forward(&self, request: Request<RecvStream>, first: Bytes, reply: StreamReply) {

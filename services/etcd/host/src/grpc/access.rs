@@ -25,7 +25,7 @@ impl Caller<'_> {
     pub(super) async fn open_keyspaces(&self) -> Vec<String> {
         let default = self.as_node();
         let directory = default.cluster.directory();
-        let mut keyspaces = directory.of_kind(GroupKind::Keyspace).peekable();
+        let mut keyspaces = directory.live(GroupKind::Keyspace).peekable();
         if !default.authenticator.is_enabled() || default.is_cluster_closed() || keyspaces.peek().is_none() {
             return Vec::new();
         }

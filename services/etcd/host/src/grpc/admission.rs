@@ -12,13 +12,15 @@ use std::time::Duration;
 
 use http::{Extensions, HeaderMap, HeaderName};
 use parking_lot::RwLockReadGuard;
+pub use quorate_admin::Admission;
+use quorate_admin::audit;
 use quorate_api::ApiError;
 use quorate_api::convert::Answering;
 use quorate_api::limits::check_write_size;
 use quorate_api::proto::{self, etcdserverpb as pb};
 use quorate_kv::{Applied, Command, Members, Principal};
-use tokio::runtime::Handle;
-use tokio::time::{Instant, timeout_at};
+
+use tokio::time::Instant;
 use tonic::Request;
 
 use super::credentials;
@@ -27,7 +29,7 @@ use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::StateMachine;
 use crate::keyspace::authenticator::Authenticator;
 use crate::keyspace::routes::Keyspaces;
-use crate::keyspace::users::{Users, in_default_keyspace};
+use crate::keyspace::users::Users;
 use quorate_config::Config;
 use quorate_node::replica::conditions::Deadline;
 use quorate_node::replica::leadership::Leadership;
@@ -49,21 +51,6 @@ pub struct Service {
 pub struct Caller<'s> {
     group: &'s Arc<KeyspaceReplica>,
     admission: Admission,
-}
-
-/// What admission has derived from a call's headers, such as its deadlines and the caller's identity.
-#[derive(Clone, Debug)]
-pub struct Admission {
-    /// The deadline for each single proposal or read that the call submits to the keyspace's replica.
-    pub deadline: Deadline,
-    /// The client's deadline for the whole call, if it has set one. It matters only for calls that may
-    /// outlast `deadline`, because they wait for other clients or for lengthy work.
-    pub call_ends: Option<Instant>,
-    /// True if the client wants an error whenever the leader is missing, even in the middle of a stream.
-    pub requires_leader: bool,
-    /// The caller's identity, or the error for an invalid token. As in etcd, that error is reported only if
-    /// the identity is needed, and only after the request was validated.
-    pub principal: Result<Principal, ApiError>,
 }
 
 /// The properties of a unary request that its admission depends on.
@@ -111,13 +98,6 @@ unary! {
         AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest,
 }
 
-unary! {
-    quorate, writes: ;
-    others: BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
-        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest, TopicsPlanRequest,
-        OffsetsSaveRequest, RangeSaveRequest, SegmentSaveRequest, TopicRestoreRequest,
-}
-
 unary! { v3lockpb, writes: LockRequest, UnlockRequest; others: }
 unary! {
     v3electionpb,
@@ -126,33 +106,11 @@ unary! {
 }
 
 unary! {
-    quorate, writes: TransactionCommitRequest, AccessKeyCreateRequest, FilesRenameRequest;
+    quorate,
+    writes: ;
     others: KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
-        KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, TransactionListRequest,
-        AccessKeyListRequest, AccessKeyDeleteRequest, BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
-        FilesStatusRequest, ReplicasSetRequest, RecoverRequest,
-        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
-        BucketQuotaSetRequest, MasterKeyRotateRequest, BucketRewrapRequest,
-}
-
-unary! {
-    quorate, writes: TopicCreateRequest, TopicSetRequest, TopicTrimRequest, TopicWriteRequest;
-    others: TopicListRequest, TopicGetRequest, TopicDeleteRequest, TopicReadRequest, TopicLossesRequest,
-        ConsumerGroupListRequest, ConsumerGroupDeleteRequest, ConsumerGroupResetRequest, OffsetsRewindRequest,
-        ShardsResetRequest,
-}
-
-unary! {
-    quorate, writes: CacheCreateRequest, CacheExecuteRequest;
-    others: CacheListRequest, CacheSaveRequest, CacheSetRequest, CacheDeleteRequest,
-}
-
-unary! { quorate, writes: ObjectDeleteRequest; others: ObjectListRequest, ObjectReadRequest }
-
-impl UnaryRequest for proto::quorate::ActivityListRequest {
-    fn is_for_learners(&self) -> bool {
-        true
-    }
+        KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ReplicasSetRequest, RecoverRequest,
+        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest,
 }
 
 /// With this list, a client finds the members that still serve.
@@ -204,6 +162,7 @@ impl Service {
     pub fn admit<T: UnaryRequest>(&self, request: Request<T>) -> Result<(Caller<'_>, T), ApiError> {
         let caller =
             self.admit_message(request.metadata().as_ref(), request.extensions(), request.get_ref())?;
+        caller.audit(&request);
         Ok((caller, request.into_inner()))
     }
 
@@ -238,9 +197,10 @@ impl Service {
             return Err(ApiError::NoLeader);
         }
         let admission = self.admit_headers(headers, request.extensions(), false)?;
-        let (caller, request) = (Caller { group: &self.group, admission }, request.into_inner());
-        caller.check(request.need())?;
-        Ok((caller, request))
+        let caller = Caller { group: &self.group, admission };
+        caller.check(request.get_ref().need())?;
+        caller.audit(&request);
+        Ok((caller, request.into_inner()))
     }
 
     /// Runs the admission checks that do not depend on the request's message.
@@ -283,17 +243,18 @@ impl Service {
 }
 
 impl<'s> Caller<'s> {
-    /// Runs `work` on another runtime and returns its result. The work continues if the client has gone, so
-    /// that no change is left half made. Since nothing cancels the work, it must end in bounded time.
-    ///
-    /// # Errors
-    /// Fails if the client's deadline passes, or if the member stops. The change may have been made anyway.
-    pub async fn run_in<T: Send + 'static>(
-        &self,
-        runtime: &Handle,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, ApiError> {
-        self.patiently(runtime.spawn(work)).await?.map_err(|_| ApiError::Timeout)
+    /// Returns a caller with the member's own rights.
+    pub fn member(group: &'s Arc<KeyspaceReplica>) -> Self {
+        let principal = Ok(group.authenticator.own_principal());
+        let deadline = group.replica.deadline(None);
+        Caller {
+            group,
+            admission: Admission { deadline, call_ends: None, requires_leader: false, principal },
+        }
+    }
+
+    fn audit<T: Protected>(&self, request: &Request<T>) {
+        audit::on_admitted(request.extensions(), request.get_ref(), self.principal().ok(), self.group.name());
     }
 
     /// Returns the keyspace's replica, whose methods act with the member's rights instead of the caller's.
@@ -378,7 +339,7 @@ impl<'s> Caller<'s> {
     /// # Errors
     /// Returns [`ApiError::DeadlineExceeded`] if the client's deadline passes first.
     pub async fn patiently<T>(&self, work: impl Future<Output = T>) -> Result<T, ApiError> {
-        timeout_at(self.last_deadline().at, work).await.map_err(|_| ApiError::DeadlineExceeded)
+        self.admission.patiently(work).await
     }
 
     pub fn requires_leader(&self) -> bool {
@@ -411,7 +372,9 @@ impl<'s> Caller<'s> {
         match self.group.users() {
             Users::None => Ok(()),
             Users::Own(auth) => need.check(&self.admission.principal, &auth),
-            Users::Cluster(auth) => need.check(&self.principal().and_then(in_default_keyspace), &auth),
+            Users::Cluster(users) => {
+                need.check(&self.principal().and_then(|it| users.resolve(it)), &users.auth)
+            }
         }
     }
 

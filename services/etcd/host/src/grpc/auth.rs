@@ -30,6 +30,10 @@ const MAX_ATTEMPTS: usize = 5;
 /// replica is current. After that, the login continues unconfirmed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The limits of one application's logins at one member.
+const LOGINS_PER_SECOND: u32 = 100;
+const MAX_WAITING_LOGINS: u32 = 1_000;
+
 type Header = Option<pb::ResponseHeader>;
 
 impl Caller<'_> {
@@ -57,6 +61,18 @@ impl Caller<'_> {
         }
     }
 
+    /// Delays an application's login if it makes very many. Each is a write to the default keyspace, and no
+    /// password hash slows it down.
+    async fn pace_login(&self, application: u64) -> Result<(), ApiError> {
+        let waiting = quorate_budget::Client::default();
+        let tenant = waiting.join(&self.as_node().node.tenants, (application, "logins"), MAX_WAITING_LOGINS);
+        let tenant = tenant.ok_or(ApiError::TooManyRequests)?;
+        while !tenant.try_charge(LOGINS_PER_SECOND, std::time::Instant::now()) {
+            self.patiently(tokio::time::sleep(Duration::from_millis(100))).await?;
+        }
+        Ok(())
+    }
+
     /// Exchanges a password for a token. The call may queue behind other password checks for as long as the
     /// client waits.
     async fn authenticate(&mut self, name: &str, password: &str) -> Result<(Header, String), ApiError> {
@@ -70,10 +86,13 @@ impl Caller<'_> {
                 return Err(ApiError::AuthFailed);
             };
             let hash = user.password.as_ref().ok_or(ApiError::PasswordForNoPasswordUser)?;
-            let compared = self.authenticator().passwords.is_correct(name, hash, password);
+            let compared = self.authenticator().passwords.is_correct_in(&auth, name, hash, password);
             if !self.patiently(compared).await?? {
                 tracing::info!(user = name, "a wrong password was given");
                 return Err(ApiError::AuthFailed);
+            }
+            if let Some(application) = auth.applications().by_login(name) {
+                self.pace_login(application.id).await?;
             }
             self.renew_deadline();
             if let Some(token) = self.authenticator().tokens.sign(name, auth.revision())? {

@@ -22,6 +22,8 @@ use super::needs::Need;
 use super::snapshot;
 use crate::keyspace::KeyspaceReplica;
 
+const MAX_BUMP: i64 = 1 << 60;
+
 pub type SnapshotStream = BoxStream<'static, Result<pb::KeyspaceSaveResponse, Status>>;
 
 /// Returns true if `path` is the URL path of a method of the gRPC service `Backups`.
@@ -29,8 +31,7 @@ pub fn is_call(path: &str) -> bool {
     path.trim_start_matches('/').starts_with(pb::backups_server::NAME)
 }
 
-/// Checks that the caller is the cluster's `root`. The usual admission check does not cover this for a
-/// client-streaming call.
+/// Checks that the caller is the cluster's `root`.
 ///
 /// # Errors
 /// Fails if the caller is anyone else.
@@ -54,23 +55,28 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
 ///
 /// # Errors
 /// Fails if the caller is not the cluster's `root`.
-pub fn restore(
+pub async fn restore(
     caller: &Caller<'_>,
     keyspace: &Arc<KeyspaceReplica>,
-    parts: Streaming<pb::KeyspaceRestoreRequest>,
-) -> Result<LoadStream, ApiError> {
+    mut parts: Streaming<pb::KeyspaceRestoreRequest>,
+) -> Result<LoadStream, Status> {
     check_root(caller)?;
-    Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare))
+    let first = caller.patiently(parts.message()).await??.unwrap_or_default();
+    let bump = i64::try_from(first.bump_revision).ok().filter(|bump| *bump <= MAX_BUMP);
+    let bump =
+        bump.ok_or_else(|| Status::invalid_argument("quorate: a revision can rise by 2^60 at most"))?;
+    let parts = futures_util::stream::iter([Ok(first)]).chain(parts).map_ok(|part| part.blob).boxed();
+    Ok(load::spawn(keyspace, Principal::Node, parts, IfWritten::Compare, bump))
 }
 
 /// Checks that the keyspace has the same content as `snapshot`, and returns the keyspace's revision. Keys
 /// with a lease may have been deleted since the snapshot, because leases expire. Any other write is a
 /// mismatch.
-pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64, Status> {
+pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File, bump: i64) -> Result<i64, Status> {
     let mut is_any_absent = false;
     let compared = quorate_snapshot::commands(snapshot, Path::new("what was sent"), &mut |load| {
         let state = keyspace.state.read();
-        let is_same = match load {
+        let is_same = match load::bumped(load, bump) {
             Load::Records { records, .. } => records.iter().all(|(revision, record)| {
                 let own = state.storage().get(*revision);
                 is_any_absent |= own.is_none();
@@ -97,7 +103,7 @@ pub(super) fn compare(keyspace: &KeyspaceReplica, snapshot: File) -> Result<i64,
 fn is_unchanged_since<S: Storage>(state: &State<S>, loaded: &Loaded) -> bool {
     let mut is_unchanged = state.revision() >= loaded.revision
         && state.compact_revision() == loaded.compact_revision
-        && *state.auth() == loaded.auth;
+        && **state.auth() == state.auth_after_load(&loaded.auth);
     let had_lease = |key: &[u8]| state.at(key, loaded.revision).is_some_and(|before| before.lease != 0);
     state.storage().scan(Revision { main: loaded.revision.saturating_add(1), sub: 0 }, &mut |_, record| {
         is_unchanged = is_unchanged && matches!(record, Record::Tombstone { key } if had_lease(&key));

@@ -210,7 +210,7 @@ impl pb::cluster_server::Cluster for Service {
         caller.guard(Guard::Removal, skips_guard, |survey| survey.against_removal(id)).await?;
         let access = group.cluster.volumes().ok_or(ApiError::Stopped)?;
         let removal = remove(group, access.volumes, id, is_forced);
-        let (all, without_copy) = caller.run_in(&access.runtime, removal).await??;
+        let (all, without_copy) = caller.admission().run_in(&access.runtime, removal).await??;
         if !is_forced {
             caller.renew_deadline();
             caller.wait_for_groups(id).await?;

@@ -113,7 +113,8 @@ mod tests {
     #[test]
     fn a_token_comes_in_four_forms_and_before_the_certificate() {
         let mut extensions = Extensions::new();
-        extensions.insert(Arc::new(ConnectionInfo { certificate_name: Some("name".into()), has_tls: true }));
+        extensions
+            .insert(Arc::new(ConnectionInfo { certificate_name: Some("name".into()), ..Default::default() }));
         let read = |headers: &[(&'static str, &'static str)]| {
             let headers: HeaderMap = headers
                 .iter()

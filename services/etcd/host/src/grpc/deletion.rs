@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use quorate_admin::trash;
 use quorate_api::ApiError;
 use quorate_commit::Retirement;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry};
@@ -33,9 +34,21 @@ impl Caller<'_> {
     pub(super) async fn delete_keyspace(&self, name: String, is_forced: bool) -> Result<(), Status> {
         self.check_cluster()?;
         self.confirm_read().await?;
+        let cluster = &self.as_node().cluster;
+        let id = cluster.directory().keyspace(&name).ok_or(ApiError::KeyspaceNotFound)?.id;
+        let Some(change) = trash::move_of(cluster, id).await? else {
+            return self.remove_keyspace(name, is_forced).await;
+        };
+        self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
+        self.as_node().await_members().await;
+        Ok(())
+    }
+
+    /// Deletes a keyspace for good. `name` is its name in the directory.
+    pub async fn remove_keyspace(&self, name: String, is_forced: bool) -> Result<(), Status> {
         let directory = self.as_node().cluster.directory();
         let mut change = DirectoryChange::Delete { name: name.clone() };
-        if let Some(keyspace) = directory.keyspace(&name)
+        if let Some(keyspace) = directory.get(&name)
             && self.as_node().node.level.get() >= RETIREMENT_LEVEL
         {
             // Delete by id, not by name: another keyspace may take the name while `retire` waits.

@@ -44,7 +44,7 @@ fn settings(message: Option<pb::KeyspaceSettings>) -> Result<GroupSettings, Stat
 pub struct Condition {
     leader: u64,
     revision: i64,
-    in_use_bytes: u64,
+    pub in_use_bytes: u64,
     pub is_full: bool,
 }
 
@@ -100,6 +100,34 @@ impl Caller<'_> {
         Ok(self.describe(name, keyspace, survey.of(keyspace)).await)
     }
 
+    /// Creates a keyspace, and waits until it is served.
+    pub async fn create_keyspace(
+        &self,
+        name: String,
+        settings: GroupSettings,
+    ) -> Result<pb::Keyspace, Status> {
+        let write_quorum = self.as_node().replica.view.write_quorum();
+        let wanted = self.wanted_replicas(&settings);
+        let replicas = placement::choose_among(
+            &self.members(),
+            &self.directory(),
+            GroupKind::Keyspace,
+            wanted,
+            &|member| self.as_node().cluster.fitness_of(member),
+        );
+        self.check_cluster()?;
+        if self.directory().get(&name).is_none() {
+            let room = self.as_node().cluster.check_room(&replicas).await;
+            room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
+        }
+        let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
+        self.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
+        let created = self.new_keyspace(&name).await?;
+        let keyspace = self.wait_for_leader(created).await?;
+        self.wait_for_replicas(&keyspace).await;
+        Ok(keyspace)
+    }
+
     /// Describes a keyspace that has just been created, and so has no users.
     async fn new_keyspace(&self, name: &str) -> Result<pb::Keyspace, ApiError> {
         let directory = self.directory();
@@ -109,7 +137,7 @@ impl Caller<'_> {
 
     /// Returns the status of a keyspace. It looks up the replicas in the directory, because this member's
     /// routing table lags behind the directory while the disk is slow.
-    async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
+    pub async fn condition(&self, name: &str, keyspace: &DirectoryEntry) -> Option<Condition> {
         let node = &self.as_node().node;
         let is_up = |member| member == node.identity.member || node.peers.is_responsive(NodeId(member));
         let serving = Vec::from_iter(keyspace.contacts(is_up).into_iter().map(NodeId));
@@ -203,26 +231,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         request: Request<pb::KeyspaceCreateRequest>,
     ) -> Result<Response<pb::KeyspaceCreateResponse>, Status> {
         let (caller, pb::KeyspaceCreateRequest { name, settings }) = self.admit(request)?;
-        let (settings, write_quorum) =
-            (self::settings(settings)?, caller.as_node().replica.view.write_quorum());
-        let wanted = caller.wanted_replicas(&settings);
-        let replicas = placement::choose_among(
-            &caller.members(),
-            &caller.directory(),
-            GroupKind::Keyspace,
-            wanted,
-            &|member| caller.as_node().cluster.fitness_of(member),
-        );
-        caller.check_cluster()?;
-        if caller.directory().get(&name).is_none() {
-            let room = caller.as_node().cluster.check_room(&replicas).await;
-            room.map_err(|refusal| Status::resource_exhausted(format!("quorate: {refusal}")))?;
-        }
-        let change = DirectoryChange::Create { name: name.clone(), settings, write_quorum, replicas };
-        caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;
-        let created = caller.new_keyspace(&name).await?;
-        let keyspace = caller.wait_for_leader(created).await?;
-        caller.wait_for_replicas(&keyspace).await;
+        let keyspace = caller.create_keyspace(name, self::settings(settings)?).await?;
         Ok(Response::new(pb::KeyspaceCreateResponse { keyspace: Some(keyspace) }))
     }
 
@@ -235,7 +244,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         caller.confirm_read().await?;
         let (directory, mut keyspaces) = (caller.directory(), Vec::new());
         let survey = caller.as_node().survey_access().await;
-        for (name, keyspace) in directory.of_kind(GroupKind::Keyspace) {
+        for (name, keyspace) in directory.live(GroupKind::Keyspace) {
             keyspaces.push(caller.describe(name, keyspace, survey.of(keyspace)).await);
         }
         Ok(Response::new(pb::KeyspaceListResponse { keyspaces }))
@@ -343,7 +352,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         let directory = caller.directory();
         let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
         if is_drained && !directory.is_drained(member) && has_other && !is_forced {
-            caller.guard_drain(member).await?;
+            Guard::check_drain(&caller.as_node().cluster, member).await?;
         }
         let change = DirectoryChange::Node { member, settings: NodeSettings { zone, is_drained } };
         caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(ApiError::from)?;

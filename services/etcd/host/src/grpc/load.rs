@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, Load, Principal, Revision};
+use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret};
 use quorate_snapshot::SnapshotError;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
@@ -59,11 +59,25 @@ struct Loading {
     principal: Principal,
     answers: Sender<Result<pb::KeyspaceLoadResponse, Status>>,
     records: u64,
+    /// By how much the revision is raised.
+    bump: i64,
 }
 
 /// Returns a load command without records. Applying it discards the data of any unfinished load.
 fn nothing() -> Load {
     Load::Records { after: Revision::default(), records: Vec::new() }
+}
+
+/// Raises the revision at which a load ends, and marks all earlier ones as compacted. Watchers then read
+/// again, instead of waiting for revisions that they have seen before the backup was restored.
+pub(super) fn bumped(mut load: Load, bump: i64) -> Load {
+    if let Load::Finish(loaded) = &mut load
+        && bump > 0
+    {
+        loaded.revision = loaded.revision.saturating_add(bump);
+        loaded.compact_revision = loaded.revision;
+    }
+    load
 }
 
 /// Starts loading a snapshot into the keyspace, and returns the stream of progress messages.
@@ -73,7 +87,7 @@ fn nothing() -> Load {
 pub fn begin(caller: &Caller<'_>, parts: Streaming<pb::KeyspaceLoadRequest>) -> Result<LoadStream, ApiError> {
     let principal = caller.principal()?.clone();
     caller.as_node().check_permission(&principal, &Command::Load(Box::new(nothing())))?;
-    Ok(spawn(caller.as_node(), principal, parts.map_ok(|part| part.blob).boxed(), IfWritten::Refuse))
+    Ok(spawn(caller.as_node(), principal, parts.map_ok(|part| part.blob).boxed(), IfWritten::Refuse, 0))
 }
 
 pub fn spawn(
@@ -81,9 +95,10 @@ pub fn spawn(
     principal: Principal,
     parts: Parts,
     if_written: IfWritten,
+    bump: i64,
 ) -> LoadStream {
     let (answers, stream) = mpsc::channel(MAX_UNREAD);
-    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0 };
+    let mut loading = Loading { group: Arc::clone(group), principal, answers, records: 0, bump };
     tokio::spawn(async move {
         let permit = RECEIVING.acquire().await;
         let working = std::thread::Builder::new().name("load".to_owned()).spawn(move || {
@@ -115,7 +130,7 @@ impl Loading {
                 if if_written == IfWritten::Compare
                     && error == ApiError::from(quorate_kv::Error::NotEmpty) =>
             {
-                let revision = backup::compare(&self.group, self.receive(parts)?)?;
+                let revision = backup::compare(&self.group, self.receive(parts)?, self.bump)?;
                 return Ok(pb::KeyspaceLoadResponse { records: 0, revision });
             }
             result => result?,
@@ -123,7 +138,7 @@ impl Loading {
         let file = self.receive(parts)?;
         let mut refused = None;
         let loaded = quorate_snapshot::commands(file, Path::new("what was sent"), &mut |load| {
-            self.load(load).map_err(|error| {
+            self.load(bumped(load, self.bump)).map_err(|error| {
                 refused = Some(error);
                 SnapshotError::Refused
             })
@@ -175,6 +190,13 @@ impl Loading {
     }
 
     fn load(&mut self, load: Load) -> Result<(), ApiError> {
+        // Without a certificate, nobody could log in afterwards.
+        if let Load::Finish(loaded) = &load
+            && loaded.auth.user(ROOT).is_some_and(|root| root.password == Some(Secret::LOCKED))
+            && !self.group.node.config.client_tls.client_cert_auth
+        {
+            return Err(ApiError::LockedRoot);
+        }
         let more = if let Load::Records { records, .. } = &load { records.len() as u64 } else { 0 };
         let begun = Instant::now();
         self.propose(load)?;

@@ -17,6 +17,8 @@ pub enum Need {
     /// The caller may be any authenticated user. If the answer contains keys, the rights to them are checked
     /// as for [`Need::Keys`].
     User,
+    /// The caller needs the role `root`, or is an application that administers the keyspace.
+    Owner,
     /// The caller needs the role `root`.
     Root,
 }
@@ -31,12 +33,13 @@ impl Need {
         match self {
             Need::Nothing | Need::Keys => Ok(()),
             Need::User => Ok(auth.check_known(caller.as_ref().map_err(|error| *error)?)?),
+            Need::Owner => Ok(auth.check_owner(caller.as_ref().map_err(|error| *error)?)?),
             Need::Root => Ok(auth.check_root(caller.as_ref().map_err(|error| *error)?)?),
         }
     }
 }
 
-pub trait Protected {
+pub trait Protected: 'static {
     fn need(&self) -> Need;
 }
 
@@ -60,38 +63,17 @@ needs! {
         StatusRequest, AuthUserGetRequest, AuthRoleGetRequest
     }
     Root: etcdserverpb {
-        CompactionRequest, MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberPromoteRequest,
+        MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberPromoteRequest,
         DefragmentRequest, HashRequest, HashKvRequest, SnapshotRequest, MoveLeaderRequest, DowngradeRequest,
         AuthEnableRequest, AuthDisableRequest, AuthUserAddRequest, AuthUserListRequest, AuthUserDeleteRequest,
         AuthUserChangePasswordRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthRoleAddRequest,
         AuthRoleListRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest
     }
-    // The handlers check the rights to each topic and consumer group.
-    User: quorate {
-        TopicCreateRequest, TopicListRequest, TopicGetRequest, TopicSetRequest, TopicTrimRequest,
-        TopicDeleteRequest, TopicReadRequest, TopicWriteRequest, ConsumerGroupListRequest,
-        ConsumerGroupDeleteRequest, ConsumerGroupResetRequest
-    }
-    Root: quorate {
-        CacheCreateRequest, CacheListRequest, CacheSetRequest, CacheDeleteRequest, CacheExecuteRequest,
-        CacheSaveRequest
-    }
-    Root: quorate { TopicLossesRequest, OffsetsRewindRequest, ShardsResetRequest }
-    Root: quorate { ObjectListRequest, ObjectReadRequest, ObjectDeleteRequest, ActivityListRequest }
-    Root: quorate {
-        BackupPlanRequest, SettingsRestoreRequest, KeyspaceSaveRequest, BucketHoldRequest, BucketSaveRequest,
-        BlobSaveRequest, BucketRestoreRequest, BlobsMissingRequest, BucketLossesRequest, TopicsPlanRequest,
-        OffsetsSaveRequest, RangeSaveRequest, SegmentSaveRequest, TopicRestoreRequest
-    }
+    Owner: etcdserverpb { CompactionRequest }
     Root: quorate {
         KeyspaceCreateRequest, KeyspaceListRequest, KeyspaceSetRequest, KeyspaceDeleteRequest,
         KeyspaceMoveRequest, NodeListRequest, NodeSetRequest, ClusterStatusRequest, ReplicasSetRequest,
-        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, BucketSetRequest,
-        BucketQuotaSetRequest, MasterKeyRotateRequest, BucketRewrapRequest,
-        RecoverRequest, TransactionCommitRequest, TransactionListRequest,
-        AccessKeyCreateRequest, AccessKeyListRequest, AccessKeyDeleteRequest,
-        BucketCreateRequest, BucketListRequest, BucketDeleteRequest,
-        FilesRenameRequest, FilesStatusRequest, FilesSweepRequest, FilesScrubRequest
+        KeyspaceAccessGetRequest, KeyspaceAccessSetRequest, RecoverRequest
     }
 }
 
@@ -107,7 +89,7 @@ impl Protected for pb::AlarmRequest {
 
 /// Users and roles can change while a stream is open. So admission requires nothing, and each message is
 /// checked when it is executed.
-impl<T> Protected for Streaming<T> {
+impl<T: 'static> Protected for Streaming<T> {
     fn need(&self) -> Need {
         Need::Keys
     }

@@ -126,6 +126,8 @@ fn status(
         zones: survey.zones().into_iter().map(zone_message).collect(),
         stalled_moves: survey.stalled_moves(reserve_bytes).into_iter().map(stalled_message).collect(),
         member: own,
+        last_backup_ms: survey.directory.administration().last_backup_ms,
+        warnings: Vec::new(),
         minority: survey.is_in_minority(own),
         broken_links: survey.links().broken().map(|ends| pb::BrokenLink { members: ends.into() }).collect(),
     }
@@ -149,7 +151,9 @@ impl pb::operations_server::Operations for Service {
         if request.stopping.iter().any(|id| assessed.survey.members.get(*id).is_none()) {
             return Err(ApiError::MemberNotFound.into());
         }
-        Ok(Response::new(status(&assessed, group.cluster.member(), &request, open)))
+        let warnings = group.cluster.services().iter().flat_map(|service| service.warnings()).collect();
+        let status = status(&assessed, group.cluster.member(), &request, open);
+        Ok(Response::new(pb::ClusterStatusResponse { warnings, ..status }))
     }
 
     async fn replicas_set(

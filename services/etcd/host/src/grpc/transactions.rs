@@ -1,7 +1,6 @@
 //! Runs transactions across keyspaces on behalf of the gRPC service `Transactions`. Other kinds of groups can
-//! take part too, so that service is an [`AdminService`](crate::keyspace::shared::AdminService), defined
-//! outside this crate. The exchange of messages between the groups is in
-//! [`keyspace::transactions`](crate::keyspace::transactions).
+//! take part too, so that service is defined outside this crate. The exchange of messages between the groups
+//! is in [`keyspace::transactions`](crate::keyspace::transactions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use quorate_api::proto::{etcdserverpb, quorate as pb};
 use quorate_commit::{Age, InDoubt, OPERATIONS, PARTICIPANTS, Protocol, Reason, SiteId, Termination, Work};
 use quorate_keyspace::encode_work;
 use quorate_keyspace::transactions::TxnResult;
+use quorate_kv::application::Resource;
 use quorate_kv::{Command, DEFAULT_KEYSPACE, Op, Put, Range, Txn, validate_txn};
 use tokio::time::Instant;
 use tonic::Status;
@@ -61,6 +61,11 @@ impl Caller<'_> {
     /// Returns the id of the named keyspace, and whether this member leads it. Fails if its quota has no room
     /// for `command`.
     async fn group_for(&self, name: &str, command: &Command) -> Result<(GroupId, bool), ApiError> {
+        if self.authenticator().auth().applications().is_full(Resource::Keyspace, name)
+            && quorate_keyspace::growth(command) > 0
+        {
+            return Err(ApiError::ApplicationFull);
+        }
         let check = |group: &KeyspaceReplica| {
             group.check_room(command)?;
             Ok((group.replica.id, group.replica.leadership.is_leader()))
@@ -80,6 +85,31 @@ impl Caller<'_> {
         }
     }
 
+    /// Checks that the caller could send `txn` to the keyspace by itself. The cluster's `root` may name every
+    /// keyspace, also one with users of its own.
+    async fn check_part(&self, name: &str, txn: &Txn) -> Result<(), ApiError> {
+        let auth = self.authenticator().auth();
+        let principal = self.principal()?;
+        if auth.check_root(principal).is_ok() {
+            return Ok(());
+        }
+        if matches!(name, "" | DEFAULT_KEYSPACE) {
+            auth.check_known(principal)?;
+            return Ok(auth.access(principal)?.txn(txn)?);
+        }
+        if self.as_node().is_cluster_closed() {
+            auth.access(&auth.in_keyspace(principal.clone(), name)?)?.txn(txn)?;
+        }
+        let route = self.keyspaces().route(name).ok_or(ApiError::KeyspaceNotFound)?;
+        if let Route::Here(keyspace) = &route
+            && !keyspace.write_limit.allows(&Command::Txn(Box::default()), keyspace.node.started.elapsed())
+        {
+            return Err(ApiError::TooManyRequests);
+        }
+        let has_users = self.as_node().has_own_users(&route).await.ok_or(ApiError::KeyspaceUnreachable)?;
+        if has_users { Err(ApiError::PermissionDenied) } else { Ok(()) }
+    }
+
     async fn part(&self, message: pb::TransactionPart) -> Result<Part, Status> {
         let pb::TransactionPart { keyspace: name, compare, success, failure, .. } = message;
         if !(message.success_records.is_empty() && message.failure_records.is_empty()) {
@@ -93,6 +123,7 @@ impl Caller<'_> {
                 "quorate: a transaction across keyspaces has no leases, no ignored fields, no old revisions and no nested transactions",
             ));
         }
+        self.check_part(&name, &txn).await?;
         let (id, is_led) = self.group_for(&name, &Command::Txn(Box::new(txn.clone()))).await?;
         let work = encode_work(txn).ok_or(ApiError::TooManyOps)?;
         Ok(Part { name, site: SiteId(id.into()), is_led, work })

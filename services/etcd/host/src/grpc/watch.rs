@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::rpc::{Call, ResponseFuture};
 use quorate_egress::feed::{self, Delivery};
-use quorate_kv::{KeyRange, StreamId, WatchCreate};
+use quorate_kv::{Auth, KeyRange, Principal, StreamId, WatchCreate};
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tokio_stream::{Stream, StreamExt};
 use tonic::body::Body;
@@ -52,12 +52,15 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 struct Admitted {
     without_cluster: Arc<AtomicBool>,
     by_cluster: Arc<AtomicBool>,
+    /// The application that has opened the stream. Its watchers end when it loses its login or its right.
+    application: Arc<OnceLock<Principal>>,
 }
 
 impl Admitted {
     fn is_revoked(&self, group: &KeyspaceReplica) -> bool {
         (group.closed_by().is_some() && self.without_cluster.load(Ordering::SeqCst))
             || (group.authenticator.is_enabled() && self.by_cluster.load(Ordering::SeqCst))
+            || self.application.get().is_some_and(|it| group.check_if_closed(it, Auth::check_known).is_err())
     }
 }
 
@@ -176,7 +179,12 @@ impl Client {
     /// Checks that the client currently may read a range of keys.
     fn check_read(&self, group: &KeyspaceReplica, range: &KeyRange) -> Result<(), ApiError> {
         let users = group.users();
-        users.check(&self.credentials.identify(group)?, |auth, user| auth.access(user)?.read(range))?;
+        let principal = self.credentials.identify(group)?;
+        users.check(&principal, |auth, user| auth.access(user)?.read(range))?;
+        if matches!(&users, Users::Cluster(users) if matches!(users.resolve(&principal), Ok(Principal::Application(_))))
+        {
+            _ = self.admitted.application.set(principal);
+        }
         match users {
             Users::Cluster(_) => self.admitted.by_cluster.store(true, Ordering::SeqCst),
             Users::None | Users::Own(_) => self.admitted.without_cluster.store(true, Ordering::SeqCst),
@@ -219,6 +227,10 @@ async fn serve_requests(
                 return;
             }
             _ = check.tick() => {
+                if group.is_trashed() {
+                    let _ = ender.send(ApiError::Stopped.status());
+                    return;
+                }
                 if client.admitted.is_revoked(&group) {
                     let _ = ender.send(ApiError::KeyspaceClosed.status());
                     return;

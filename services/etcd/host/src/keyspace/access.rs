@@ -18,6 +18,7 @@ use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
 use super::KeyspaceReplica;
+use super::routes::Route;
 
 /// The cluster level that introduced [`AccessCalls`].
 const LEVEL: u32 = 6;
@@ -104,6 +105,23 @@ impl KeyspaceReplica {
         let members = self.cluster.members();
         let started = members.iter().filter(|member| member.is_started()).map(|member| member.id);
         started.filter(|member| !confirmed.contains_key(member)).collect()
+    }
+
+    /// Returns true if a keyspace has users of its own, or `None` if no replica answers.
+    pub async fn has_own_users(self: &Arc<Self>, route: &Route) -> Option<bool> {
+        let remote = match route {
+            Route::Here(keyspace) => return Some(keyspace.authenticator.is_enabled()),
+            Route::RemoteKeyspace(remote) => remote,
+        };
+        for member in &remote.members {
+            let answer = self.node.runtime.spawn(Arc::clone(self).ask_member(member.0, Request::Replicas));
+            if let Ok(Ok(Some(replicas))) = timeout(self.node.answer_timeout(), answer).await
+                && let Some((_, replica)) = replicas.into_iter().find(|(id, _)| *id == remote.id)
+            {
+                return Some(replica.has_users);
+            }
+        }
+        None
     }
 
     async fn answer_access(&self, request: Request) -> Result<Replicas, NotCurrent> {

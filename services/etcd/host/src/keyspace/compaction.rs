@@ -59,7 +59,8 @@ async fn periodic(group: &KeyspaceReplica, age: Duration) {
 async fn compact(group: &KeyspaceReplica, revision: i64) {
     if !group.replica.leadership.is_leader()
         || revision <= group.state.read().compact_revision()
-        || revision < 1
+        // Revision 1 has no history, and a keyspace that has been compacted takes no restore.
+        || revision <= 1
     {
         return;
     }

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use quorate_api::ApiError;
 use quorate_budget::IndexGrowth;
 use quorate_keyspace::request::{EncodeError, encode_request_by};
+use quorate_kv::application::Resource;
 use quorate_kv::{Applied, Auth, Command, Principal};
 
-use super::users::{Users, in_default_keyspace};
+use super::users::Users;
 use super::{KeyspaceReplica, StateMachine, api_error};
 use quorate_node::Task;
 use quorate_node::cluster::{FirstGroup, NotApplied};
@@ -37,7 +38,7 @@ impl FirstGroup for KeyspaceReplica {
                 passwords.pretend().await;
                 return Some(false);
             };
-            passwords.is_correct(name, hash, password).await.ok()
+            passwords.is_correct_in(auth, name, hash, password).await.ok()
         })
     }
 }
@@ -139,8 +140,8 @@ impl KeyspaceReplica {
         match self.users() {
             Users::None => {}
             Users::Own(auth) => auth.check_command(principal, command)?,
-            Users::Cluster(auth) => {
-                self.state.read().check_command_under(&auth, &in_default_keyspace(principal)?, command)?;
+            Users::Cluster(users) => {
+                self.state.read().check_command_under(&users.auth, &users.resolve(principal)?, command)?;
             }
         }
         Ok(())
@@ -182,6 +183,11 @@ impl KeyspaceReplica {
     /// Fails if the quota, an alarm or the limit on the index forbids the write.
     pub fn check_room(&self, command: &Command) -> Result<u64, ApiError> {
         let growth = self.capacity.check(command, self.proposer.bytes())?;
+        if let Some((default, name)) = self.closed_by().zip(self.name()).filter(|_| growth > 0)
+            && default.authenticator.auth().applications().is_full(Resource::Keyspace, name)
+        {
+            return Err(ApiError::ApplicationFull);
+        }
         let kind = match command {
             Command::Load(_) => IndexGrowth::Restore,
             Command::LeaseGrant { .. } => IndexGrowth::Lease,

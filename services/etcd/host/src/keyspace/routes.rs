@@ -3,8 +3,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::RwLock;
+use quorate_kv::Directory;
 use quorate_protocol::NodeId;
 use tokio::sync::watch;
 
@@ -53,10 +55,11 @@ struct Routes {
 }
 
 impl Keyspaces {
+    /// Returns the route of a keyspace that is not in the trash.
     pub fn route(&self, name: &str) -> Option<Route> {
         let known = self.known.read();
         let remote = known.remote.get(name).cloned().map(Route::RemoteKeyspace);
-        remote.or_else(|| known.running.get(name).cloned().map(Route::Here))
+        remote.or_else(|| known.running.get(name).filter(|it| !it.is_trashed()).cloned().map(Route::Here))
     }
 
     /// Returns the replica of a keyspace, if there is one here.
@@ -91,6 +94,19 @@ impl Keyspaces {
         };
         drop(known);
         self.changed.send_replace(());
+    }
+
+    /// Renames the replicas that have entered or left the trash, as the directory has.
+    pub fn follow_trash(&self, directory: &Directory) {
+        let names = HashMap::<_, _>::from_iter(directory.iter().map(|(name, entry)| (entry.id, name)));
+        let mut known = self.known.write();
+        let moved =
+            known.running.extract_if(|name, it| names.get(&it.replica.id).is_some_and(|new| new != name));
+        for (_, keyspace) in Vec::from_iter(moved) {
+            let id = keyspace.replica.id;
+            keyspace.is_trashed.store(directory.is_trashed(id), Ordering::SeqCst);
+            known.running.insert(names[&id].to_owned(), keyspace);
+        }
     }
 
     /// Removes a local replica that is stopping.

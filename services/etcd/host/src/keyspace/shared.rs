@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_api::rpc::{Call, ResponseFuture};
+use quorate_admin::Registry;
 
-use super::KeyspaceReplica;
 use super::routes::Keyspaces;
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
@@ -18,9 +17,5 @@ pub struct Shared {
     pub relay_memory: Arc<KeyspaceMemory>,
     /// Signs and verifies the tokens of clients. `None` if the member uses simple tokens instead of JWTs.
     pub signer: Option<Arc<Jwt>>,
-    pub admin: &'static [AdminService],
+    pub registry: &'static Registry,
 }
-
-/// The name and the dispatch function of a gRPC service for groups other than keyspaces, such as buckets. The
-/// function receives the keyspace to which the call is addressed.
-pub type AdminService = (&'static str, fn(Arc<KeyspaceReplica>, Call) -> ResponseFuture);

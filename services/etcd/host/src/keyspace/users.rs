@@ -25,13 +25,26 @@ use super::authenticator::Credentials;
 use super::{KeyspaceReplica, StateMachine};
 
 /// The users against which a keyspace currently checks its callers: none, its own, or the cluster's.
-pub enum Users {
+pub enum Users<'k> {
     None,
     Own(Arc<Auth>),
-    Cluster(Arc<Auth>),
+    Cluster(ClusterUsers<'k>),
 }
 
-impl Users {
+/// The users and applications of the cluster, as callers of a closed keyspace.
+pub struct ClusterUsers<'k> {
+    pub auth: Arc<Auth>,
+    keyspace: &'k str,
+}
+
+impl ClusterUsers<'_> {
+    /// Returns the principal whose rights in `auth` are those of a caller in the keyspace.
+    pub fn resolve(&self, principal: &Principal) -> Result<Principal, ApiError> {
+        Ok(self.auth.in_keyspace(in_default_keyspace(principal)?, self.keyspace)?)
+    }
+}
+
+impl Users<'_> {
     /// Runs a check of a principal's rights against these users.
     ///
     /// # Errors
@@ -44,7 +57,7 @@ impl Users {
         match self {
             Users::None => Ok(()),
             Users::Own(auth) => Ok(check(auth, principal)?),
-            Users::Cluster(auth) => Ok(check(auth, &in_default_keyspace(principal)?)?),
+            Users::Cluster(users) => Ok(check(&users.auth, &users.resolve(principal)?)?),
         }
     }
 }
@@ -81,16 +94,23 @@ impl KeyspaceReplica {
         self.default_keyspace().filter(|_| self.is_cluster_closed() && !self.authenticator.is_enabled())
     }
 
-    pub fn users(&self) -> Users {
+    fn users_of(&self, default: &KeyspaceReplica) -> Users<'_> {
+        Users::Cluster(ClusterUsers {
+            auth: default.authenticator.auth(),
+            keyspace: self.name().unwrap_or_default(),
+        })
+    }
+
+    pub fn users(&self) -> Users<'_> {
         let own = self.authenticator.is_enabled().then(|| self.authenticator.auth());
         match (own.filter(|auth| auth.is_enabled()), self.default_keyspace()) {
             (Some(auth), _) => Users::Own(auth),
-            (None, Some(default)) if self.is_cluster_closed() => Users::Cluster(default.authenticator.auth()),
+            (None, Some(default)) if self.is_cluster_closed() => self.users_of(default),
             (None, _) => Users::None,
         }
     }
 
-    /// Like [`Users::check`], but only in a closed keyspace. In any other keyspace it always succeeds.
+    /// Like [`Users::check`], but only in a closed keyspace. In the trash it always fails.
     ///
     /// # Errors
     /// Fails if the keyspace is closed and the principal does not pass the check.
@@ -100,7 +120,8 @@ impl KeyspaceReplica {
         check: impl FnOnce(&Auth, &Principal) -> Result<(), Error>,
     ) -> Result<(), ApiError> {
         match self.closed_by() {
-            Some(default) => Users::Cluster(default.authenticator.auth()).check(principal, check),
+            _ if self.is_trashed() => Err(ApiError::KeyspaceNotFound),
+            Some(default) => self.users_of(default).check(principal, check),
             None => Ok(()),
         }
     }
@@ -111,6 +132,7 @@ impl KeyspaceReplica {
     /// Returns [`ApiError::InvalidAuthToken`] if the caller's token is not valid.
     pub fn identify<'c>(&self, credentials: impl FnOnce() -> Credentials<'c>) -> Result<Principal, ApiError> {
         match self.closed_by() {
+            _ if self.is_trashed() => Err(ApiError::KeyspaceNotFound),
             Some(default) => Ok(match default.authenticator.identify(credentials(), self.node.now_ms())? {
                 Principal::User { name, revision } => Principal::ClusterUser { name, revision },
                 other => other,

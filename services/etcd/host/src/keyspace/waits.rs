@@ -3,22 +3,11 @@
 
 use std::time::Duration;
 
+use quorate_admin::api_error;
 use quorate_api::ApiError;
-use quorate_node::replica::RequestError;
 use quorate_node::replica::conditions::{Deadline, Waited};
 
 use super::KeyspaceReplica;
-
-pub fn api_error(error: RequestError) -> ApiError {
-    match error {
-        RequestError::Stopped => ApiError::Stopped,
-        RequestError::Overloaded => ApiError::TooManyRequests,
-        RequestError::DeadlineExceeded => ApiError::DeadlineExceeded,
-        RequestError::Timeout => ApiError::Timeout,
-        RequestError::TimeoutConnectionLost => ApiError::TimeoutConnectionLost,
-        RequestError::TimeoutLeaderFailure => ApiError::TimeoutLeaderFailure,
-    }
-}
 
 impl KeyspaceReplica {
     pub async fn confirm_read(&self) -> Result<(), ApiError> {

@@ -1,7 +1,9 @@
 //! Creates the state machine, the watch task and the background workers for a keyspace's replica.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use quorate_kv::original_name;
 use quorate_node::Cluster;
 use quorate_node::cluster::{Hosted, Job, NewReplica};
 use quorate_node::mailbox::mailbox_for;
@@ -24,7 +26,7 @@ pub fn start(
 ) -> Result<Hosted, StorageError> {
     let NewReplica { name, settings, replica, store } = new;
     let scope = default.map_or(Scope::Default, |default| Scope::Keyspace {
-        name: name.to_owned(),
+        name: original_name(name).to_owned(),
         default,
         quota_bytes: settings.quota_bytes,
     });
@@ -32,6 +34,7 @@ pub fn start(
     let (watches, watch_inputs) = mailbox_for(&task);
     let state = replica.files.restore(store)?;
     let keyspace = Arc::new(KeyspaceReplica::new(cluster, shared, replica, state, scope, watches));
+    keyspace.is_trashed.store(original_name(name) != name, Ordering::SeqCst);
     let own = || Arc::clone(&keyspace);
     let on_start: Job = if replica.is_first() {
         cluster.set_first_group(Arc::downgrade(&keyspace) as _);

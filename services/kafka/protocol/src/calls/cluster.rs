@@ -153,13 +153,24 @@ impl Call<'_> {
     async fn create_missing(&self, known: &Topics<'_>, keys: Vec<Key<'_>>) -> bool {
         let new = |key| {
             let Key::Name(name) = key else { return None };
-            let is_missing = known.topic(key, Right::Produce) == Err(Code::UNKNOWN_TOPIC_OR_PARTITION);
+            let is_missing = known.topic(key, Right::Produce) == Err(Code::UNKNOWN_TOPIC_OR_PARTITION)
+                && self.rights.has(Right::Create, name);
             let topic = NewTopic { name: name.into(), partitions: 1, settings: Default::default() };
             (is_missing && check_topic_name(name).is_ok() && known.catalog.check_create(&topic).is_ok())
                 .then_some(topic)
         };
         let missing: Vec<NewTopic> = keys.into_iter().filter_map(new).take(MAX_CREATED).collect();
-        !missing.is_empty() && !self.service.streams.create_topics(missing).await.is_empty()
+        if missing.is_empty() {
+            return false;
+        }
+        for (topic, result) in missing.iter().zip(self.service.streams.create_topics(missing.clone()).await) {
+            self.record(
+                "topic create",
+                &format!("{} on first use", topic.name),
+                result.map_or_else(Code::of, |()| Code::NONE),
+            );
+        }
+        true
     }
 
     fn missing_topic(&self, key: Key<'_>, code: Code) -> metadata::ResponseTopic {

@@ -148,8 +148,15 @@ impl Call<'_> {
         let changes = asked.iter().map(|(it, edits)| configure(&known, *it, edits.clone(), is_replacing));
         let mut results = self.change_catalog(changes.collect(), is_dry).await;
         for (result, (resource, edits)) in results.iter_mut().zip(asked) {
+            let names = String::from_iter(edits.iter().flatten().map(|(name, edit)| match edit {
+                Edit::Set(value) => format!(" {name}={value}"),
+                _ => format!(" {name}"),
+            }));
             if resource == ALL_BROKERS {
                 *result = self.alter_limits(edits, is_replacing, is_dry).await;
+            }
+            if !is_dry {
+                self.record("topic set", &format!("{}{names}", resource.1), report(result.clone()).0);
             }
         }
         results

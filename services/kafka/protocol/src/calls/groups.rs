@@ -311,6 +311,7 @@ impl Call<'_> {
         let mut response = delete_groups::Response::default();
         for group in request.groups {
             let error = code_of(&self.coordinate(&group, GroupCall::Delete).await);
+            self.record("group delete", &group, error);
             response.results.push(delete_groups::ResponseResult { group, error, message: None });
         }
         response

@@ -170,7 +170,15 @@ impl Call<'_> {
             name: topic.name.clone(),
             partitions: topic.partitions.iter().zip(&mut results).map(answer).collect(),
         });
-        Response { topics: topics.collect(), ..Response::default() }
+        let topics = Vec::from_iter(topics);
+        for topic in &topics {
+            // Kafka Streams trims its repartition topics every half minute, so those leave no event.
+            let codes =
+                topic.partitions.iter().map(|it| it.error).filter(|_| !topic.name.ends_with("-repartition"));
+            let best = codes.min_by_key(|code| (*code != Code::NONE, *code != Code::REQUEST_TIMED_OUT));
+            best.inspect(|code| self.record("topic trim", &topic.name, *code));
+        }
+        Response { topics, ..Response::default() }
     }
 }
 

@@ -120,6 +120,9 @@ impl Call<'_> {
     ) -> Result<(u8, Append), Refusal> {
         let (shard, partition) = known.partition(topic, requested.index)?;
         let topic = topic?;
+        if self.rights.is_full(&topic.name) {
+            return Err(Error::ApplicationFull.into());
+        }
         let now_ms = now_ms?;
         let batch: Bytes = requested.records.0.first().cloned().unwrap_or_default();
         let batch = match records::is_compressed(&batch) {

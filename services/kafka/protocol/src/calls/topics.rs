@@ -93,6 +93,9 @@ impl Call<'_> {
         let mut response = Response::default();
         for ((asked, new), result) in request.topics.iter().zip(checked).zip(results) {
             let (error, message) = report(result);
+            if let (Ok(new), false) = (&new, request.validate_only) {
+                self.record("topic create", &format!("{} partitions={}", new.name, new.partitions), error);
+            }
             let mut answer = ResponseTopic { name: asked.name.clone(), error, message, ..Default::default() };
             answer.configs = Some(Vec::new());
             if let (Ok(new), Code::NONE) = (new, error) {
@@ -123,7 +126,7 @@ impl Call<'_> {
         known: &Topics<'_>,
         asked: &create_topics::RequestTopic,
     ) -> Result<NewTopic, Refusal> {
-        if !self.rights.has(Right::Produce, &asked.name) && !self.rights.has(Right::Manage, &asked.name) {
+        if !self.rights.has(Right::Create, &asked.name) {
             return Err(Code::TOPIC_AUTHORIZATION_FAILED.into());
         }
         check_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
@@ -167,6 +170,7 @@ impl Call<'_> {
         let results = on_accepted(ids.collect(), delete).await;
         let answers = asked.iter().zip(&found).zip(results).map(|((asked, topic), result)| {
             let (error, message) = report(result);
+            topic.iter().for_each(|topic| self.record("topic delete", &topic.name, error));
             match topic {
                 Ok(it) => ResponseTopic { name: Some(it.name.clone()), topic_id: it.uuid(), error, message },
                 Err(_) => {
@@ -199,6 +203,9 @@ impl Call<'_> {
         let results = self.change_catalog(changes.collect(), request.validate_only).await;
         let answer = |(asked, result): (&RequestTopic, _)| {
             let (error, message) = report(result);
+            if !request.validate_only {
+                self.record("topic set", &format!("{} partitions={}", asked.name, asked.count), error);
+            }
             ResponseResult { name: asked.name.clone(), error, message }
         };
         let mut results: Vec<_> = request.topics.iter().zip(results).map(answer).collect();

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Streams, join_all};
-use crate::command::Command;
+use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupCall, GroupOffsets, GroupRequest, Listed, Offset};
 use crate::query::{Answer, Query};
@@ -84,6 +84,9 @@ impl Streams {
         }
         let offsets = offsets.into_iter().map(|(id, offset)| (id, Some(offset))).collect();
         let command = Command::SetOffsets { group: group.into(), offsets };
-        self.shard(shard_of_group(group))?.execute(command).await.map(drop)
+        match self.shard(shard_of_group(group))?.execute(command).await? {
+            Outcome::Each(errors) => errors.into_iter().flatten().next().map_or(Ok(()), Err),
+            _ => Ok(()),
+        }
     }
 }

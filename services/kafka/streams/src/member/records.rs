@@ -265,8 +265,11 @@ impl Shard {
             return Err(Error::Unavailable);
         }
         let query = Query::Read { reads, max_bytes: limit.bytes as u32, has_minimum: limit.has_minimum };
+        // A stale replica may lack the newest records, or still have the fence of a restored topic.
+        let is_doubtful =
+            |it: &Result<Found, Error>| matches!(it, Err(Error::OffsetOutOfRange | Error::NoSuchTopic));
         match self.query(query.clone(), false).await? {
-            Answer::Data(found) if !found.contains(&Err(Error::OffsetOutOfRange)) => Ok(found),
+            Answer::Data(found) if !found.iter().any(is_doubtful) => Ok(found),
             _ => ask!(self, query, Answer::Data(found) => found),
         }
     }

@@ -38,9 +38,9 @@ impl Streams {
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
             let leads = self.named(CATALOG).is_ok_and(|catalog| self.volumes.host().leads(catalog.id));
-            // A stale catalog does no harm here, because a deletion is never taken back.
+            // A stale catalog does no harm here: final deletions stay, and moves have versions.
             let Some(catalog) = self.known_catalog().filter(|_| leads) else { continue };
-            if let Err(error) = self.finish_deletions(&catalog).await {
+            if let Err(error) = self.finish_pending(&catalog).await {
                 let message = format_args!("the deletion of topics is held up: {error}");
                 self.volumes.host().log(Severity::Warning, message);
             }
@@ -64,7 +64,12 @@ impl Shard {
         // deletes nothing. Read the time before the topics' settings. Then every deleted record had already
         // expired when these settings were read, even if they have changed since.
         let now_ms = self.streams.volumes.reached_ms().await?;
-        let rules = self.streams.catalog().await?.topics().filter_map(|it| retention(it, now_ms)).collect();
+        let fence_versions = self.fence_versions();
+        let catalog = self.streams.catalog().await?;
+        if let Some(versions) = fence_versions {
+            self.reconcile_fences(&versions, &catalog).await?;
+        }
+        let rules = catalog.topics().filter_map(|it| retention(it, now_ms)).collect();
         let expired = ask!(self, Query::Expired(rules), Answer::Expired(offsets) => offsets)?;
         if !expired.is_empty() {
             self.execute(Command::Trim(expired)).await?;

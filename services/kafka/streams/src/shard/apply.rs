@@ -14,12 +14,16 @@ use super::partition::TailBatch;
 use super::state::{ShardState, TIME_BYTES};
 use super::writes::Writes;
 use crate::batch::{self, Header};
-use crate::catalog::{CatalogChange, Touched, allocate_id};
+use crate::catalog::{CatalogChange, PartitionQuota, Touched, TrashChange, allocate_id};
 use crate::command::{Append, Appended, Command, Offload, Outcome};
 use crate::error::Error;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::Producer;
+
+fn each<T>(items: impl IntoIterator<Item = T>, apply: impl FnMut(T) -> Result<(), Error>) -> Outcome {
+    Outcome::Each(items.into_iter().map(apply).map(Result::err).collect())
+}
 
 impl<S: Storage> ShardState<S> {
     /// Executes the command of the log entry with this index.
@@ -28,7 +32,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Executes a command. `is_recent` is false if it has waited in a prepared transaction with keys since
-    /// `time_ms`.
+    /// `time_ms`. Such a transaction is decided, so its batches pass a fence.
     pub(super) fn execute(&mut self, index: u64, time_ms: u64, is_recent: bool, command: Command) -> Outcome {
         let mut all_writes = Writes::default();
         let writes = &mut all_writes;
@@ -38,29 +42,26 @@ impl<S: Storage> ShardState<S> {
         self.note_rebuilds(index, time_ms, is_recent);
         match command {
             Command::Append(all) => {
-                outcome = Outcome::Appended(all.iter().map(|it| self.append(it, time_ms, writes)).collect());
+                let append = |it| self.append(it, time_ms, is_recent, writes);
+                outcome = Outcome::Appended(all.iter().map(append).collect());
             }
-            Command::Offload(all) => {
-                outcome = Outcome::Each(all.iter().map(|it| self.offload(it, writes).err()).collect());
-            }
+            Command::Offload(all) => outcome = each(&all, |it| self.offload(it, writes)),
             Command::Trim(all) => {
                 outcome = Outcome::Trimmed(all.iter().map(|&(id, to)| self.trim(id, to, writes)).collect());
             }
             Command::Sweep { now_ms } => self.sweep(now_ms, time_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
-            Command::Catalog(all) => {
-                outcome =
-                    Outcome::Each(all.into_iter().map(|it| self.change(it, time_ms, writes).err()).collect());
+            Command::Catalog(all) => outcome = each(all, |it| self.change(it, None, time_ms, writes)),
+            Command::CatalogWithQuotas(all) => {
+                outcome = each(all, |(it, quota)| self.change(it, quota, time_ms, writes));
             }
+            Command::Trash(all) => outcome = each(all, |it| self.change_trash(it, time_ms, writes)),
+            Command::Fence(fences) => self.set_fences(fences, writes),
             Command::NewProducer => {
                 outcome = Outcome::Producer(allocate_id(&mut self.counters.next_producer, time_ms) as i64);
             }
             Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
-            Command::SetOffsets { group, offsets } => {
-                let partitions = Vec::from_iter(offsets.iter().map(|(id, _)| *id));
-                self.release_offsets(&group, Some(&partitions), writes);
-                self.set_offsets(&group, offsets, writes);
-            }
+            Command::SetOffsets { group, offsets } => outcome = self.commit_offsets(&group, offsets, writes),
             Command::DeleteGroup(name) => {
                 self.release_offsets(&name, None, writes);
                 self.delete_group(&name, writes);
@@ -88,8 +89,17 @@ impl<S: Storage> ShardState<S> {
         outcome
     }
 
-    fn append(&mut self, append: &Append, time_ms: u64, writes: &mut Writes) -> Result<Appended, Error> {
+    fn append(
+        &mut self,
+        append: &Append,
+        time_ms: u64,
+        is_recent: bool,
+        writes: &mut Writes,
+    ) -> Result<Appended, Error> {
         let Append { partition: id, batch, first_new_producer, ticket } = append;
+        if is_recent {
+            self.check_unfenced(*id)?;
+        }
         let is_valid = |header: &Header| {
             let producer = Producer { id: header.producer, epoch: header.producer_epoch };
             header.bytes == batch.len()
@@ -102,7 +112,11 @@ impl<S: Storage> ShardState<S> {
         }
         let head = &self.partition(*id)?.head;
         let start_offset = head.start_offset;
-        let base_offset = match head.producers.check(&header, *first_new_producer)? {
+        let duplicate = match head.producers.check(&header, *first_new_producer) {
+            Err(Error::OutOfOrderSequence) if self.can_skip_ahead(*id, &header) => None,
+            result => result?,
+        };
+        let base_offset = match duplicate {
             Some(earlier_offset) => earlier_offset,
             // The batch is not transactional, but its producer has an open transaction here. Consumers would
             // mistake the batch for a part of that transaction.
@@ -175,6 +189,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     pub(super) fn trim(&mut self, id: PartitionId, offset: i64, writes: &mut Writes) -> Result<i64, Error> {
+        self.check_unfenced(id)?;
         let bounds = self.partition(id)?.bounds();
         let offset = if offset == -1 { bounds.end_offset } else { offset };
         if !(0..=bounds.end_offset).contains(&offset) {
@@ -234,6 +249,9 @@ impl<S: Storage> ShardState<S> {
     fn close(&mut self, ranges: &[(TopicId, TopicId)], writes: &mut Writes) {
         for &(first, topic) in ranges {
             self.close_ids(first.min(topic).0, topic.0);
+            if self.fences.remove(&topic).is_some() {
+                writes.remove(keys::numbered(keys::FENCE, topic.0));
+            }
             for id in self.partitions.range(topic.all_partitions()).map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.remove_records(id, i64::MAX, writes);
                 let mut producers = self.partitions.remove(&id).unwrap_or_default().head.producers;
@@ -248,18 +266,50 @@ impl<S: Storage> ShardState<S> {
         self.keys(&[keys::OFFSET], is_closed).into_iter().for_each(|key| writes.remove(key));
     }
 
-    fn change(&mut self, change: CatalogChange, time_ms: u64, writes: &mut Writes) -> Result<(), Error> {
+    fn change(
+        &mut self,
+        change: CatalogChange,
+        quota: Option<PartitionQuota>,
+        time_ms: u64,
+        writes: &mut Writes,
+    ) -> Result<(), Error> {
+        if let Some(quota) = quota {
+            self.catalog.check_quota(&change, &quota)?;
+        }
         let catalog = Arc::make_mut(&mut self.catalog);
-        match catalog.change(change, self.counters.next_producer as i64, time_ms)? {
-            Touched::Topic(id) => match catalog.entry(id) {
-                Some(entry) => writes.put(keys::numbered(keys::TOPIC, id.0), entry),
-                None => writes.remove(keys::numbered(keys::TOPIC, id.0)),
-            },
+        let touched = catalog.change(change, self.counters.next_producer as i64, time_ms)?;
+        self.save_catalog(touched, writes);
+        Ok(())
+    }
+
+    fn change_trash(&mut self, change: TrashChange, time_ms: u64, writes: &mut Writes) -> Result<(), Error> {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        let touched = catalog.change_trash(change, self.counters.next_producer as i64, time_ms)?;
+        self.save_catalog(Touched::Topics(touched), writes);
+        Ok(())
+    }
+
+    fn save_topic(&self, id: TopicId, writes: &mut Writes) {
+        match self.catalog.entry(id) {
+            Some(entry) => writes.put(keys::numbered(keys::TOPIC, id.0), entry),
+            None => writes.remove(keys::numbered(keys::TOPIC, id.0)),
+        }
+        let key = keys::numbered(keys::MOVE, id.0);
+        match self.catalog.moves.get(&id) {
+            Some(last) => writes.put(key, last),
+            None if self.value(&key).is_some() => writes.remove(key),
+            None => {}
+        }
+    }
+
+    fn save_catalog(&self, touched: Touched, writes: &mut Writes) {
+        let catalog = &self.catalog;
+        match touched {
+            Touched::Topics(ids) => ids.into_iter().for_each(|id| self.save_topic(id, writes)),
             Touched::Broker(member) => {
                 writes.put(keys::numbered(keys::BROKER, member), &catalog.brokers[&member])
             }
         }
         writes.put([keys::CATALOG_COUNTERS], &catalog.counters);
-        Ok(())
     }
 }

@@ -53,6 +53,7 @@ impl<S: Storage> ShardState<S> {
 
     pub(super) fn replace(&mut self, replacement: &Replacement, writes: &mut Writes) -> Result<(), Error> {
         let &Replacement { partition: id, ref old, new, cleaned_offset } = replacement;
+        self.check_unfenced(id)?;
         let partition = self.partitions.get_mut(&id).ok_or(Error::NoSuchTopic)?;
         if new.blob.size > MAX_BATCH_BYTES as u64 {
             return Err(Error::SegmentTooLarge);

@@ -9,6 +9,7 @@ use quorate_protocol::layout;
 use super::keys;
 use super::state::ShardState;
 use super::writes::Writes;
+use crate::command::Outcome;
 use crate::group::{GroupOffsets, GroupRecord, Offset};
 use crate::limits::OFFSET_EXPIRY_MS;
 use crate::topic::PartitionId;
@@ -54,6 +55,24 @@ impl<S: Storage> ShardState<S> {
         writes.put(keys::group(name), &StoredGroup { record, idle_since_ms: 0 });
     }
 
+    /// Executes [`SetOffsets`](crate::Command::SetOffsets).
+    pub(super) fn commit_offsets(
+        &mut self,
+        group: &str,
+        offsets: Vec<(PartitionId, Option<Offset>)>,
+        writes: &mut Writes,
+    ) -> Outcome {
+        let partitions = Vec::from_iter(offsets.iter().map(|(id, _)| *id));
+        // A rewind to 0 skips no record, so it passes a fence. The reset of a lost shard needs that.
+        let mut others = offsets.iter().filter(|(_, offset)| offset.as_ref().is_none_or(|it| it.offset != 0));
+        if let Err(error) = others.try_for_each(|(id, _)| self.check_unfenced(*id)) {
+            return Outcome::Each([Some(error)].into());
+        }
+        self.release_offsets(group, Some(&partitions), writes);
+        self.set_offsets(group, offsets, writes);
+        Outcome::Done
+    }
+
     pub(super) fn set_offsets(
         &self,
         group: &str,
@@ -80,6 +99,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     /// Deletes the consumer groups without members that have been idle for too long, or that have no offsets.
+    /// A group stays while it has an offset of a topic in the trash.
     ///
     /// `now_ms` is a time that a majority of the cluster's clocks has reached. It is far too early if that
     /// majority includes a slow clock. An early time is safe for deciding that a group has expired, but not
@@ -94,6 +114,7 @@ impl<S: Storage> ShardState<S> {
             if stored.idle_since_ms == 0 {
                 writes.put(key, &StoredGroup { idle_since_ms: now_ms.max(time_ms), ..stored });
             } else if now_ms.saturating_sub(stored.idle_since_ms) > OFFSET_EXPIRY_MS
+                && !self.has_fenced_offsets(&name)
                 || !self.has_offsets(&name)
             {
                 self.delete_group(&name, writes);

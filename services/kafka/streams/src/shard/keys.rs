@@ -6,6 +6,7 @@
 //! | `s` | | the shard's counters |
 //! | `x` | | the ranges of the ids of closed topics |
 //! | `l` | | the limits, from level 7 on |
+//! | `f` | topic id | its latest fence, from level 7 on |
 //! | `p` | partition | its offsets, producers and open transactions, as of the last offload, trim or expiry |
 //! | `q` | partition, producer id | a producer, as of the same moment. Once `l` exists, `p` has none |
 //! | `i` | partition, page number | up to 64 segments |
@@ -17,6 +18,7 @@
 //! | `g` | name | a consumer group |
 //! | `o` | length of the name, name, partition | an offset of a consumer group |
 //! | `c` | | the catalog's counters |
+//! | `m` | topic id | its latest move into or out of the trash, from level 7 on |
 //! | `t` | topic id | a topic |
 //! | `b` | member id | a broker |
 
@@ -27,6 +29,7 @@ use crate::topic::{PartitionId, TopicId};
 
 pub const COUNTERS: u8 = b's';
 pub const CLOSED: u8 = b'x';
+pub const FENCE: u8 = b'f';
 pub const HEAD: u8 = b'p';
 pub const LIMITS: u8 = b'l';
 pub const PRODUCER: u8 = b'q';
@@ -39,6 +42,7 @@ pub const ENDED: u8 = b'u';
 pub const GROUP: u8 = b'g';
 pub const OFFSET: u8 = b'o';
 pub const CATALOG_COUNTERS: u8 = b'c';
+pub const MOVE: u8 = b'm';
 pub const TOPIC: u8 = b't';
 pub const BROKER: u8 = b'b';
 

@@ -94,6 +94,7 @@ impl<S: Storage> ShardState<S> {
         offsets: Vec<(PartitionId, Offset)>,
         writes: &mut Writes,
     ) -> Result<(), Error> {
+        offsets.iter().try_for_each(|(id, _)| self.check_unfenced(*id))?;
         // The group coordinator's commands carry no time, so 0 is passed. The time is used only for the
         // marker that aborts an earlier transaction of this producer, if one is still open.
         self.open_transaction(ticket, 0, writes)?;

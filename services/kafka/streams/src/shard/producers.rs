@@ -110,6 +110,17 @@ impl Producers {
         if batch.first_sequence == expected { Ok(None) } else { Err(Error::OutOfOrderSequence) }
     }
 
+    /// Returns true if a batch is newer than its producer's last one, and that one lies before `offset`.
+    pub fn is_resuming(&self, batch: &Header, offset: i64) -> bool {
+        let Some(producer) = self.known.get(&batch.producer) else { return false };
+        producer.batches.last().is_some_and(|last| {
+            // Sequence numbers wrap around, so half of them count as newer.
+            let distance = batch.first_sequence.wrapping_sub(last.last_sequence) & i32::MAX;
+            let is_newer = batch.producer_epoch > producer.epoch || (1..i32::MAX / 2).contains(&distance);
+            is_newer && last.base_offset < offset
+        })
+    }
+
     /// Records a batch that has been appended and has its base offset.
     pub fn record(&mut self, batch: &Header, time_ms: u64) {
         if batch.producer < 0 || batch.is_control() {

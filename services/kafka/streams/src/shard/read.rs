@@ -63,11 +63,12 @@ impl<S: Storage> ShardState<S> {
             Query::Producers(id) => Answer::Producers(self.producers(*id)),
             Query::DueCompactions(rules) => Answer::DueCompactions(self.due_compactions(rules)),
             Query::Limits => Answer::Limits(self.limits.clone()),
+            Query::Fences => Answer::Fences(self.fences.values().map(|stored| stored.fence).collect()),
         }
     }
 
     /// # Errors
-    /// Returns [`Error::NoSuchTopic`] if the topic has been deleted.
+    /// Returns [`Error::NoSuchTopic`] if the topic has been deleted, unless it is in the trash.
     pub fn bounds(&self, id: PartitionId) -> Result<Bounds, Error> {
         self.partition(id).map(Partition::bounds)
     }
@@ -94,6 +95,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     fn read(&self, read: &Read, budget: &mut Budget) -> Result<Found, Error> {
+        self.check_unfenced(read.partition)?;
         let partition = self.partition(read.partition)?;
         let bounds = partition.bounds();
         if !(bounds.start_offset..=self.next_offset(read.partition)).contains(&read.offset) {
@@ -126,6 +128,7 @@ impl<S: Storage> ShardState<S> {
     }
 
     fn seek(&self, seek: &Seek) -> Result<Found, Error> {
+        self.check_unfenced(seek.partition)?;
         let partition = self.partition(seek.partition)?;
         let offset = seek.offset.max(partition.head.start_offset);
         let mut segments = partition.segments_from(offset);

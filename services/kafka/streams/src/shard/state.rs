@@ -23,12 +23,14 @@ use super::partition::{Head, Partition};
 use super::transactions::Stored;
 use super::writes::Writes;
 use crate::batch::Header;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Fence};
 use crate::group::Offset;
 use crate::limits::Limits;
 use crate::query::Segment;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::Transaction;
+
+const KEY: Malformed = Malformed("shard: key");
 
 /// A shard needs no history, so the store is compacted whenever it has this many revisions.
 const COMPACTION_REVISIONS: i64 = 1_000;
@@ -62,6 +64,14 @@ pub(super) struct Counters {
     pub first_new_topic: TopicId,
 }
 
+/// The latest fence of a topic. It stays after a restore, so that delayed fences are recognized.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct StoredFence {
+    pub fence: Fence,
+    /// The end offset of each partition when the topic last took its name back from another topic.
+    pub resumed: BTreeMap<PartitionId, i64>,
+}
+
 /// The replicated state of a shard or of the catalog: see the [module](self).
 #[derive(Debug)]
 pub struct ShardState<S> {
@@ -70,6 +80,7 @@ pub struct ShardState<S> {
     pub(super) catalog: Arc<Catalog>,
     /// The ids of deleted topics, as ranges. Maps the first id of each range to its last id.
     pub(super) closed: BTreeMap<u64, u64>,
+    pub(super) fences: BTreeMap<TopicId, StoredFence>,
     /// The partitions that have been written to. All others are empty.
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     /// The blob of every segment, with its number of blocks.
@@ -145,7 +156,6 @@ impl<S: Storage> ShardState<S> {
 
     /// Loads a key of the store into the in-memory fields, or only checks that its value can be decoded.
     fn load(&mut self, key: &[u8]) -> Result<(), Malformed> {
-        const KEY: Malformed = Malformed("shard: key");
         let value = self.value(key).ok_or(KEY)?;
         let partition = || keys::partition_in(key).ok_or(KEY);
         match key[0] {
@@ -190,12 +200,23 @@ impl<S: Storage> ShardState<S> {
                 self.offset_bytes += offset_weight(key, &value);
                 Reader::whole::<Offset>(value)?;
             }
-            keys::CATALOG_COUNTERS => Arc::make_mut(&mut self.catalog).counters = Reader::whole(value)?,
-            keys::TOPIC => Arc::make_mut(&mut self.catalog).insert(Reader::whole(value)?),
-            keys::BROKER => {
-                let member = keys::number_in(key).ok_or(KEY)?;
-                Arc::make_mut(&mut self.catalog).brokers.insert(member, Reader::whole(value)?);
+            keys::FENCE => {
+                let stored: StoredFence = Reader::whole(value)?;
+                self.fences.insert(stored.fence.topic, stored);
             }
+            _ => self.load_catalog(key, value)?,
+        }
+        Ok(())
+    }
+
+    fn load_catalog(&mut self, key: &[u8], value: Bytes) -> Result<(), Malformed> {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        let number = keys::number_in(key).ok_or(KEY);
+        match key[0] {
+            keys::CATALOG_COUNTERS => catalog.counters = Reader::whole(value)?,
+            keys::MOVE => _ = catalog.moves.insert(TopicId(number?), Reader::whole(value)?),
+            keys::TOPIC => catalog.insert(Reader::whole(value)?),
+            keys::BROKER => _ = catalog.brokers.insert(number?, Reader::whole(value)?),
             _ => return Err(KEY),
         }
         Ok(())
@@ -206,13 +227,15 @@ impl<S: Storage> Replicated for ShardState<S> {
     type Storage = S;
 
     /// Rebuilds the in-memory state from `store`. Keys are loaded in ascending order, so a partition's `Head`
-    /// is loaded after the limits, and before its producers and then the batches of its tail.
+    /// is loaded after the limits, and before its producers and then the batches of its tail. A topic is
+    /// loaded after its move.
     fn restore(store: State<S>) -> Result<Self, Malformed> {
         let mut state = ShardState {
             store,
             counters: Counters::default(),
             catalog: Arc::default(),
             closed: BTreeMap::new(),
+            fences: BTreeMap::new(),
             partitions: BTreeMap::new(),
             blobs: BTreeMap::new(),
             tail_weight: 0,
@@ -243,8 +266,9 @@ impl<S> PartialEq for ShardState<S> {
             && (&self.partitions, &self.blobs) == (&other.partitions, &other.blobs)
             && (self.tail_weight, &self.active, &self.open) == (other.tail_weight, &other.active, &other.open)
             && (self.producer_count, self.offset_bytes) == (other.producer_count, other.offset_bytes)
-            && self.limits == other.limits
+            && (&self.limits, &self.fences) == (&other.limits, &other.fences)
     }
 }
 
+layout!(struct StoredFence { fence, resumed });
 layout!(struct Counters { epoch, changes, next_producer, rebuilds, first_new_topic });

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use quorate_kv::application::Applications;
 use quorate_kv::{Directory, DirectoryEntry};
 use quorate_protocol::Random;
 use quorate_streams::settings::{Edit, Settings};
@@ -54,6 +55,7 @@ pub struct World {
     pub ahead_ms: BTreeMap<u64, u64>,
     pub down: BTreeSet<u64>,
     pub directory: Arc<Directory>,
+    pub applications: Arc<Applications>,
     pub disks: BTreeMap<u64, BTreeMap<BlockId, Bytes>>,
     pub removed_blocks: usize,
     /// The commands that are committed some time after their proposer has given up.
@@ -171,6 +173,7 @@ impl Runner {
             ahead_ms: MEMBERS.map(|id| (id, 0)).into(),
             down: BTreeSet::new(),
             directory: Arc::default(),
+            applications: Arc::default(),
             disks: MEMBERS.map(|id| (id, BTreeMap::new())).into(),
             removed_blocks: 0,
             delayed: Vec::new(),

@@ -5,7 +5,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use quorate_golden::encodings::{self, Form};
-use quorate_group::Replicated;
+use quorate_group::{Kind, Replicated};
+use quorate_kv::MemoryStorage;
 use quorate_protocol::codec::{Decode, Encode, Reader, Writer};
 use quorate_streams::compaction::{Due, Replacement, Rule};
 use quorate_streams::group::*;
@@ -17,6 +18,7 @@ use quorate_volumes::{Blob, BlobId};
 
 use crate::common::{Batch, Shard, partition};
 use crate::leader::{commit, heartbeat, join, sync};
+use crate::trash::{DELETION, new_topic};
 
 const TOPIC: TopicId = TopicId(3 << 32 | 1);
 const PARTITION: PartitionId = PartitionId { topic: TOPIC, index: 2 };
@@ -292,6 +294,40 @@ fn limits_and_producers_keep_their_encodings() {
     check_at(7, "queries", [Query::Limits]);
     check_at(7, "answers", [shard.state.query(&Query::Limits)]);
     check_at(7, "stored", stored(&shard).into_iter().filter(|(key, _)| b"lpq".contains(&key[0])));
+}
+
+#[test]
+fn the_trash_and_quotas_keep_their_encodings() {
+    let (mut shard, _) = filled();
+    let version = 18 * 1024;
+    let [a, b, c, d] = [0, 1, 2, 3].map(|number| TopicId(version + number));
+    let quota = Some(PartitionQuota { owner: "a".into(), partitions: 9 });
+    let create = |name| (CatalogChange::Create { topic: new_topic(name, 1), salt: 1 }, quota.clone());
+    let commands = [
+        Command::CatalogWithQuotas(["a", "b", "c", "d"].map(create).into()),
+        Command::Trash(
+            [a, b, c].map(|topic| TrashChange::Delete { topic, version: 0, deletion: DELETION }).into(),
+        ),
+        Command::Trash(vec![
+            TrashChange::Purge { topic: a, deleted_ms: 5 },
+            TrashChange::Settle { topic: b, version },
+            TrashChange::Restore { topic: c, deleted_ms: 5, replaced: Some(DELETION) },
+            TrashChange::Supersede { topic: d, version },
+        ]),
+        Command::Fence(vec![Fence { topic: TOPIC, version, is_fenced: false, has_successor: true }]),
+    ];
+    for command in commands.clone() {
+        shard.apply(18, command.clone());
+        let entry = Writer::whole(&Proposal { origin: 1, request: 2, time_ms: 3, command });
+        assert_eq!(
+            [6, 7].map(|level| ShardKind::<MemoryStorage>::decode(entry.clone(), level).is_ok()),
+            [false, true]
+        );
+    }
+    check_at(7, "trash-commands", commands);
+    check_at(7, "trash-queries", [Query::Fences]);
+    check_at(7, "trash-answers", [Query::Catalog, Query::Fences].map(|query| shard.state.query(&query)));
+    check_at(7, "trash-stored", stored(&shard).into_iter().filter(|(key, _)| b"fm".contains(&key[0])));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use quorate_group::Now;
+use quorate_kv::application::Applications;
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Member, Members};
 use quorate_protocol::codec::Malformed;
 use quorate_streams::compaction::{Compression, Job};
@@ -183,6 +184,10 @@ impl ShardHost for Process {
             job.run(&Padding).map_err(|_| Error::MalformedBatch)
         })
     }
+    fn applications(&self) -> Arc<Applications> {
+        self.cluster.world().applications.clone()
+    }
+
     fn with_cache(&self, change: &mut dyn FnMut(&mut SegmentCache)) {
         change(&mut self.cache.lock().unwrap());
     }

@@ -22,3 +22,5 @@ mod shard;
 mod swarm;
 mod transaction_limits;
 mod transactions;
+mod trash;
+mod trash_model;

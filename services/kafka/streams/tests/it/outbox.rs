@@ -330,6 +330,15 @@ fn a_prepared_transaction_holds_up_neither_producers_nor_consumers_nor_a_deletio
 }
 
 #[test]
+fn a_prepared_transaction_keeps_its_records_in_the_trash() {
+    let mut world = prepared();
+    world.shards.get_mut(&3).unwrap().1.apply(0, crate::trash::fence(TopicId(1), 1, true));
+    world.settle().unwrap();
+    world.shards.get_mut(&3).unwrap().1.apply(0, crate::trash::fence(TopicId(1), 2, false));
+    assert_eq!(world.marks(3), [1]);
+}
+
+#[test]
 fn a_shard_that_is_given_up_leaves_no_key_locked() {
     for has_voted in [false, true] {
         let mut world = prepared();

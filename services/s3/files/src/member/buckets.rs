@@ -326,6 +326,9 @@ impl Bucket {
         if command.is_growth() && self.entry().is_some_and(|group| !self.store.volumes.has_space_in(&group)) {
             return Err(Error::Full);
         }
+        if command.is_growth() && self.store.replicas.is_owner_full(&self.name) {
+            return Err(Error::QuotaExceeded);
+        }
         let response =
             self.request(&|bucket| Request::Execute { bucket, command: command.clone() }, false).await;
         self.store.volumes.send_hints(self.id, &self.hints, matches!(response, Err(Error::OutcomeUnknown)));
@@ -342,8 +345,12 @@ impl Bucket {
         }
     }
 
+    /// Returns `None` only if the bucket has been removed. It has another name while it is in the trash, and
+    /// a request must not take it for closed then: it would remove the bucket once that is restored.
     pub(super) fn entry(&self) -> Option<DirectoryEntry> {
-        self.store.host().directory().get(&self.name).filter(|group| group.id == self.id).cloned()
+        let directory = self.store.host().directory();
+        let all = directory.of_kind(GroupKind::Bucket).map(|(_, group)| group);
+        directory.get(&self.name).into_iter().chain(all).find(|group| group.id == self.id).cloned()
     }
 
     /// Returns true if all members that had a replica of the bucket have been removed.

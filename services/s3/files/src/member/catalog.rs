@@ -75,7 +75,8 @@ impl ObjectStore {
     /// Returns all buckets except the internal ones, whose names begin with a dot.
     async fn named_buckets(&self) -> Result<Vec<(String, Bucket)>, Error> {
         self.host().confirm_directory().await?;
-        Ok(self.known_buckets().into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
+        let is_listed = |name: &str| !name.starts_with('.') && quorate_kv::original_name(name) == name;
+        Ok(self.known_buckets().into_iter().filter(|(name, _)| is_listed(name)).collect())
     }
 
     async fn ask_buckets(&self, buckets: Vec<(String, Bucket)>) -> BTreeMap<String, Result<Info, Error>> {

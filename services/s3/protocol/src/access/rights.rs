@@ -61,6 +61,15 @@ impl<'a> Rights<'a> {
         self.key.as_ref()?.access(self.bucket)
     }
 
+    /// Returns the names by which a policy can refer to the caller. An application's key also has the name
+    /// `app.NAME`, which outlasts a rotation.
+    fn principals(&self) -> impl Iterator<Item = Option<&str>> {
+        let id = self.key.as_ref().map(|key| key.id.as_str());
+        let of_application =
+            self.key.as_ref().filter(|key| key.created_ms == 0).and_then(|key| key.id.rsplit_once('.'));
+        [id].into_iter().chain(of_application.map(|(name, _)| Some(name)))
+    }
+
     fn policy_says(&self, effect: Effect, action: Action, on: Resource, is_alias: bool) -> bool {
         let Some(policy) = self.rules.policy.as_ref().filter(|_| !action.is_on_policy()) else {
             return false;
@@ -70,7 +79,9 @@ impl<'a> Rights<'a> {
             let fact = self.facts.as_ref().and_then(|facts| facts.get(key, action, principal.is_some()));
             fact.unwrap_or(if self.is_preliminary { Fact::CheckedElsewhere } else { Fact::Unknown })
         };
-        policy.says(effect, &Question { principal, action, is_alias, on, facts: &facts })
+        self.principals().any(|principal| {
+            policy.says(effect, &Question { principal, action, is_alias, on, facts: &facts })
+        })
     }
 
     fn acl_allows(&self, action: Action) -> bool {
@@ -137,7 +148,11 @@ impl<'a> Rights<'a> {
     pub fn check_any(&self, least: Access) -> S3Result<()> {
         let id = self.key.as_ref().map(|key| key.id.as_str());
         if self.access() >= Some(least)
-            || self.rules.policy.as_ref().is_some_and(|it| it.has_allowance(id, least))
+            || self
+                .rules
+                .policy
+                .as_ref()
+                .is_some_and(|it| self.principals().any(|id| it.has_allowance(id, least)))
         {
             return Ok(());
         }

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::group_health::State;
 use quorate_api::proto::quorate::member_health::State as MemberState;
+use quorate_cli::counted;
 
 use super::view::View;
 use super::{memory, placement};
-use crate::commands::files::counted;
 use crate::commands::names::Names;
 use crate::commands::output::size;
 

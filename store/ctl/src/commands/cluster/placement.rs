@@ -1,9 +1,9 @@
 //! What the status says about zones and stalled moves.
 
 use quorate_api::proto::quorate as pb;
+use quorate_cli::counted;
 use serde_json::{Value, json};
 
-use crate::commands::files::counted;
 use crate::commands::names::Names;
 
 pub(super) fn zone_in_json(zone: &pb::ZoneHealth) -> Value {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::affected_group::Fate;
+use quorate_cli::counted;
 use quorate_client::{Client, ClientError};
+use quorate_s3_ctl::lost::{Losses, bucket_names};
 use serde_json::json;
 
 use super::findings::{Findings, group_name, is_unavailable};
 use super::view::View;
 use crate::commands::Context;
-use crate::commands::files::counted;
-use crate::commands::files::lost::{Losses, bucket_names};
 use crate::commands::names::{MemberArgument, Names};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,10 +4,10 @@ use std::ffi::OsString;
 
 use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
+use quorate_cli::pair;
 use serde_json::{Value, json};
 
 use crate::commands::bytes_of;
-use crate::commands::topic::pair;
 
 #[derive(Debug, clap::Parser)]
 #[command(no_binary_name = true, disable_help_flag = true, disable_help_subcommand = true)]

@@ -2,8 +2,12 @@
 //! is a log of records that are numbered as they are appended.
 //!
 //! This file implements the whole kind, with a port, a call between members, a background task and a metric.
-//! Real members replicate, store, place and move a group of this kind. In their table of kinds, the new kind
-//! takes the place of buckets, so that it needs no new variant of [`GroupKind`].
+//! Real members replicate, store, place and move a group of this kind. In their registry, the new kind
+//! takes the place of buckets, so that it needs no new variant of [`GroupKind`]. [`admin`] registers it, with
+//! an API, a readiness check and a page, and [`ctl`] has its command and its part in backups.
+
+mod admin;
+mod ctl;
 
 use std::io::{BufRead, Write};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -13,9 +17,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prometheus_client::metrics::MetricType;
+use quorate_admin::Registry;
 use quorate_budget::{Connections, Timeouts};
 use quorate_config::{Config, Url};
-use quorate_etcd_host::EtcdBuilder;
 use quorate_etcd_host::edge::metrics::{self, Format};
 use quorate_group::{Context, Kind};
 use quorate_kv::{Command, DirectoryChange, GroupKind, NodeSettings, Principal, Put, State};
@@ -35,7 +39,7 @@ use quorate_storage::{StorageError, Store};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::{config, free_ports, wait_until};
-use crate::start::error::StartError;
+
 use crate::start::running::Node;
 
 /// The name of the only group of the new kind.
@@ -49,15 +53,13 @@ static IS_FIXED: AtomicBool = AtomicBool::new(false);
 /// which they accept records, one for each member.
 static PORTS: LazyLock<Vec<u16>> = LazyLock::new(|| free_ports(6));
 
-fn table(kind: GroupKind, config: &Config) -> Result<Option<Box<dyn ServiceBuilder>>, StartError> {
-    Ok(match kind {
-        GroupKind::Keyspace => Some(Box::new(EtcdBuilder::new(config, &[])?)),
-        GroupKind::Bucket => Some(Box::new(RecordsBuilder)),
-        GroupKind::Shard => Some(Box::new(quorate_kafka_host::KafkaBuilder)),
-        GroupKind::Cache => Some(Box::new(quorate_redis_host::RedisBuilder)),
-        GroupKind::Volume => None,
-    })
-}
+static REGISTRY: Registry = Registry::new(&[
+    &quorate_etcd_admin::REGISTRATION,
+    &admin::REGISTRATION,
+    &quorate_kafka_admin::REGISTRATION,
+    &quorate_redis_admin::REGISTRATION,
+    &quorate_operations::REGISTRATION,
+]);
 
 // The state machine of the new kind of group. It is pure: it does no I/O.
 
@@ -295,7 +297,8 @@ fn wait_for_metric(node: &Node, line: &str) {
 #[test]
 fn another_kind_is_served_replicated_moved_and_restarted() {
     let directory = tempfile::tempdir().expect("a directory");
-    let start = |own| Node::start_with(config(own, &PORTS[..4], directory.path()), table).expect("it starts");
+    let start =
+        |own| Node::start_with(config(own, &PORTS[..4], directory.path()), &REGISTRY).expect("it starts");
     let [old, new] = [0, 1].map(start);
     wait_until("the level rises", || [&old, &new].iter().all(|node| node.node.level.get() >= 6));
     let change = |change| {
@@ -346,5 +349,7 @@ fn another_kind_is_served_replicated_moved_and_restarted() {
         new = start(1);
     }
     assert_eq!(append(1), "Ok(5)");
+    admin::check_page_and_readiness();
+    ctl::check_command_and_backup(&new, directory.path());
     [old, new].into_iter().for_each(Node::shutdown);
 }

@@ -22,6 +22,7 @@ const OTHERS: &str = "(others)";
 /// Returns the metrics for each keyspace, except the default keyspace.
 pub fn families(keyspaces: &Keyspaces) -> Vec<Family> {
     let mut groups = keyspaces.all();
+    groups.retain(|group| !group.is_trashed());
     if groups.is_empty() {
         return Vec::new();
     }

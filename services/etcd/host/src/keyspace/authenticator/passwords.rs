@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_api::ApiError;
-use quorate_kv::Secret;
+use quorate_kv::{Auth, Secret};
+use sha2::{Digest, Sha256};
 use tonic::Status;
 
 use super::fair_semaphore::FairSemaphore;
@@ -58,6 +59,22 @@ impl Passwords {
         let verified = self.work(user, move || bcrypt::verify(password, &hash)).await?;
         // A malformed hash matches no password.
         Ok(verified.unwrap_or(false))
+    }
+
+    /// Like [`is_correct`](Self::is_correct), where `user` may be the login of an application. Its secret is
+    /// random and is not stored as a hash, so that its logins never wait for other users' turns.
+    pub async fn is_correct_in(
+        &self,
+        auth: &Auth,
+        user: &str,
+        hash: &Secret,
+        password: &str,
+    ) -> Result<bool, ApiError> {
+        match auth.applications().secret(user) {
+            // Comparing digests tells nothing about the secret by its timing.
+            Some(secret) => Ok(Sha256::digest(&secret.0) == Sha256::digest(password)),
+            None => self.is_correct(user, hash, password).await,
+        }
     }
 
     /// Sleeps for as long as a comparison would take. Used for users that do not exist, so that the response

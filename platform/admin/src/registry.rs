@@ -1,0 +1,96 @@
+//! The registrations of services.
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::sync::OnceLock;
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::rpc::{Call, ResponseFuture};
+use quorate_api::schema::{Method, Schema};
+use quorate_config::Config;
+use quorate_group::cluster::assessment::Health;
+use quorate_kv::{Directory, DirectoryEntry, GroupKind};
+use quorate_node::cluster::ServiceBuilder;
+
+use crate::admission::Service;
+use crate::console::{Console, File};
+use crate::resources::Resources;
+use crate::route::Route;
+
+pub type BuildResult = Result<Box<dyn ServiceBuilder>, Box<dyn Error + Send + Sync>>;
+
+/// All that a member needs to know about a service.
+pub struct Registration {
+    /// The kind of group that the service uses. The first service of a kind runs its replicas; a later one is
+    /// another protocol over the same groups.
+    pub kind: GroupKind,
+    pub build: fn(&Config, &'static Registry) -> BuildResult,
+    /// The flag of each listener, and the port that `quorate init` gives it.
+    pub ports: &'static [(&'static str, u16)],
+    pub apis: &'static [Api],
+    pub readiness: &'static [ReadinessCheck],
+    pub console: &'static [File],
+    /// Describes a group for a backup; `None` if the service's data is not saved group by group.
+    pub backup: Option<fn(&Directory, &DirectoryEntry) -> pb::saved_group::Kind>,
+    pub resources: Option<&'static dyn Resources>,
+}
+
+/// A gRPC service.
+pub struct Api {
+    pub name: &'static str,
+    /// `None` for the APIs of the service that owns the client ports. It admits their calls itself, in the
+    /// keyspace that they address, so only the path and the event of their routes count.
+    pub dispatch: Option<fn(Service, Call) -> ResponseFuture>,
+    pub routes: &'static [Route],
+}
+
+/// A check that `/readyz?include=NAME` adds, so that a rolling restart waits for a member's replicas.
+pub struct ReadinessCheck {
+    pub name: &'static str,
+    /// The check passes while the cluster has nothing of this kind.
+    pub kind: GroupKind,
+    /// Returns true if the check fails on this member, given the health of all groups.
+    pub is_waiting: fn(&[Health], u64) -> bool,
+    pub failure: &'static str,
+}
+
+pub struct Registry {
+    pub services: &'static [&'static Registration],
+    methods: OnceLock<HashMap<&'static str, &'static Method>>,
+    console: OnceLock<Console>,
+}
+
+impl Registry {
+    pub const fn new(services: &'static [&'static Registration]) -> Registry {
+        Registry { services, methods: OnceLock::new(), console: OnceLock::new() }
+    }
+
+    pub fn apis(&self) -> impl Iterator<Item = &'static Api> + use<> {
+        self.services.iter().flat_map(|service| service.apis)
+    }
+
+    pub fn readiness(&self) -> Vec<&'static ReadinessCheck> {
+        self.services.iter().flat_map(|service| service.readiness).collect()
+    }
+
+    pub fn resources(&self) -> Vec<&'static dyn Resources> {
+        self.services.iter().filter_map(|service| service.resources).collect()
+    }
+
+    pub fn console(&self) -> &Console {
+        self.console.get_or_init(|| Console::new(self.services.iter().flat_map(|service| service.console)))
+    }
+
+    /// Returns the method for a path of the JSON gateway, such as `kv/range`.
+    pub fn method(&self, path: &str) -> Option<&'static Method> {
+        let methods = self.methods.get_or_init(|| {
+            let routes = self.apis().flat_map(|api| api.routes.iter().map(|route| (api.name, route)));
+            let find = |(service, route): (&str, &Route)| {
+                let mut known = Schema::get().methods().iter();
+                Some((route.path, known.find(|it| it.service == service && it.name == route.method)?))
+            };
+            routes.filter(|(_, route)| !route.path.is_empty()).filter_map(find).collect()
+        });
+        methods.get(path).copied()
+    }
+}

@@ -1,0 +1,75 @@
+//! The description of one gRPC method. A method without a [`Route`] is not served.
+
+use std::any::Any;
+
+use quorate_node::Cluster;
+
+/// Who may call a method while authentication is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The method is public.
+    Nothing,
+    /// Any user or application. The handler checks the rights to what the request names.
+    User,
+    Root,
+}
+
+/// Returns the detail of a request's event, or `None` if this request changes nothing.
+pub type Describe = fn(&dyn Any, &Cluster) -> Option<String>;
+
+#[derive(Clone, Copy)]
+pub struct Route {
+    pub method: &'static str,
+    /// The path in the JSON gateway, after `/v3/`; empty for none.
+    pub path: &'static str,
+    pub need: Need,
+    /// True if the request must fit into a log entry.
+    pub is_write: bool,
+    /// True if a learner, and a member that has dropped out, serve the method.
+    pub is_for_learners: bool,
+    /// The action and the detail of the event that a call leaves.
+    pub event: Option<(&'static str, Describe)>,
+}
+
+impl Route {
+    /// Returns a route that needs the role `root`, and leaves no event.
+    pub const fn new(method: &'static str, path: &'static str) -> Route {
+        Route { method, path, need: Need::Root, is_write: false, is_for_learners: false, event: None }
+    }
+
+    pub const fn need(self, need: Need) -> Route {
+        Route { need, ..self }
+    }
+
+    pub const fn write(self) -> Route {
+        Route { is_write: true, ..self }
+    }
+
+    pub const fn for_learners(self) -> Route {
+        Route { is_for_learners: true, ..self }
+    }
+
+    /// Makes each call leave an event. Write `describe` with [`detail!`](crate::detail).
+    pub const fn event(self, action: &'static str, describe: Describe) -> Route {
+        Route { event: Some((action, describe)), ..self }
+    }
+}
+
+/// Turns a closure over a request, and optionally the cluster, into the detail of an event. The closure
+/// returns a `String` or an `Option` of one. It names each field that it shows, so that a secret is never
+/// recorded by default.
+#[macro_export]
+macro_rules! detail {
+    () => {
+        |_, _| Some(String::new())
+    };
+    (|$request:ident: $type:ty| $text:expr) => {
+        $crate::detail!(|$request: $type, _cluster| $text)
+    };
+    (|$request:ident: $type:ty, $cluster:ident| $text:expr) => {
+        |request, $cluster| match request.downcast_ref::<$type>() {
+            Some($request) => Option::<String>::from($text),
+            None => unreachable!("the route names the request of another method"),
+        }
+    };
+}

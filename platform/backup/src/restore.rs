@@ -1,0 +1,247 @@
+//! `quorate restore DIR`: restores a backup run into a running cluster.
+//!
+//! The members decide what may be written. A keyspace must never have been written before. A bucket must
+//! either be empty and without settings, or have been partly restored from the same content. A topic must
+//! either not exist, or have been partly restored from the same content. A cache must have no keys or users.
+//! The members also track the progress, so this command keeps no state of its own, and can be repeated.
+//!
+//! The default keyspace is restored first. It holds the cluster's users, so authentication then protects
+//! everything that is restored later. If that keyspace cannot be restored, the other groups might be left
+//! unprotected. They are then restored only if authentication is on in the target cluster, or was off in the
+//! cluster that was backed up.
+
+mod applications;
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_cli::Context;
+use quorate_client::ClientError;
+use serde_json::json;
+use tonic::Code;
+
+use super::folder::Folder;
+use super::pool::{Name, Pool, Reader};
+use super::session::{Session, has_code};
+use super::{Group, Kinds, Location, Result, census, select};
+
+const NOW_CLOSED: &str = "as in the backup, all keyspaces without users of their own now require the cluster's, also \
+                          those that were here before: see `quorate auth keyspaces`";
+
+/// The arguments of `quorate restore` that do not depend on a kind.
+#[derive(Debug, Clone, clap::Args)]
+#[group(skip)]
+pub struct Restore {
+    /// The backup folder, or s3://BUCKET/PREFIX
+    dir: PathBuf,
+    /// The run (backup) to restore, as `quorate backup list` shows it
+    #[arg(long, default_value = "latest")]
+    run: String,
+    /// Restore only this keyspace, bucket, topic or cache; can be repeated. Write `keyspace/NAME`,
+    /// `bucket/NAME`, `topic/NAME` or `cache/NAME` if several share the name, `.keys` for the access keys,
+    /// and `app/NAME` for an application with all that it owns
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
+    /// Restore what --only names under this name. A renamed keyspace gets no port of its own
+    #[arg(long = "as", value_name = "NAME", requires = "only")]
+    new_name: Option<String>,
+    /// Skip and report object versions and records whose backup files are damaged or missing
+    #[arg(long)]
+    skip_damaged: bool,
+}
+
+/// The restore of one keyspace, bucket, topic or cache.
+pub struct Task<'a> {
+    pub session: &'a Session,
+    pub entry: &'a pb::BackupEntry,
+    pub group: Group<'a>,
+    /// The name under which the group is restored.
+    pub name: &'a str,
+    /// The group's file, which has been verified.
+    pub file: Location,
+    /// The groups that `BackupPlan` listed when the command began.
+    pub existing: &'a [pb::SavedGroup],
+    pub skip_damaged: bool,
+    /// True if the group is restored with its application.
+    has_owner: bool,
+    only: &'a [String],
+    pool: &'a Pool,
+}
+
+impl Restore {
+    /// Returns the command `quorate restore DIR`, with these values of `--only` and `--as`.
+    pub fn latest(dir: PathBuf, only: Vec<String>, new_name: Option<String>) -> Restore {
+        Restore { dir, run: "latest".into(), only, new_name, skip_damaged: false }
+    }
+
+    pub async fn run(self, context: &Context, kinds: Kinds) -> Result<()> {
+        Session::run(context, kinds, move |session| self.restore(session)).await
+    }
+
+    fn restore(&self, session: &Session) -> Result<()> {
+        let &Restore { ref only, skip_damaged, .. } = self;
+        let folder = Folder::open(session, &self.dir)?;
+        let (run, manifest) = select::for_restore(session, &folder, &self.run, only)?;
+        let entries = self.checked_entries(session, &manifest)?;
+        let pb::BackupPlanResponse { settings, groups: ref existing } = session.plan()?;
+        let is_closed = |settings: Option<pb::SavedSettings>| settings.is_some_and(|it| it.closed_keyspaces);
+        let needs_users = manifest.settings.is_some_and(|settings| settings.authentication);
+        let pool = &Pool::of(&folder);
+        let mut restored = Vec::new();
+        let mut failed = Vec::new();
+        let is_whole = only.is_empty() && manifest.only.is_empty();
+        if !is_whole {
+            applications::check(session, &manifest, &entries)?;
+        }
+        for (&(group, entry), number) in entries.iter().zip(1..) {
+            session.begin(format!("restoring {group} ({number} of {})", entries.len()), Some(entry.bytes));
+            let name = self.new_name.as_deref().unwrap_or(group.name);
+            let file = group.file(&folder.run_dir(&run));
+            let has_owner = applications::is_owned(&manifest, group);
+            match (Task { session, has_owner, entry, group, name, file, existing, skip_damaged, only, pool })
+                .run()
+            {
+                Ok(()) => restored.push(group),
+                Err(error @ ClientError::Unreachable(_)) => return Err(error),
+                Err(error) => {
+                    session.warn(format_args!("{group}: {}", with_remedy(error, group)));
+                    failed.push(group.to_string());
+                }
+            }
+            if is_whole && group.kind.has_cluster_users(name) {
+                if needs_users && !failed.is_empty() {
+                    check_protected(session)?;
+                }
+                restore_settings(session, &manifest)?;
+                if is_closed(manifest.settings) && !is_closed(settings) && existing.len() > 1 {
+                    session.warn(NOW_CLOSED);
+                }
+            }
+        }
+        let mut names = Vec::from_iter(restored.iter().map(Group::to_string));
+        names.extend(applications::restore(session, &manifest, &entries, &mut failed)?);
+        session.clear();
+        let applications = names.len() - restored.len();
+        let text = format!("Restored {} from run {run}\n", census(restored.into_iter(), applications));
+        let shown = session.output.show(&json!({ "run": run, "restored": names, "failed": failed }), text);
+        if failed.is_empty() {
+            shown
+        } else {
+            Err(ClientError::Input(format!("not restored: {}", failed.join(", "))))
+        }
+    }
+
+    /// Returns the backup manifest's entries for the groups to be restored, in order.
+    fn checked_entries<'a>(
+        &self,
+        session: &'a Session,
+        manifest: &'a pb::BackupManifest,
+    ) -> Result<Vec<(Group<'a>, &'a pb::BackupEntry)>> {
+        let entries = manifest.entries.iter().map(|entry| Ok((session.group(entry.group.as_ref())?, entry)));
+        let entries: Vec<_> = entries.collect::<Result<_>>()?;
+        if self.new_name.is_some() && !manifest.applications.is_empty() {
+            return Err(ClientError::Input(
+                "--as cannot rename an application: name one of its parts".into(),
+            ));
+        }
+        if self.new_name.is_some() && entries.len() > 1 {
+            return Err(ClientError::Input(
+                "--as renames one keyspace, bucket, topic or cache: give --only once".into(),
+            ));
+        }
+        for kind in &session.kinds {
+            let groups = entries.iter().filter(|(group, _)| group.noun() == kind.noun());
+            let names = groups.map(|(group, _)| self.new_name.as_deref().unwrap_or(group.name));
+            kind.check_restore(session, &Vec::from_iter(names))?;
+        }
+        Ok(entries)
+    }
+}
+
+fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
+    if !has_code(&error, Code::AlreadyExists) || group.is_internal() {
+        return error;
+    }
+    let remedy =
+        format!("it is left as it is; `--only {} --as NAME` restores it under a new name", group.name);
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+/// Adds the remedy to an error for a damaged file in the pool, which has bytes of `key`.
+pub fn explain(error: ClientError, key: &str) -> ClientError {
+    let remedy = format!("it has bytes of {key:?}; name another run, or go on with --skip-damaged");
+    ClientError::Explained(Box::new(error), remedy)
+}
+
+/// Fails unless the cluster has authentication on.
+fn check_protected(session: &Session) -> Result<()> {
+    let refusal = "nothing else is restored, because the backup's users are not, and every client could read \
+                   it: add a user root, run `quorate auth enable`, and repeat this command";
+    let is_protected = session.plan()?.settings.is_some_and(|settings| settings.authentication);
+    is_protected.then_some(()).ok_or_else(|| ClientError::Input(refusal.into()))
+}
+
+/// Restores the cluster's settings. This is the first call after the users have been restored.
+fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+    session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map(drop).map_err(|error| {
+        let remedy = "the cluster has its users now: the same command goes on, as their root";
+        ClientError::Explained(Box::new(error), remedy.into())
+    })
+}
+
+impl Task<'_> {
+    fn run(&self) -> Result<()> {
+        if self.entry.sha256.is_empty() {
+            let failure = &self.entry.failure;
+            return Err(ClientError::Input(format!(
+                "this run lacks it, so name another with --run: {failure}"
+            )));
+        }
+        self.group.kind.verify(&self.file, self.entry, &mut drop)?;
+        self.group.kind.restore(self)
+    }
+
+    /// Opens a file in the pool.
+    pub fn open(&self, content: &pb::SavedContent) -> Result<Reader> {
+        self.pool.open(Name::of(content)?, content.size)
+    }
+
+    /// Reads a whole file in the pool.
+    pub fn read(&self, content: &pb::SavedContent) -> Result<Bytes> {
+        let mut file = self.open(content)?;
+        let mut data = Vec::new();
+        while let Some(part) = file.read_part()? {
+            data.extend_from_slice(&part);
+        }
+        Ok(data.into())
+    }
+
+    /// Reports that this group has already been restored from the same run, and is left unchanged. This is an
+    /// error if `--only` names the group, because the user may expect to get back data that was deleted
+    /// since.
+    pub fn restored_before(&self) -> Result<()> {
+        let subject = Group { name: self.name, ..self.group };
+        if !self.only.is_empty() && !self.has_owner {
+            return Err(ClientError::Input(format!(
+                "{subject} was restored from this run before, and is left as it is, with all changes since: \
+                 delete it first, or see --as"
+            )));
+        }
+        self.session.warn(format_args!("{subject} was restored before, and is left as it is"));
+        Ok(())
+    }
+
+    /// Returns the port for a group that had the port `saved`. The cluster has chosen the ports of an
+    /// application, so those are replaced if they are taken.
+    pub fn port(&self, saved: u32) -> Result<u32> {
+        if !self.has_owner || saved == 0 {
+            return Ok(saved);
+        }
+        let port = applications::port(self.session, self.group, saved)?;
+        if port != saved {
+            self.session.warn(format_args!("{} has the port {port} now: see `quorate app env`", self.group));
+        }
+        Ok(port)
+    }
+}

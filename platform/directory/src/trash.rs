@@ -1,0 +1,140 @@
+//! The trash: deleted groups that can still be restored.
+//!
+//! A group in the trash remains an entry of the directory, so it keeps its replicas, and is repaired and
+//! moved like any other. It is renamed to `NAME~ID`, which no client can choose, and loses its port. So its
+//! name and its port are free at once.
+//!
+//! Deleting it for good takes two steps, since a service may have to do something irreversible before the
+//! entry is removed. [`TrashChange::Expire`] ends the right to restore it; only then may the service begin.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::{Directory, DirectoryEntry, Error, GroupKind};
+
+/// When something was moved to the trash, and for how long. Times are milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deletion {
+    pub deleted_ms: u64,
+    /// The end of the retention; 0 once the item has expired.
+    pub expires_ms: u64,
+    /// The id of the application with which the item was deleted; 0 if it was deleted alone.
+    pub application: u64,
+}
+
+impl Deletion {
+    /// Returns true if the item can no longer be restored.
+    pub fn is_expired(&self) -> bool {
+        self.expires_ms == 0
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trashed {
+    pub deletion: Deletion,
+    /// The port that the group had.
+    pub port: u16,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TrashChange {
+    /// Sets the retention of future deletions, in milliseconds. 0 turns the trash off.
+    Retention(u64),
+    Delete {
+        id: u32,
+        deletion: Deletion,
+    },
+    /// Gives a group its name back, and this port. If another group has the name, that one is moved to the
+    /// trash with `replaced`; without `replaced`, the change is refused.
+    Restore {
+        id: u32,
+        port: u16,
+        replaced: Option<Deletion>,
+    },
+    /// Ends the retention. It is refused if the group has been restored since the deletion at `deleted_ms`.
+    Expire {
+        id: u32,
+        deleted_ms: u64,
+    },
+}
+
+/// Returns the name that an item of the trash had. Any other name is returned unchanged.
+pub fn original_name(name: &str) -> &str {
+    name.split_once('~').map_or(name, |(original, _)| original)
+}
+
+impl Directory {
+    /// Returns the groups in the trash, by id.
+    pub fn trash(&self) -> &BTreeMap<u32, Trashed> {
+        &self.trash
+    }
+
+    /// Sets the content of the trash, when a stored directory is loaded.
+    pub fn set_trash(&mut self, trash: BTreeMap<u32, Trashed>) {
+        self.trash = trash;
+    }
+
+    pub fn is_trashed(&self, id: u32) -> bool {
+        self.trash.contains_key(&id)
+    }
+
+    /// Like [`of_kind`](Self::of_kind), without the entries in the trash.
+    pub fn live(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
+        self.of_kind(kind).filter(|(_, entry)| !self.is_trashed(entry.id))
+    }
+
+    /// Returns the groups that were deleted with an application.
+    pub fn trashed_with(&self, application: u64) -> Vec<(u32, Trashed)> {
+        let all = self.trash.iter().map(|(id, trashed)| (*id, *trashed));
+        all.filter(|(_, trashed)| trashed.deletion.application == application).collect()
+    }
+
+    pub(crate) fn change_trash(&mut self, change: &TrashChange) -> Result<(), Error> {
+        match *change {
+            TrashChange::Retention(ms) => self.administration.trash_retention_ms = ms,
+            TrashChange::Delete { id, deletion } => self.move_to_trash(id, deletion)?,
+            TrashChange::Restore { id, port, replaced } => self.restore(id, port, replaced)?,
+            TrashChange::Expire { id, deleted_ms } => {
+                let trashed = self.trash.get_mut(&id).filter(|it| it.deletion.deleted_ms == deleted_ms);
+                trashed.ok_or(Error::NotFound)?.deletion.expires_ms = 0;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_to_trash(&mut self, id: u32, deletion: Deletion) -> Result<(), Error> {
+        if self.is_trashed(id) {
+            return Err(Error::NotFound);
+        }
+        let (name, mut entry) = self.take(id)?;
+        self.trash.insert(id, Trashed { deletion, port: core::mem::take(&mut entry.settings.port) });
+        self.keyspaces.insert(format!("{name}~{id}"), entry);
+        Ok(())
+    }
+
+    fn restore(&mut self, id: u32, port: u16, replaced: Option<Deletion>) -> Result<(), Error> {
+        self.trash.remove(&id).filter(|it| !it.deletion.is_expired()).ok_or(Error::NotFound)?;
+        let (name, mut entry) = self.take(id)?;
+        let name = original_name(&name);
+        if let Some(successor) = self.get(name) {
+            self.move_to_trash(successor.id, replaced.ok_or(Error::Exists)?)?;
+        }
+        self.check_port(name, port)?;
+        entry.settings.port = port;
+        self.keyspaces.insert(name.into(), entry);
+        Ok(())
+    }
+
+    fn take(&mut self, id: u32) -> Result<(String, DirectoryEntry), Error> {
+        self.keyspaces.extract_if(.., |_, entry| entry.id == id).next().ok_or(Error::NotFound)
+    }
+
+    pub(crate) fn forget_removed_trash(&mut self) {
+        if !self.trash.is_empty() {
+            let ids: BTreeSet<u32> = self.iter().map(|(_, entry)| entry.id).collect();
+            self.trash.retain(|id, _| ids.contains(id));
+        }
+    }
+}

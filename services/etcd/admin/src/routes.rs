@@ -1,0 +1,199 @@
+//! The routes of etcd's API, with the paths from the annotations in etcd's proto files, and those for
+//! keyspaces and members. Their rights are in `services/etcd/host/src/grpc/needs.rs`.
+
+use quorate_admin::{Api, Route, detail};
+use quorate_api::proto::{etcdserverpb as etcd, quorate as pb, v3electionpb, v3lockpb};
+use quorate_node::Cluster;
+
+pub const APIS: &[Api] = &[
+    Api { name: etcd::kv_server::NAME, dispatch: None, routes: KV },
+    Api { name: etcd::watch_server::NAME, dispatch: None, routes: WATCH },
+    Api { name: etcd::lease_server::NAME, dispatch: None, routes: LEASE },
+    Api { name: etcd::cluster_server::NAME, dispatch: None, routes: CLUSTER },
+    Api { name: etcd::maintenance_server::NAME, dispatch: None, routes: MAINTENANCE },
+    Api { name: etcd::auth_server::NAME, dispatch: None, routes: AUTH },
+    Api { name: v3lockpb::lock_server::NAME, dispatch: None, routes: LOCK },
+    Api { name: v3electionpb::election_server::NAME, dispatch: None, routes: ELECTION },
+    Api { name: pb::access_server::NAME, dispatch: None, routes: ACCESS },
+    Api { name: pb::keyspaces_server::NAME, dispatch: None, routes: KEYSPACES },
+    Api { name: pb::operations_server::NAME, dispatch: None, routes: OPERATIONS },
+];
+
+const KV: &[Route] = &[
+    Route::new("Range", "kv/range"),
+    Route::new("Put", "kv/put"),
+    Route::new("DeleteRange", "kv/deleterange"),
+    Route::new("Txn", "kv/txn"),
+    Route::new("Compact", "kv/compaction"),
+    Route::new("RangeStream", ""),
+];
+
+const WATCH: &[Route] = &[Route::new("Watch", "watch")];
+
+const LEASE: &[Route] = &[
+    Route::new("LeaseGrant", "lease/grant"),
+    Route::new("LeaseRevoke", "lease/revoke"),
+    Route::new("LeaseRevoke", "kv/lease/revoke"),
+    Route::new("LeaseKeepAlive", "lease/keepalive"),
+    Route::new("LeaseTimeToLive", "lease/timetolive"),
+    Route::new("LeaseTimeToLive", "kv/lease/timetolive"),
+    Route::new("LeaseLeases", "lease/leases"),
+    Route::new("LeaseLeases", "kv/lease/leases"),
+];
+
+const CLUSTER: &[Route] = &[
+    Route::new("MemberAdd", "cluster/member/add")
+        .event("member add", detail!(|it: etcd::MemberAddRequest| it.peer_ur_ls.join(","))),
+    Route::new("MemberRemove", "cluster/member/remove").event(
+        "member remove",
+        detail!(|it: etcd::MemberRemoveRequest, cluster| cluster.members().name_of(it.id)),
+    ),
+    Route::new("MemberUpdate", "cluster/member/update").event(
+        "member update",
+        detail!(|it: etcd::MemberUpdateRequest, cluster| format!(
+            "{} {}",
+            cluster.members().name_of(it.id),
+            it.peer_ur_ls.join(",")
+        )),
+    ),
+    Route::new("MemberList", "cluster/member/list"),
+    Route::new("MemberPromote", "cluster/member/promote").event(
+        "member promote",
+        detail!(|it: etcd::MemberPromoteRequest, cluster| cluster.members().name_of(it.id)),
+    ),
+];
+
+const MAINTENANCE: &[Route] = &[
+    Route::new("Alarm", "maintenance/alarm").event("alarm", detail!(|it: etcd::AlarmRequest| alarm(it))),
+    Route::new("Status", "maintenance/status"),
+    Route::new("Defragment", "maintenance/defragment").event("defrag", detail!()),
+    Route::new("Hash", "maintenance/hash"),
+    Route::new("HashKV", "maintenance/hashkv"),
+    Route::new("Snapshot", "maintenance/snapshot").event("snapshot save", detail!()),
+    Route::new("MoveLeader", "maintenance/transfer-leadership").event(
+        "move-leader",
+        detail!(|it: etcd::MoveLeaderRequest, cluster| cluster.members().name_of(it.target_id)),
+    ),
+    Route::new("Downgrade", "maintenance/downgrade")
+        .event("downgrade", detail!(|it: etcd::DowngradeRequest| downgrade(it))),
+];
+
+const AUTH: &[Route] = &[
+    Route::new("AuthEnable", "auth/enable").event("auth enable", detail!()),
+    Route::new("AuthDisable", "auth/disable").event("auth disable", detail!()),
+    Route::new("AuthStatus", "auth/status"),
+    Route::new("Authenticate", "auth/authenticate"),
+    Route::new("UserAdd", "auth/user/add")
+        .event("user add", detail!(|it: etcd::AuthUserAddRequest| it.name.clone())),
+    Route::new("UserGet", "auth/user/get"),
+    Route::new("UserList", "auth/user/list"),
+    Route::new("UserDelete", "auth/user/delete")
+        .event("user delete", detail!(|it: etcd::AuthUserDeleteRequest| it.name.clone())),
+    Route::new("UserChangePassword", "auth/user/changepw")
+        .event("user passwd", detail!(|it: etcd::AuthUserChangePasswordRequest| it.name.clone())),
+    Route::new("UserGrantRole", "auth/user/grant").event(
+        "user grant-role",
+        detail!(|it: etcd::AuthUserGrantRoleRequest| format!("{} {}", it.user, it.role)),
+    ),
+    Route::new("UserRevokeRole", "auth/user/revoke").event(
+        "user revoke-role",
+        detail!(|it: etcd::AuthUserRevokeRoleRequest| format!("{} {}", it.name, it.role)),
+    ),
+    Route::new("RoleAdd", "auth/role/add")
+        .event("role add", detail!(|it: etcd::AuthRoleAddRequest| it.name.clone())),
+    Route::new("RoleGet", "auth/role/get"),
+    Route::new("RoleList", "auth/role/list"),
+    Route::new("RoleDelete", "auth/role/delete")
+        .event("role delete", detail!(|it: etcd::AuthRoleDeleteRequest| it.role.clone())),
+    Route::new("RoleGrantPermission", "auth/role/grant")
+        .event("role grant-permission", detail!(|it: etcd::AuthRoleGrantPermissionRequest| permission(it))),
+    Route::new("RoleRevokePermission", "auth/role/revoke").event(
+        "role revoke-permission",
+        detail!(|it: etcd::AuthRoleRevokePermissionRequest| range(&it.role, &it.key, &it.range_end)),
+    ),
+];
+
+const LOCK: &[Route] = &[Route::new("Lock", "lock/lock"), Route::new("Unlock", "lock/unlock")];
+
+const ELECTION: &[Route] = &[
+    Route::new("Campaign", "election/campaign"),
+    Route::new("Proclaim", "election/proclaim"),
+    Route::new("Leader", "election/leader"),
+    Route::new("Observe", "election/observe"),
+    Route::new("Resign", "election/resign"),
+];
+
+const ACCESS: &[Route] = &[
+    Route::new("KeyspaceAccessGet", "keyspace/access/get"),
+    Route::new("KeyspaceAccessSet", "keyspace/access/set").event(
+        "auth keyspaces",
+        detail!(|it: pb::KeyspaceAccessSetRequest| String::from(if it.closed { "closed" } else { "open" })),
+    ),
+];
+
+const KEYSPACES: &[Route] = &[
+    Route::new("KeyspaceCreate", "keyspace/create")
+        .event("keyspace create", detail!(|it: pb::KeyspaceCreateRequest| keyspace(&it.name, it.settings))),
+    Route::new("KeyspaceList", "keyspace/list"),
+    Route::new("KeyspaceSet", "keyspace/set")
+        .event("keyspace set", detail!(|it: pb::KeyspaceSetRequest| keyspace(&it.name, it.settings))),
+    Route::new("KeyspaceDelete", "keyspace/delete")
+        .event("keyspace delete", detail!(|it: pb::KeyspaceDeleteRequest| it.name.clone())),
+    Route::new("KeyspaceMove", "keyspace/move").event(
+        "keyspace move",
+        detail!(|it: pb::KeyspaceMoveRequest, cluster| format!(
+            "{} {}",
+            it.name,
+            names(cluster, &it.members)
+        )),
+    ),
+    Route::new("KeyspaceLoad", "keyspace/load").event("keyspace load", detail!()),
+    Route::new("NodeList", "node/list"),
+    Route::new("NodeSet", "node/set")
+        .event("node set", detail!(|it: pb::NodeSetRequest, cluster| node(cluster, it))),
+];
+
+const OPERATIONS: &[Route] = &[
+    Route::new("ClusterStatus", "cluster/status"),
+    Route::new("ReplicasSet", "cluster/replicas")
+        .event("replicas", detail!(|it: pb::ReplicasSetRequest| it.replicas.to_string())),
+    Route::new("Recover", "cluster/recover").event(
+        "recover",
+        detail!(|it: pb::RecoverRequest, cluster| it.apply.then(|| names(cluster, &it.lost))),
+    ),
+];
+
+fn alarm(request: &etcd::AlarmRequest) -> Option<String> {
+    let action = Some(request.action()).filter(|action| *action != etcd::alarm_request::AlarmAction::Get)?;
+    Some(format!("{} {}", action.as_str_name(), request.alarm().as_str_name()))
+}
+
+fn downgrade(request: &etcd::DowngradeRequest) -> Option<String> {
+    let is_change = request.action() != etcd::downgrade_request::DowngradeAction::Validate;
+    is_change.then(|| format!("{} {}", request.action().as_str_name(), request.version))
+}
+
+fn permission(request: &etcd::AuthRoleGrantPermissionRequest) -> Option<String> {
+    let permission = request.perm.as_ref()?;
+    let subject = format!("{} {}", request.name, permission.perm_type().as_str_name());
+    Some(range(&subject, &permission.key, &permission.range_end))
+}
+
+fn range(subject: &str, key: &[u8], end: &[u8]) -> String {
+    format!("{subject} {} {}", key.escape_ascii(), end.escape_ascii()).trim_end().into()
+}
+
+fn keyspace(name: &str, settings: Option<pb::KeyspaceSettings>) -> String {
+    let pb::KeyspaceSettings { port, quota_bytes, replicas, writes_per_second } =
+        settings.unwrap_or_default();
+    format!("{name} port={port} quota={quota_bytes} replicas={replicas} rate={writes_per_second}")
+}
+
+fn node(cluster: &Cluster, request: &pb::NodeSetRequest) -> String {
+    let pb::NodeSettings { zone, drained } = request.settings.clone().unwrap_or_default();
+    format!("{} zone={zone} drained={drained}", cluster.members().name_of(request.id))
+}
+
+fn names(cluster: &Cluster, ids: &[u64]) -> String {
+    Vec::from_iter(ids.iter().map(|id| cluster.members().name_of(*id))).join(",")
+}

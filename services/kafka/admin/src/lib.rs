@@ -1,0 +1,26 @@
+//! The registration of topics, and their administration on a member.
+#![forbid(unsafe_code)]
+
+pub mod backup;
+mod console;
+mod resources;
+mod routes;
+mod topics;
+
+use quorate_admin::Registration;
+use quorate_kafka_host::KafkaBuilder;
+use quorate_kv::GroupKind;
+
+pub use topics::transact;
+
+pub static REGISTRATION: Registration = Registration {
+    kind: GroupKind::Shard,
+    build: |_, _| Ok(Box::new(KafkaBuilder)),
+    ports: &[("listen-kafka-urls", 9092)],
+    apis: routes::APIS,
+    readiness: &[],
+    console: console::FILES,
+    // A topic spans several shards, so `backup::plan` lists topics instead.
+    backup: None,
+    resources: Some(&resources::Topics),
+};

@@ -1,0 +1,102 @@
+//! Topics in backups. A topic spans several shards, so the catalog lists the topics, and not `BackupPlan`.
+
+mod restore;
+mod save;
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, OnceLock};
+
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind as Saved;
+use quorate_backup::session::{Session, has_code};
+use quorate_backup::{ContentVisitor, Group, Kind, Location, Result, Run, Task, Unavailable, sealed};
+use quorate_cli::hex;
+use quorate_client::ClientError;
+use tonic::Code;
+
+#[derive(Default)]
+pub struct TopicBackup {
+    catalog: OnceLock<Catalog>,
+    /// The shards that this backup run skips, because they have no majority.
+    lost_shards: Mutex<BTreeSet<u32>>,
+    /// The committed offsets of all topics. They are read before the first topic is saved.
+    offsets: OnceLock<save::Offsets>,
+}
+
+#[derive(Default)]
+struct Catalog {
+    /// The number of shards, which hold topics and consumer groups.
+    shards: u32,
+    topics: Vec<pb::SavedTopic>,
+}
+
+fn topic_of(group: &pb::SavedGroup) -> pb::SavedTopic {
+    if let Some(Saved::Topic(topic)) = &group.kind { topic.clone() } else { Default::default() }
+}
+
+impl TopicBackup {
+    fn catalog(&self) -> &Catalog {
+        self.catalog.get_or_init(Catalog::default)
+    }
+}
+
+impl Kind for TopicBackup {
+    fn noun(&self) -> &'static str {
+        "topic"
+    }
+
+    fn is_kind_of(&self, group: &pb::SavedGroup) -> bool {
+        matches!(group.kind, Some(Saved::Topic(_)))
+    }
+
+    /// The file is named by the topic's id, because a topic's name can be too long for a file name.
+    fn file_name(&self, group: &pb::SavedGroup) -> String {
+        format!("topic-{}.records", hex(&topic_of(group).id))
+    }
+
+    fn is_internal(&self, _: &str) -> bool {
+        false
+    }
+
+    fn list(&self, session: &Session) -> Result<Vec<pb::BackupEntry>> {
+        let entry = |group| pb::BackupEntry { group: Some(group), ..Default::default() };
+        match session.call(&pb::TopicsPlanRequest {}) {
+            Ok(pb::TopicsPlanResponse { topics, shards }) => {
+                self.catalog
+                    .get_or_init(|| Catalog { shards, topics: topics.iter().map(topic_of).collect() });
+                Ok(topics.into_iter().map(entry).collect())
+            }
+            Err(error @ ClientError::Unreachable(_)) => Err(error),
+            Err(error) => {
+                let failure = format!("the catalog of topics cannot be read: {error}");
+                let all = pb::SavedGroup { name: "*".into(), kind: Some(Saved::Topic(Default::default())) };
+                Ok(vec![pb::BackupEntry { failure, ..entry(all) }])
+            }
+        }
+    }
+
+    /// Any shard may hold committed offsets for any topic, so one unavailable shard delays all topics.
+    fn is_blocked(&self, _: &str, unavailable: &Unavailable) -> bool {
+        unavailable.iter().any(|(kind, _)| kind == "shard")
+    }
+
+    fn skip_unavailable(&self, run: &Run<'_>) -> bool {
+        self.give_up_shards(run).is_some()
+    }
+
+    fn is_deleted(&self, _: &Session, _: &str, error: &ClientError) -> bool {
+        has_code(error, Code::NotFound)
+    }
+
+    fn save(&self, run: &Run<'_>, group: Group<'_>, file: &Location) -> Result<Option<pb::BackupEntry>> {
+        self.topic(run, group.name, &topic_of(group.saved), file).map(Some)
+    }
+
+    fn restore(&self, task: &Task<'_>) -> Result<()> {
+        restore::topic(task, &topic_of(task.group.saved))
+    }
+
+    fn for_each_content(&self, file: &Location, visit: ContentVisitor<'_>) -> Result<()> {
+        sealed::for_each_item(file, |item| item.contents.into_iter().try_for_each(|it| visit(&item.key, it)))
+    }
+}

@@ -1,0 +1,194 @@
+//! The gRPC service `Caches`. Its calls only change the directory or forward requests to a cache; the command
+//! `quorate cache` combines these steps.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_admin::guards::{Guard, is_forced};
+use quorate_admin::{Caller, Service};
+use quorate_api::proto::quorate as pb;
+use quorate_group::cluster::assessment::Survey;
+use quorate_kv::{
+    CacheSettings, Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings,
+};
+use tonic::{Request, Response, Status, async_trait};
+
+use crate::caches::{self, not_found, status_of};
+use crate::users::reconcile;
+
+pub struct CachesAdmin(pub Service);
+
+fn settings(message: Option<pb::CacheSettings>) -> Result<(GroupSettings, CacheSettings), Status> {
+    let pb::CacheSettings { port, memory_bytes, replicas, copies, volatile, complete } =
+        message.unwrap_or_default();
+    let port = u16::try_from(port).map_err(|_| Status::invalid_argument("quorate: there is no such port"))?;
+    if copies != 0 && volatile {
+        return Err(Status::invalid_argument(
+            "quorate: copies must be 0 under the durability none: only the leader has data",
+        ));
+    }
+    Ok((
+        GroupSettings { port, quota_bytes: memory_bytes, replicas, writes_per_second: 0 },
+        CacheSettings { copies, is_volatile: volatile, is_complete: complete },
+    ))
+}
+
+fn describe(caller: &Caller<'_>, directory: &Directory, name: &str) -> Option<pb::Cache> {
+    let entry = directory.get(&GroupKind::Cache.name(name))?;
+    let DirectoryEntry { id, settings, replicas, joining, leaving, .. } = entry.clone();
+    let config = caller.config();
+    let hosts = config.advertise_client_urls.iter().filter(|url| url.socket_path().is_none());
+    let urls = hosts.map(|url| {
+        let scheme = if url.is_secure() { "rediss" } else { "redis" };
+        format!("{scheme}://{}", config.keyspace_url(settings.port, url).authority())
+    });
+    let settings = Some(caches::describe_settings(directory, entry));
+    Some(pb::Cache {
+        name: name.into(),
+        id,
+        settings,
+        leader: 0,
+        replicas,
+        joining,
+        leaving,
+        urls: urls.collect(),
+    })
+}
+
+fn leader(survey: &Survey, id: u32) -> Option<u64> {
+    let claim = |member: &u64| {
+        let replica = survey.report(*member)?.replicas.get(&id)?;
+        replica.is_leader.then_some((replica.last, *member))
+    };
+    survey.answers.keys().filter_map(claim).max().map(|(_, member)| member)
+}
+
+fn find(directory: &Directory, id: u32) -> Result<(&str, &DirectoryEntry), Status> {
+    directory.live(GroupKind::Cache).find(|(_, entry)| entry.id == id).ok_or_else(not_found)
+}
+
+async fn current_directory(caller: &Caller<'_>) -> Result<Arc<Directory>, Status> {
+    caller.confirm_read().await?;
+    Ok(caller.cluster().directory())
+}
+
+/// Changes the directory, and returns the cache `name` as it is afterwards.
+async fn change(
+    caller: &Caller<'_>,
+    name: &str,
+    change: DirectoryChange,
+) -> Result<Option<pb::Cache>, Status> {
+    caller.propose(&Command::Keyspace(change)).await?.outcome.map_err(status_of)?;
+    Ok(describe(caller, &caller.cluster().directory(), name))
+}
+
+#[async_trait]
+impl pb::caches_server::Caches for CachesAdmin {
+    async fn cache_create(
+        &self,
+        request: Request<pb::CacheCreateRequest>,
+    ) -> Result<Response<pb::CacheCreateResponse>, Status> {
+        let (caller, request) = self.0.admit(request)?;
+        current_directory(&caller).await?;
+        let (settings, cache) = settings(request.settings)?;
+        if cache.is_complete {
+            return Err(Status::invalid_argument(
+                "quorate: a new cache is not complete: it has no password yet",
+            ));
+        }
+        let creation = caches::creation(caller.cluster(), &request.name, settings, cache).await?;
+        Ok(Response::new(pb::CacheCreateResponse { cache: change(&caller, &request.name, creation).await? }))
+    }
+
+    async fn cache_list(
+        &self,
+        request: Request<pb::CacheListRequest>,
+    ) -> Result<Response<pb::CacheListResponse>, Status> {
+        let (caller, request) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let mut caches = Vec::new();
+        for (name, _) in directory.live(GroupKind::Cache) {
+            caches.extend(describe(&caller, &directory, name));
+        }
+        if request.leaders {
+            let survey = &caller.cluster().survey(Duration::ZERO).await.survey;
+            caches.iter_mut().for_each(|cache| cache.leader = leader(survey, cache.id).unwrap_or(0));
+        }
+        Ok(Response::new(pb::CacheListResponse { caches }))
+    }
+
+    async fn cache_set(
+        &self,
+        request: Request<pb::CacheSetRequest>,
+    ) -> Result<Response<pb::CacheSetResponse>, Status> {
+        let is_forced = is_forced(&request);
+        let (caller, request) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let (name, entry) = find(&directory, request.id)?;
+        let (settings, cache) = settings(request.settings)?;
+        let before = directory.cache_settings(entry.id);
+        if before.is_complete && (!cache.is_complete || cache.is_volatile != before.is_volatile) {
+            return Err(Status::failed_precondition(
+                "quorate: `complete` and `volatile` of a complete cache are fixed",
+            ));
+        }
+        caches::check_change(caller.cluster(), entry, &settings).await?;
+        let wanted = directory.replicas_for(&settings);
+        if wanted < directory.replicas_for(&entry.settings) {
+            let is_this = |kind, other: &str| kind == GroupKind::Cache && other == name;
+            caller
+                .guard(Guard::Shrinking, is_forced, |survey| survey.against_shrinking(wanted, is_this))
+                .await?;
+        }
+        // A new cache lacks the users of applications, and a restored one may have logins that are revoked by
+        // now. Applications that change leave an incomplete cache out, so the users are set twice.
+        let needs_users = cache.is_complete && !before.is_complete && directory.has_closed_keyspaces();
+        if needs_users {
+            reconcile(caller.cluster(), entry.id, name).await?;
+        }
+        let cache =
+            change(&caller, name, DirectoryChange::SetCache { id: entry.id, settings, cache }).await?;
+        if needs_users {
+            reconcile(caller.cluster(), entry.id, name).await?;
+        }
+        Ok(Response::new(pb::CacheSetResponse { cache }))
+    }
+
+    async fn cache_delete(
+        &self,
+        request: Request<pb::CacheDeleteRequest>,
+    ) -> Result<Response<pb::CacheDeleteResponse>, Status> {
+        let (caller, pb::CacheDeleteRequest { id }) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let (name, _) = find(&directory, id)?;
+        // A cache that was never completed has had no client.
+        let trashed = quorate_admin::trash::move_of(caller.cluster(), id).await?;
+        let trashed = trashed.filter(|_| directory.cache_settings(id).is_complete);
+        change(&caller, name, trashed.unwrap_or(DirectoryChange::Remove { id })).await?;
+        Ok(Response::new(pb::CacheDeleteResponse {}))
+    }
+
+    async fn cache_execute(
+        &self,
+        request: Request<pb::CacheExecuteRequest>,
+    ) -> Result<Response<pb::CacheExecuteResponse>, Status> {
+        let (caller, pb::CacheExecuteRequest { id, requests }) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        find(&directory, id)?;
+        let replies = caller.patiently(caches::execute(caller.cluster(), id, requests)).await??;
+        Ok(Response::new(pb::CacheExecuteResponse { replies }))
+    }
+
+    async fn cache_save(
+        &self,
+        request: Request<pb::CacheSaveRequest>,
+    ) -> Result<Response<pb::CacheSaveResponse>, Status> {
+        let (caller, pb::CacheSaveRequest { id, from }) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let (_, entry) = find(&directory, id)?;
+        let replicas = [&entry.leaving[..], &entry.replicas].concat();
+        let service = caches::service(caller.cluster())?;
+        let (data, next) = service.export(id, replicas, from).await.map_err(caches::unavailable)?;
+        Ok(Response::new(pb::CacheSaveResponse { data, next }))
+    }
+}

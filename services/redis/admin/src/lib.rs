@@ -1,0 +1,30 @@
+//! The registration of caches, and their administration on a member.
+#![forbid(unsafe_code)]
+
+mod caches;
+mod console;
+mod handlers;
+mod readiness;
+mod resources;
+mod routes;
+mod users;
+
+use quorate_admin::Registration;
+use quorate_api::proto::quorate as pb;
+use quorate_kv::GroupKind;
+use quorate_redis_host::RedisBuilder;
+
+pub use caches::provide;
+
+pub static REGISTRATION: Registration = Registration {
+    kind: GroupKind::Cache,
+    build: |_, _| Ok(Box::new(RedisBuilder)),
+    ports: &[],
+    apis: routes::APIS,
+    readiness: &[readiness::CACHES],
+    console: console::FILES,
+    backup: Some(|directory, entry| {
+        pb::saved_group::Kind::Cache(caches::describe_settings(directory, entry))
+    }),
+    resources: Some(&resources::Caches),
+};

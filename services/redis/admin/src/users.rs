@@ -1,0 +1,94 @@
+//! Gives each application that has a right to a cache a user in that cache.
+//!
+//! A cache checks its own users, so that it needs no other group for a login. Those whose names have the form
+//! of an application's login are derived from the applications, and all others are left alone.
+
+use quorate_admin::{confirm_read, users};
+use quorate_kv::application::{Credential, LOGIN_PREFIX, Privilege, Resource};
+use quorate_node::Cluster;
+use quorate_resp::Frame;
+use tonic::Status;
+
+use crate::caches::execute;
+
+/// No application gets `@admin`: with `ACL SETUSER` it could outlast the revocation of its login.
+fn rules(privilege: Privilege) -> &'static [&'static str] {
+    match privilege {
+        Privilege::Read => &[
+            "+@read",
+            "+@connection",
+            "+@transaction",
+            "+@pubsub",
+            "-publish",
+            "-spublish",
+            "+info",
+            "-@admin",
+        ],
+        Privilege::Write => &["+@all", "-@admin", "-flushall", "-flushdb", "-swapdb"],
+        Privilege::Admin => &["+@all", "-@admin"],
+    }
+}
+
+/// Runs one command as an operator. An error reply is `FailedPrecondition`.
+pub async fn command(cluster: &Cluster, id: u32, words: &[&str]) -> Result<Frame, Status> {
+    let mut request = Vec::new();
+    quorate_resp::encode_request(words, &mut request);
+    match Frame::parse(&execute(cluster, id, request.into()).await?) {
+        Ok(Some((Frame::Error(why), _))) => {
+            Err(Status::failed_precondition(format!("quorate: a cache answers: {}", why.escape_ascii())))
+        }
+        Ok(Some((frame, _))) => Ok(frame),
+        _ => Err(Status::internal("quorate: a cache's reply is malformed")),
+    }
+}
+
+async fn wanted(cluster: &Cluster, cache: &str) -> Result<Vec<(Credential, Privilege)>, Status> {
+    confirm_read(cluster).await?;
+    let mut wanted = Vec::new();
+    for application in users(cluster)?.applications().live().filter(|it| it.deletion().is_none()) {
+        if let Some(privilege) = application.privilege(Resource::Cache, cache) {
+            wanted.extend(application.credentials.iter().map(|credential| (credential.clone(), privilege)));
+        }
+    }
+    Ok(wanted)
+}
+
+/// Brings the users of the cache `id` in line with the applications. If those change meanwhile, it starts
+/// over, since it may have undone what another member has done for that change.
+pub async fn reconcile(cluster: &Cluster, id: u32, name: &str) -> Result<(), Status> {
+    let mut current = wanted(cluster, name).await?;
+    loop {
+        apply(cluster, id, &current).await?;
+        if std::mem::replace(&mut current, wanted(cluster, name).await?) == current {
+            return Ok(());
+        }
+    }
+}
+
+async fn apply(cluster: &Cluster, id: u32, wanted: &[(Credential, Privilege)]) -> Result<(), Status> {
+    let Frame::Array(existing) = command(cluster, id, &["ACL", "USERS"]).await? else {
+        return Err(Status::internal("quorate: a cache does not list its users"));
+    };
+    for user in &existing {
+        if let Frame::Bulk(user) = user
+            && let Ok(user) = str::from_utf8(user)
+            && is_login(user)
+            && wanted.iter().all(|(credential, _)| credential.login != user)
+        {
+            command(cluster, id, &["ACL", "DELUSER", user]).await?;
+        }
+    }
+    for (Credential { login, secret }, privilege) in wanted {
+        let password = format!(">{}", String::from_utf8_lossy(&secret.0));
+        let user = ["ACL", "SETUSER", login, "reset", "on", &password, "~*", "&*"];
+        command(cluster, id, &[&user[..], rules(*privilege)].concat()).await?;
+    }
+    Ok(())
+}
+
+fn is_login(user: &str) -> bool {
+    let suffix = user.strip_prefix(LOGIN_PREFIX).and_then(|rest| rest.split_once('.'));
+    suffix.is_some_and(|(_, it)| {
+        it.len() == quorate_admin::resources::LOGIN_DIGITS && it.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
+}

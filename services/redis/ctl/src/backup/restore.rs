@@ -1,0 +1,74 @@
+//! Restores a cache: creates it without users, fills it, and then marks it as complete.
+//!
+//! A member refuses to fill a cache that lets clients in. So an open cache without data, such as that of a
+//! new `quorate dev`, is replaced by a new one on the same port.
+
+use quorate_api::proto::quorate as pb;
+use quorate_backup::{Result, Task, sealed};
+use quorate_cli::incomplete;
+use quorate_client::ClientError;
+use quorate_transfer::backup::{Execute, Restore, load_journal, seal_if_unused};
+
+use super::save::{execute, find_cache};
+
+pub fn parse_port(text: &str) -> Result<(String, u16), &'static str> {
+    let parsed = text.split_once('=').and_then(|(name, port)| Some((name.into(), port.parse().ok()?)));
+    parsed.ok_or("write NAME=PORT")
+}
+
+/// `chosen` is the port from `--cache-port`.
+pub(super) fn cache(task: &Task<'_>, saved: pb::CacheSettings, chosen: Option<u32>) -> Result<()> {
+    let begun = find_cache(task.session, task.name)?.and_then(|it| it.settings).filter(|it| !it.complete);
+    let port = chosen.or(begun.map(|it| it.port)).map_or_else(|| task.port(saved.port), Ok)?;
+    match fill(task, saved, port) {
+        Err(ClientError::Input(why)) if why.starts_with("the cache is in use") => {
+            let freed = delete_if_unused(task)?.ok_or(ClientError::Input(why))?;
+            fill(task, saved, chosen.unwrap_or(freed))
+        }
+        result => result,
+    }
+}
+
+/// Deletes the existing cache if it has no keys, functions, password or users. Returns the port that it had.
+fn delete_if_unused(task: &Task<'_>) -> Result<Option<u32>> {
+    let session = task.session;
+    let Some(pb::Cache { id, settings, .. }) = find_cache(session, task.name)? else { return Ok(None) };
+    if !seal_if_unused(&|requests| execute(session, id, requests))? {
+        return Ok(None);
+    }
+    session.call(&pb::CacheDeleteRequest { id })?;
+    // In the trash it would keep its memory. The call fails if the cluster has no trash.
+    _ = session.call(&pb::TrashPurgeRequest { kind: "cache".into(), name: task.name.into(), id: id.into() });
+    Ok(Some(settings.unwrap_or_default().port))
+}
+
+fn fill(task: &Task<'_>, saved: pb::CacheSettings, port: u32) -> Result<()> {
+    let session = task.session;
+    let wanted = |complete| Some(pb::CacheSettings { port, complete, ..saved });
+    let pb::Cache { id, settings, .. } = find_or_create(task, wanted(false))?;
+    let set = |complete| session.call(&pb::CacheSetRequest { id, settings: wanted(complete) }).map(drop);
+    let execute: Execute = &|requests| execute(session, id, requests);
+    match Restore::begin(execute, &task.entry.sha256)? {
+        Some(restore) => {
+            set(false)?;
+            restore.send(&load_journal(&|sink| sealed::for_each_part(&task.file, sink))?)?;
+        }
+        None if settings.unwrap_or_default().complete => return task.restored_before(),
+        None => {}
+    }
+    set(true)
+}
+
+fn find_or_create(task: &Task<'_>, settings: Option<pb::CacheSettings>) -> Result<pb::Cache> {
+    let request = pb::CacheCreateRequest { name: task.name.into(), settings };
+    let found = task.session.retry(|connection| match find_cache(task.session, task.name)? {
+        None => Ok(task.session.wait(connection, connection.call(&request))?.cache),
+        found => Ok(found),
+    });
+    match found {
+        Err(error) if error.says(" port") => {
+            Err(ClientError::Input(format!("{error} (see --cache-port {}=PORT)", task.name)))
+        }
+        found => found?.ok_or_else(|| incomplete("cache")),
+    }
+}

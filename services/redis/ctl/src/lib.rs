@@ -1,0 +1,412 @@
+//! `quorate cache`: creates, lists, changes and deletes caches, each an independent Redis.
+//!
+//! Port, memory and replicas are in the cluster's directory. All else is in the cache itself, and is set with
+//! Redis's commands. So a creation takes several calls; if it is interrupted, the same command completes it.
+#![forbid(unsafe_code)]
+
+mod backup;
+mod list;
+mod moving;
+
+use std::io::Read;
+
+use quorate_api::ApiError;
+use quorate_api::proto::quorate as pb;
+use quorate_cli::{Context, Force, incomplete, parse_size};
+use quorate_client::{Client, ClientError};
+use quorate_resp::{Frame, encode_request};
+use serde_json::json;
+
+pub use backup::CacheBackup;
+use backup::save_cache;
+
+const EVICTIONS: [&str; 8] = [
+    "noeviction",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+];
+
+/// The `CONFIG SET` parameter that sets a password only if the cache has never had one.
+const FIRST_PASSWORD: &str = "first-requirepass";
+
+/// Create, list and delete caches: independent Redis servers within one cluster
+#[derive(Debug, Clone, clap::Args)]
+pub struct Caches {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Clone, clap::Subcommand)]
+enum Action {
+    /// Create a cache with a random password, or complete one whose creation was interrupted
+    #[command(mut_arg("memory", |arg| arg.required(true)), mut_arg("port", |arg| arg.required(true)))]
+    Create {
+        /// Lower-case letters, digits and hyphens; must not begin or end with a hyphen
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+        /// Fill the cache from an RDB file of Redis, Valkey or `quorate cache save`
+        #[arg(long, value_name = "FILE")]
+        rdb: Option<std::path::PathBuf>,
+    },
+    /// Copy a running Redis or Valkey into an empty cache, and follow its writes until they stop
+    Follow(moving::Follow),
+    /// List all caches
+    List,
+    /// Change settings of a cache
+    Set {
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+        /// Replace the password by a random one, and print that
+        #[arg(long, conflicts_with_all = ["no_password", "password_stdin"])]
+        new_password: bool,
+        /// Along with a password: enable the user `default`, and give it all rights
+        #[arg(long)]
+        unlock: bool,
+        #[command(flatten)]
+        force: Force,
+    },
+    /// Write the keys and functions of a cache to an RDB file, from which Redis and Valkey can start
+    ///
+    /// The command needs about as much memory as the cache uses.
+    Save { name: String, file: std::path::PathBuf },
+    /// Delete a cache and all its data; permanently, unless the trash is on
+    Delete { name: String },
+}
+
+#[derive(Debug, Clone, Default, PartialEq, clap::Args)]
+struct Settings {
+    /// Memory of each replica, such as 256MB or 1GB; at least 8MB. As in Redis, 1GB is 1024MB
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    memory: Option<u64>,
+    /// Port on which every member serves this cache
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// What is lost when the leader fails: nothing (sync, the default), the last moment (async), or all
+    /// (none). Only `create` can choose none
+    #[arg(long, value_parser = ["sync", "async", "none"])]
+    durability: Option<String>,
+    /// How fresh a read must be: linearizable (the default), bounded=MS (at most MS milliseconds old), or any
+    /// (works even without a majority). With bounded or any, every replica answers reads
+    #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
+    reads: Option<String>,
+    /// Which keys a full cache removes. By default it removes none, and refuses writes
+    #[arg(long, value_name = "POLICY", value_parser = EVICTIONS)]
+    eviction: Option<String>,
+    /// Number of replicas; 0 uses the number that `quorate replicas` shows
+    #[arg(long, value_name = "NUMBER")]
+    replicas: Option<u32>,
+    /// How many replicas keep the data in memory; the others keep it only on disk. 0, the default, means all
+    #[arg(long, value_name = "NUMBER")]
+    copies: Option<u32>,
+    /// Let every client in that can reach the port
+    #[arg(long, conflicts_with = "password_stdin")]
+    no_password: bool,
+    /// Take the first line of standard input as the password
+    #[arg(long)]
+    password_stdin: bool,
+}
+
+fn parse_reads(text: &str) -> Result<String, &'static str> {
+    match text.strip_prefix("bounded=").map(str::parse::<u32>) {
+        Some(Ok(ms)) => Ok(format!("bounded={ms}")),
+        None if matches!(text, "linearizable" | "any") => Ok(text.into()),
+        _ => Err("write linearizable, bounded=MS or any"),
+    }
+}
+
+/// A new password. An empty text means that none is required.
+struct Password {
+    text: String,
+    is_random: bool,
+}
+
+impl Settings {
+    /// Returns `before` with the given settings applied. A setting that is not given stays as it is.
+    fn over(&self, before: pb::CacheSettings) -> pb::CacheSettings {
+        pb::CacheSettings {
+            port: self.port.map_or(before.port, u32::from),
+            memory_bytes: self.memory.unwrap_or(before.memory_bytes),
+            replicas: self.replicas.unwrap_or(before.replicas),
+            copies: self.copies.unwrap_or(before.copies),
+            volatile: self.durability.as_ref().map_or(before.volatile, |durability| durability == "none"),
+            ..before
+        }
+    }
+
+    fn check_reads(&self, cache: pb::CacheSettings) -> Result<(), ClientError> {
+        if cache.volatile && self.reads.as_ref().is_some_and(|reads| reads != "linearizable") {
+            return Err(ClientError::Input(
+                "under the durability none only the leader has data, so reads are always linearizable".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the password that the flags ask for; without a flag, a random one if `is_needed`.
+    fn password(&self, is_needed: bool) -> Result<Option<Password>, ClientError> {
+        let failed = |what: &str, error| ClientError::Io { what: what.into(), error };
+        let mut text = String::new();
+        if self.password_stdin {
+            std::io::stdin().read_line(&mut text).map_err(|error| failed("reading the password", error))?;
+            text.truncate(text.trim_end_matches(['\r', '\n']).len());
+            if text.is_empty() {
+                return Err(ClientError::Input(
+                    "standard input has no password; for none, write --no-password".into(),
+                ));
+            }
+        }
+        if self.password_stdin || self.no_password {
+            return Ok(Some(Password { text, is_random: false }));
+        }
+        let mut random = [0; 16];
+        let read = std::fs::File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut random));
+        read.map_err(|error| failed("/dev/urandom", error))?;
+        Ok(is_needed
+            .then(|| Password { text: format!("{:032x}", u128::from_le_bytes(random)), is_random: true }))
+    }
+
+    /// Sets the password and the other settings that the cache itself stores, in one `CONFIG SET`.
+    async fn configure(
+        &self,
+        client: &Client,
+        id: u32,
+        password_parameter: &str,
+        password: Option<&Password>,
+    ) -> Result<(), ClientError> {
+        let mut command = self.command();
+        command.extend(password.iter().flat_map(|password| [password_parameter, &password.text]));
+        if command.len() > 2 {
+            reply(&client.write(&request(id, &command)).await?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the `CONFIG SET` command for these settings, without the password.
+    fn command(&self) -> Vec<&str> {
+        let values = [
+            ("durability", self.durability.as_deref()),
+            ("reads", self.reads.as_deref()),
+            ("maxmemory-policy", self.eviction.as_deref()),
+            // Reset `maxmemory`: a lower limit that a client has set would override the new `--memory`.
+            ("maxmemory", self.memory.map(|_| "0")),
+        ];
+        let given = values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten();
+        ["CONFIG", "SET"].into_iter().chain(given).collect()
+    }
+}
+
+impl Caches {
+    pub async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let context = &context.without_end();
+        match self.action {
+            Action::Create { name, settings, rdb } => {
+                create(context, name, settings, rdb.as_deref().map(moving::open).transpose()?).await
+            }
+            Action::Follow(follow) => follow.run(context).await,
+            Action::List => list::show(context, &all(context, true).await?).await,
+            Action::Set { name, settings, new_password, unlock, force } => {
+                set(context, &name, &settings, new_password, unlock, force).await
+            }
+            Action::Save { name, file } => save_cache(context, find(context, &name).await?, file).await,
+            Action::Delete { name } => {
+                context.client.write(&pb::CacheDeleteRequest { id: find(context, &name).await?.id }).await?;
+                context.explain_undo("cache", &name).await;
+                context.output.show(&json!({}), format!("Cache {name} deleted\n"))
+            }
+        }
+    }
+}
+
+async fn create(
+    context: &Context,
+    name: String,
+    mut settings: Settings,
+    rdb: Option<std::fs::File>,
+) -> Result<(), ClientError> {
+    let client = &context.client;
+    let password = settings.password(true)?;
+    // Set the defaults explicitly, because an earlier, interrupted creation may have set other values.
+    settings.durability.get_or_insert_with(|| "sync".into());
+    settings.reads.get_or_insert_with(|| "linearizable".into());
+    settings.eviction.get_or_insert_with(|| EVICTIONS[0].into());
+    let wanted = settings.over(pb::CacheSettings::default());
+    settings.check_reads(wanted)?;
+    let is_begun = |cache: &pb::Cache| cache.name == name && !cache.settings.unwrap_or_default().complete;
+    let begun = match all(context, false).await?.into_iter().find(is_begun) {
+        None => {
+            client.write(&pb::CacheCreateRequest { name: name.clone(), settings: Some(wanted) }).await?.cache
+        }
+        begun => begun,
+    };
+    let id = begun.ok_or_else(|| incomplete("cache"))?.id;
+    let completed = async {
+        match rdb.zip(password.as_ref()) {
+            Some((rdb, password)) => moving::load(client, id, &settings, &password.text, rdb).await?,
+            None => settings.configure(client, id, FIRST_PASSWORD, password.as_ref()).await?,
+        }
+        client
+            .write(&pb::CacheSetRequest {
+                id,
+                settings: Some(pb::CacheSettings { complete: true, ..wanted }),
+            })
+            .await
+    };
+    let answer = match completed.await {
+        Err(ClientError::Input(why)) if why.ends_with("the cache is in use") => {
+            complete_for_other(context, &name).await?;
+            return Err(ClientError::Input(format!(
+                "the cache {name} already exists, with the settings and the password of another `quorate cache \
+                 create`; if that was interrupted, run `quorate cache set {name} --new-password`"
+            )));
+        }
+        answer => answer.map_err(|error| ClientError::Explained(Box::new(error), unfinished(&name)))?,
+    };
+    done(context, "created", answer.cache, password)?;
+    list::await_port(client, id, &name).await;
+    Ok(())
+}
+
+/// Marks the cache as complete on behalf of another `quorate cache create`. That command has set the
+/// password, and may have been interrupted before this last step.
+async fn complete_for_other(context: &Context, name: &str) -> Result<(), ClientError> {
+    let id = find(context, name).await?.id;
+    let info = list::Info::ask(&context.client, id).await?;
+    if info.is_importing() {
+        return Err(ClientError::Input(unfinished(name)));
+    }
+    let volatile = info.field("durability") == Some("none");
+    if let Some(begun) = find(context, name).await?.settings.filter(|settings| !settings.complete) {
+        let settings = Some(pb::CacheSettings { complete: true, volatile, ..begun });
+        context.client.write(&pb::CacheSetRequest { id, settings }).await?;
+    }
+    Ok(())
+}
+
+async fn set(
+    context: &Context,
+    name: &str,
+    settings: &Settings,
+    new_password: bool,
+    unlock: bool,
+    force: Force,
+) -> Result<(), ClientError> {
+    if *settings == Settings::default() && !new_password && !unlock {
+        return Err(ClientError::Input("name a setting to change (see `quorate cache set --help`)".into()));
+    }
+    let password = settings.password(new_password)?;
+    let sets_password = password.is_some();
+    if unlock && !sets_password {
+        return Err(ClientError::Input(
+            "--unlock needs --new-password, --password-stdin or --no-password".into(),
+        ));
+    }
+    let cache = find(context, name).await?;
+    let id = cache.id;
+    let before = cache.settings.unwrap_or_default();
+    let wanted = settings.over(before);
+    if !before.complete {
+        return Err(ClientError::Input(unfinished(name)));
+    }
+    if wanted.volatile != before.volatile {
+        return Err(ClientError::Input(
+            "the durability cannot change to or from none: create another cache".into(),
+        ));
+    }
+    settings.check_reads(wanted)?;
+    // The password is set last, so that no later failure can keep a new password from being printed.
+    let cache = match wanted == before {
+        true => Some(cache),
+        false => {
+            force.client(context).write(&pb::CacheSetRequest { id, settings: Some(wanted) }).await?.cache
+        }
+    };
+    settings.configure(&context.client, id, "requirepass", password.as_ref()).await.map_err(|error| {
+        match wanted == before {
+            true => error,
+            false => ClientError::Explained(
+                Box::new(error),
+                "memory, port, replicas and copies are already as you asked".into(),
+            ),
+        }
+    })?;
+    done(context, "changed", cache, password)?;
+    if unlock {
+        let words = ["ACL", "SETUSER", "default", "on", "allkeys", "allchannels", "allcommands"];
+        reply(&context.client.write(&request(id, &words)).await?)?;
+    } else if sets_password && is_default_user_off(&context.client, id).await == Some(true) {
+        eprintln!("quorate: the user `default` stays disabled; --unlock enables it, with all rights");
+    }
+    if settings.port.is_some() {
+        list::await_port(&context.client, id, name).await;
+    }
+    Ok(())
+}
+
+async fn is_default_user_off(client: &Client, id: u32) -> Option<bool> {
+    let answer = client.read(&request(id, &["ACL", "GETUSER", "default"])).await.ok()?;
+    let Frame::Array(fields) = reply(&answer).ok()? else { return None };
+    let Frame::Array(flags) = fields.get(1)? else { return None };
+    Some(flags.contains(&Frame::Bulk(b"off".into())))
+}
+
+fn unfinished(name: &str) -> String {
+    format!("the cache {name} is incomplete: repeat its `quorate cache create`, or delete it")
+}
+
+async fn all(context: &Context, leaders: bool) -> Result<Vec<pb::Cache>, ClientError> {
+    match context.client.read(&pb::CacheListRequest { leaders }).await {
+        Err(error) if error.is_unimplemented() => {
+            Err(ClientError::Input(ApiError::NeedsLevel6.text().replace("quorate:", "caches are")))
+        }
+        answer => Ok(answer?.caches),
+    }
+}
+
+async fn find(context: &Context, name: &str) -> Result<pb::Cache, ClientError> {
+    let found = all(context, false).await?.into_iter().find(|cache| cache.name == name);
+    found.ok_or_else(|| ClientError::Input(format!("there is no cache {name} (see `quorate cache list`)")))
+}
+
+fn request(id: u32, words: &[&str]) -> pb::CacheExecuteRequest {
+    let mut requests = Vec::new();
+    encode_request(words, &mut requests);
+    pb::CacheExecuteRequest { id, requests: requests.into() }
+}
+
+fn reply(answer: &pb::CacheExecuteResponse) -> Result<Frame, ClientError> {
+    match Frame::parse(&answer.replies) {
+        Ok(Some((Frame::Error(text), _))) => {
+            Err(ClientError::Input(String::from_utf8_lossy(&text).into_owned()))
+        }
+        Ok(Some((frame, _))) => Ok(frame),
+        _ => Err(incomplete("reply of the cache")),
+    }
+}
+
+/// Prints the outcome of a change. Only a random password is shown, since the user knows any other.
+fn done(
+    context: &Context,
+    what: &str,
+    cache: Option<pb::Cache>,
+    password: Option<Password>,
+) -> Result<(), ClientError> {
+    let cache = cache.ok_or_else(|| incomplete("cache"))?;
+    let mut json = list::in_json(&cache);
+    let mut text = format!("Cache {} {what}\n", cache.name);
+    let mut url = cache.urls.first().cloned();
+    if let Some(Password { text: password, is_random: true }) = password {
+        text += &format!("Password: {password}\n");
+        url = url.map(|url| url.replacen("://", &format!("://default:{password}@"), 1));
+        json["password"] = password.into();
+    }
+    text.extend(url.as_ref().map(|url| format!("URL: {url}\n")));
+    json["url"] = url.into();
+    context.output.show(&json, text)
+}

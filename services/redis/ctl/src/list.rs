@@ -1,0 +1,178 @@
+//! `quorate cache list`: the directory's entry of each cache, with the figures of its `INFO`.
+
+use std::time::{Duration, Instant};
+
+use quorate_api::proto::quorate as pb;
+use quorate_cli::names::Names;
+use quorate_cli::output::with_commas;
+use quorate_cli::{Context, format_quota, incomplete, names};
+use quorate_client::memory::format_memory;
+use quorate_client::{Client, ClientError};
+use quorate_resp::Frame;
+use serde_json::{Value, json};
+
+use super::{reply, request, unfinished};
+
+/// The number of caches whose `INFO` is requested concurrently.
+const WINDOW: usize = 32;
+
+/// How long the members may take to open a new port.
+const PORT_TIMEOUT: Duration = Duration::from_secs(3);
+const PORT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A cache's reply to Redis's `INFO` command. It is empty if the cache has not answered.
+#[derive(Default)]
+pub(super) struct Info(String);
+
+impl Info {
+    async fn read(client: Client, cache: pb::Cache) -> Info {
+        let answer = match cache.leader {
+            0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
+            _ => Info::ask(&client, cache.id).await,
+        };
+        if answer.as_ref().is_ok_and(Info::is_importing) {
+            eprintln!("quorate: an import into the cache {} is unfinished, so it serves no data", cache.name);
+        }
+        let warn = |error: &_| eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
+        answer.inspect_err(warn).unwrap_or_default()
+    }
+
+    pub(super) async fn ask(client: &Client, id: u32) -> Result<Info, ClientError> {
+        match reply(&client.read(&request(id, &["INFO"])).await?)? {
+            Frame::Bulk(text) => Ok(Info(String::from_utf8_lossy(&text).into_owned())),
+            _ => Err(incomplete("text")),
+        }
+    }
+
+    pub(super) fn is_importing(&self) -> bool {
+        self.field("loading") == Some("1")
+    }
+
+    fn not_listening(&self) -> Vec<&str> {
+        self.field("quorate_not_listening").unwrap_or_default().split_terminator(',').collect()
+    }
+
+    fn warn_of_members(&self, name: &str) {
+        if self.field("aof_enabled") == Some("1") && self.field("aof_last_write_status") == Some("err") {
+            eprintln!(
+                "quorate: the cache {name} takes no new data, because a replica's disk is nearly full: free \
+                 space there, or drain that member"
+            );
+        }
+        for member in self.not_listening() {
+            eprintln!(
+                "quorate: {member} does not listen for the cache {name} (see its log): free the port there, or \
+                 run `quorate cache set {name} --port PORT`"
+            );
+        }
+    }
+
+    pub(super) fn field(&self, name: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    fn used_bytes(&self) -> Option<u64> {
+        self.field("used_memory")?.parse().ok()
+    }
+
+    fn keys(&self) -> Option<u64> {
+        let count =
+            |line: &str| line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse().ok();
+        (!self.0.is_empty()).then(|| self.0.lines().filter_map(count).fold(0, u64::saturating_add))
+    }
+}
+
+/// Waits until all running members listen on a cache's port, and warns of those that do not.
+pub(super) async fn await_port(client: &Client, id: u32, name: &str) {
+    let begun = Instant::now();
+    while let Ok(info) = Info::ask(client, id).await {
+        if info.not_listening().is_empty() || begun.elapsed() > PORT_TIMEOUT {
+            return info.warn_of_members(name);
+        }
+        tokio::time::sleep(PORT_INTERVAL).await;
+    }
+}
+
+pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), ClientError> {
+    let names = Names::for_table(context).await?;
+    let mut rows = Vec::new();
+    let mut objects = Vec::new();
+    for window in caches.chunks(WINDOW) {
+        let ask = |cache: &pb::Cache| tokio::spawn(Info::read(context.client.clone(), cache.clone()));
+        for (cache, asked) in window.iter().zip(Vec::from_iter(window.iter().map(ask))) {
+            let info = asked.await.unwrap_or_default();
+            if !cache.settings.unwrap_or_default().complete {
+                eprintln!("quorate: {}", unfinished(&cache.name));
+            }
+            info.warn_of_members(&cache.name);
+            rows.push(row(cache, &info, &names));
+            let mut json = in_json(cache);
+            json["leader"] = cache.leader.into();
+            json["used_bytes"] = info.used_bytes().into();
+            json["importing"] = info.is_importing().into();
+            json["keys"] = info.keys().into();
+            json["durability"] = info.field("durability").into();
+            json["reads"] = info.field("quorate_reads").into();
+            json["eviction"] = info.field("maxmemory_policy").into();
+            json["not_listening"] = info.not_listening().into();
+            objects.push(json);
+        }
+    }
+    let columns = [
+        "NAME",
+        "PORT",
+        "USED",
+        "MEMORY",
+        "KEYS",
+        "DURABILITY",
+        "READS",
+        "EVICTION",
+        "COPIES",
+        "LEADER",
+        "REPLICAS",
+    ];
+    context.output.show_rows(&json!({ "caches": objects }), &columns, &rows, with_commas)
+}
+
+fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
+    let settings = cache.settings.unwrap_or_default();
+    let durability = match settings.complete {
+        false => Some("(incomplete)"),
+        true if info.is_importing() => Some("(importing)"),
+        true => info.field("durability"),
+    };
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
+    vec![
+        cache.name.clone(),
+        settings.port.to_string(),
+        or_dash(info.used_bytes().map(format_memory)),
+        format_quota(settings.memory_bytes),
+        or_dash(info.keys().map(|keys| keys.to_string())),
+        or_dash(durability.map(String::from)),
+        or_dash(info.field("quorate_reads").map(String::from)),
+        or_dash(info.field("maxmemory_policy").map(String::from)),
+        match settings.copies {
+            _ if settings.volatile => "1".into(),
+            0 => "all".into(),
+            copies => copies.to_string(),
+        },
+        or_dash((cache.leader != 0).then(|| names.of(cache.leader))),
+        names::replicas(names, &cache.replicas, &cache.joining, &cache.leaving),
+    ]
+}
+
+pub(super) fn in_json(cache: &pb::Cache) -> Value {
+    let settings = cache.settings.unwrap_or_default();
+    json!({
+        "name": cache.name,
+        "id": cache.id,
+        "port": settings.port,
+        "url": cache.urls.first(),
+        "memory_bytes": settings.memory_bytes,
+        "copies": settings.copies,
+        "complete": settings.complete,
+        "replicas": cache.replicas,
+        "joining": cache.joining,
+        "leaving": cache.leaving,
+    })
+}

@@ -1,0 +1,34 @@
+//! The registration of the object store, and its administration on a member.
+#![forbid(unsafe_code)]
+
+pub mod backup;
+mod console;
+mod files;
+mod readiness;
+mod resources;
+mod routes;
+
+use quorate_admin::Registration;
+use quorate_api::proto::quorate as pb;
+use quorate_kv::GroupKind;
+use quorate_s3_host::S3Builder;
+
+pub use files::{in_object_store, object_store};
+
+/// A setting of the S3 port cannot be used. The text names its flag.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BadSetting(String);
+
+pub static REGISTRATION: Registration = Registration {
+    kind: GroupKind::Bucket,
+    build: |config, _| Ok(Box::new(S3Builder::new(config).map_err(BadSetting)?)),
+    ports: &[("listen-s3-urls", 9000)],
+    apis: routes::APIS,
+    readiness: &[readiness::BLOCKS],
+    console: console::FILES,
+    backup: Some(|_, entry| {
+        pb::saved_group::Kind::Bucket(pb::SavedBucket { replicas: entry.settings.replicas })
+    }),
+    resources: Some(&resources::Buckets),
+};

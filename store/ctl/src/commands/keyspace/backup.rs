@@ -1,0 +1,158 @@
+//! Keyspaces in backups. A keyspace's file is a snapshot in etcd's format. A restore creates the keyspace,
+//! loads the snapshot, and then gives the keyspace its settings.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use quorate_api::proto::etcdserverpb::StatusRequest;
+use quorate_api::proto::quorate as pb;
+use quorate_api::proto::quorate::saved_group::Kind as Saved;
+use quorate_backup::session::Session;
+use quorate_backup::{Group, Kind, Location, Result, Run, Task, failed, sealed};
+use quorate_cli::incomplete;
+use quorate_client::{ClientError, Connection};
+
+const DEFAULT_KEYSPACE: &str = "default";
+
+/// The cluster level from which all members can raise the revision in a restore.
+const BUMP_LEVEL: u32 = 7;
+
+const PART_BYTES: usize = 256 << 10;
+
+/// While a snapshot is loaded, the quota of the keyspace is this much plus four times the size of the
+/// snapshot.
+const BASE_QUOTA_BYTES: u64 = 256 << 20;
+
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct KeyspaceBackup {
+    /// Raise the revision of every restored keyspace by this number and compact its history, so that clients
+    /// that have seen later revisions restart their watches
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(..1 << 61))]
+    bump_revision: Option<u64>,
+}
+
+impl Kind for KeyspaceBackup {
+    fn noun(&self) -> &'static str {
+        "keyspace"
+    }
+
+    fn is_kind_of(&self, group: &pb::SavedGroup) -> bool {
+        matches!(group.kind, Some(Saved::Keyspace(_)))
+    }
+
+    fn port(&self, group: &pb::SavedGroup) -> u32 {
+        if let Some(Saved::Keyspace(settings)) = group.kind { settings.port } else { 0 }
+    }
+
+    fn file_name(&self, group: &pb::SavedGroup) -> String {
+        format!("keyspace-{}.db", group.name)
+    }
+
+    fn has_cluster_users(&self, name: &str) -> bool {
+        name == DEFAULT_KEYSPACE
+    }
+
+    fn save(&self, run: &Run<'_>, group: Group<'_>, file: &Location) -> Result<Option<pb::BackupEntry>> {
+        run.session.retry(|connection| save(run, &connection.to_keyspace(group.name)?, file)).map(Some)
+    }
+
+    /// An older member would ignore `--bump-revision`, and a keyspace can be loaded only once.
+    fn check_restore(&self, session: &Session, _: &[&str]) -> Result<()> {
+        if self.bump_revision.unwrap_or(0) > 0 {
+            // This call waits until a new cluster has set its level.
+            session.plan()?;
+            if session.call(&StatusRequest {})?.level < BUMP_LEVEL {
+                return Err(ClientError::Input(format!(
+                    "--bump-revision needs a cluster at level {BUMP_LEVEL} (see `quorate upgrade`)"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn restore(&self, task: &Task<'_>) -> Result<()> {
+        let Some(Saved::Keyspace(saved)) = task.group.saved.kind else { return Err(incomplete("settings")) };
+        restore(task, saved, self.bump_revision.unwrap_or(0))
+    }
+}
+
+fn save(run: &Run<'_>, connection: &Connection, path: &Location) -> Result<pb::BackupEntry> {
+    let mut parts = run.session.wait(connection, connection.receive(&pb::KeyspaceSaveRequest {}))?;
+    let mut file = path.create()?;
+    let mut size = 0;
+    while let Some(part) = run.session.wait(connection, parts.next())? {
+        file.write(&part.blob)?;
+        size += part.blob.len() as u64;
+        run.count(&part.blob);
+    }
+    file.finish()?;
+    Ok(pb::BackupEntry { sha256: sealed::check(path, drop)?, bytes: size, ..Default::default() })
+}
+
+fn restore(task: &Task<'_>, saved: pb::KeyspaceSettings, bump_revision: u64) -> Result<()> {
+    let load =
+        || task.session.retry(|connection| load(task, &connection.to_keyspace(task.name)?, bump_revision));
+    if task.name == DEFAULT_KEYSPACE {
+        return load();
+    }
+    let wanted = pb::KeyspaceSettings {
+        port: if task.name == task.group.name { task.port(saved.port)? } else { 0 },
+        ..saved
+    };
+    // During the load the keyspace has no port, so that clients cannot write to it early. It also gets a
+    // temporary quota, so that even the snapshot of a full keyspace fits.
+    let quota_bytes = task.entry.bytes.saturating_mul(4).saturating_add(BASE_QUOTA_BYTES);
+    let loading = pb::KeyspaceSettings { port: 0, quota_bytes, ..saved };
+    let found = task.existing.iter().find_map(|group| match group.kind {
+        Some(Saved::Keyspace(settings)) if group.name == task.name => Some(settings),
+        _ => None,
+    });
+    match found {
+        None => {
+            _ = task
+                .session
+                .call(&pb::KeyspaceCreateRequest { name: task.name.into(), settings: Some(loading) })?
+        }
+        Some(settings) if settings == loading => {}
+        Some(settings) if settings == wanted => return load(),
+        Some(_) => {
+            return Err(ClientError::Input(format!(
+                "the cluster has a keyspace {} with other settings, which is left as it is: see --as",
+                task.name
+            )));
+        }
+    }
+    load()?;
+    task.session.call(&pb::KeyspaceSetRequest { name: task.name.into(), settings: Some(wanted) }).map(drop)
+}
+
+fn load(task: &Task<'_>, connection: &Connection, bump_revision: u64) -> Result<()> {
+    let session = task.session;
+    let (mut file, _) = task.file.open()?;
+    let first = pb::KeyspaceRestoreRequest { blob: Bytes::new(), bump_revision };
+    let mut call = session.wait(connection, connection.converse(&first))?;
+    let mut buffer = vec![0; PART_BYTES];
+    while let read @ 1.. = file.read(&mut buffer).map_err(failed(&task.file))? {
+        let part =
+            pb::KeyspaceRestoreRequest { blob: Bytes::copy_from_slice(&buffer[..read]), bump_revision: 0 };
+        // If the member has ended the call, stop sending: the response below has the reason.
+        if !session.wait(connection, async { Ok(call.send(&part).await) })? {
+            break;
+        }
+        session.advance(read as u64);
+    }
+    call.end_requests();
+    session.begin(format!("loading {}", task.group), None);
+    loop {
+        match session.wait(connection, call.next())? {
+            Some(pb::KeyspaceLoadResponse { revision: 0, .. }) => session.advance(PART_BYTES as u64),
+            Some(pb::KeyspaceLoadResponse { revision, .. }) if revision.unsigned_abs() <= bump_revision => {
+                return Err(ClientError::Input(format!(
+                    "it is at revision {revision}, which was not raised: delete it, and restore it again"
+                )));
+            }
+            Some(_) => return Ok(()),
+            None => return Err(incomplete("revision")),
+        }
+    }
+}

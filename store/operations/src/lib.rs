@@ -1,0 +1,41 @@
+//! The administration that spans all services.
+//!
+//! | module | content |
+//! |---|---|
+//! | `enrollment`, [`token`], `certificates`, `defaults` | clusters of `quorate init` and `quorate join` |
+//! | `applications` | `quorate app` |
+//! | `trash` | `quorate trash` |
+//! | `events` | `quorate events` |
+//! | `activity` | the members' recent history, for the console |
+//! | `backup`, `transactions` | the two gRPC services whose methods belong to several services |
+//!
+//! Only the last two name other services. All else reaches them through the registry.
+#![forbid(unsafe_code)]
+
+mod activity;
+mod applications;
+mod backup;
+mod certificates;
+mod console;
+mod defaults;
+mod enrollment;
+mod events;
+mod routes;
+mod service;
+pub mod token;
+mod transactions;
+mod trash;
+
+use quorate_admin::Registration;
+use quorate_kv::GroupKind;
+
+pub static REGISTRATION: Registration = Registration {
+    kind: GroupKind::Keyspace,
+    build: service::build,
+    ports: &[],
+    apis: routes::APIS,
+    readiness: &[],
+    console: console::FILES,
+    backup: None,
+    resources: None,
+};

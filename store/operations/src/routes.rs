@@ -1,0 +1,163 @@
+//! The routes of the administration that spans all services.
+
+use std::sync::Arc;
+
+use quorate_admin::{Api, Need, Route, detail};
+use quorate_api::proto::quorate as pb;
+
+use crate::activity::Activity;
+use crate::applications::Applications;
+use crate::backup::Backups;
+use crate::enrollment::Enrollment;
+use crate::events::Events;
+use crate::transactions::Transactions;
+use crate::trash::Trash;
+
+pub const APIS: &[Api] = &[
+    Api {
+        name: pb::transactions_server::NAME,
+        dispatch: Some(|service, call| {
+            pb::transactions_server::dispatch(Arc::new(Transactions(service)), call)
+        }),
+        routes: TRANSACTIONS,
+    },
+    Api {
+        name: pb::activity_server::NAME,
+        dispatch: Some(|service, call| pb::activity_server::dispatch(Arc::new(Activity(service)), call)),
+        routes: ACTIVITY,
+    },
+    Api {
+        name: pb::backups_server::NAME,
+        dispatch: Some(|service, call| pb::backups_server::dispatch(Arc::new(Backups(service)), call)),
+        routes: BACKUPS,
+    },
+    Api {
+        name: pb::events_server::NAME,
+        dispatch: Some(|service, call| pb::events_server::dispatch(Arc::new(Events(service)), call)),
+        routes: EVENTS,
+    },
+    Api {
+        name: pb::enrollment_server::NAME,
+        dispatch: Some(|service, call| pb::enrollment_server::dispatch(Arc::new(Enrollment(service)), call)),
+        routes: ENROLLMENT,
+    },
+    Api {
+        name: pb::trash_server::NAME,
+        dispatch: Some(|service, call| pb::trash_server::dispatch(Arc::new(Trash(service)), call)),
+        routes: TRASH,
+    },
+    Api {
+        name: pb::applications_server::NAME,
+        dispatch: Some(|service, call| {
+            pb::applications_server::dispatch(Arc::new(Applications(service)), call)
+        }),
+        routes: APPLICATIONS,
+    },
+];
+
+const TRANSACTIONS: &[Route] = &[
+    Route::new("TransactionCommit", "transaction/commit").need(Need::User).write(),
+    Route::new("TransactionList", "transaction/list"),
+];
+
+const ACTIVITY: &[Route] = &[Route::new("ActivityList", "node/activity").for_learners()];
+
+const BACKUPS: &[Route] = &[
+    Route::new("BackupPlan", ""),
+    Route::new("SettingsRestore", "").event("restore settings", detail!()),
+    Route::new("BackupRecord", "").event("backup", detail!(|it: pb::BackupRecordRequest| run(it))),
+    Route::new("KeyspaceSave", ""),
+    Route::new("KeyspaceRestore", "").event("restore keyspace", detail!()),
+    Route::new("BucketHold", ""),
+    Route::new("BucketSave", ""),
+    Route::new("BlobSave", ""),
+    Route::new("BucketRestore", "").event(
+        "restore bucket",
+        detail!(|it: pb::BucketRestoreRequest| (it.step() == BUCKET_BEGINS).then(|| it.bucket.clone())),
+    ),
+    Route::new("BlobsMissing", ""),
+    Route::new("BlobRestore", ""),
+    Route::new("BucketLosses", ""),
+    Route::new("TopicsPlan", ""),
+    Route::new("OffsetsSave", ""),
+    Route::new("RangeSave", ""),
+    Route::new("SegmentSave", ""),
+    Route::new("TopicRestore", "").event(
+        "restore topic",
+        detail!(|it: pb::TopicRestoreRequest| (it.step() == TOPIC_BEGINS).then(|| it.topic.clone())),
+    ),
+    Route::new("RangeRestore", ""),
+];
+
+const EVENTS: &[Route] = &[Route::new("EventList", "events/list").for_learners()];
+
+const ENROLLMENT: &[Route] = &[
+    Route::new("AuthorityGet", "cluster/authority").need(Need::Nothing),
+    Route::new("JoinTokenCreate", "cluster/token")
+        .event("token", detail!(|it: pb::JoinTokenCreateRequest| format!("valid for {}s", it.ttl_seconds))),
+    Route::new("Join", "").need(Need::Nothing),
+];
+
+const TRASH: &[Route] = &[
+    Route::new("TrashList", "trash/list"),
+    Route::new("TrashRestore", "trash/restore").event(
+        "trash restore",
+        detail!(|it: pb::TrashRestoreRequest| format!("{}/{} replace={}", it.kind, it.name, it.replace)),
+    ),
+    Route::new("TrashPurge", "trash/purge")
+        .event("trash empty", detail!(|it: pb::TrashPurgeRequest| format!("{}/{}", it.kind, it.name))),
+    Route::new("TrashSet", "trash/set")
+        .event("trash retention", detail!(|it: pb::TrashSetRequest| format!("{}s", it.retention_ms / 1000))),
+];
+
+const APPLICATIONS: &[Route] = &[
+    Route::new("ApplicationCreate", "app/create")
+        .write()
+        .event("app create", detail!(|it: pb::ApplicationCreateRequest| it.name.clone())),
+    Route::new("ApplicationList", "app/list"),
+    Route::new("ApplicationGet", "app/get"),
+    Route::new("ApplicationEnvironment", "app/environment")
+        .event("app env", detail!(|it: pb::ApplicationEnvironmentRequest| it.name.clone())),
+    Route::new("ApplicationSet", "app/set")
+        .event("app set", detail!(|it: pb::ApplicationSetRequest| quota(it))),
+    Route::new("ApplicationGrant", "app/grant")
+        .write()
+        .event("app grant", detail!(|it: pb::ApplicationGrantRequest| grant(&it.name, it.grant.as_ref()))),
+    Route::new("ApplicationRevoke", "app/revoke")
+        .write()
+        .event("app revoke", detail!(|it: pb::ApplicationRevokeRequest| grant(&it.name, it.grant.as_ref()))),
+    Route::new("ApplicationRotate", "app/rotate").event(
+        "app rotate",
+        detail!(|it: pb::ApplicationRotateRequest| format!("{} finish={}", it.name, it.finish)),
+    ),
+    Route::new("ApplicationDelete", "app/delete")
+        .event("app delete", detail!(|it: pb::ApplicationDeleteRequest| it.name.clone())),
+    Route::new("ApplicationSave", ""),
+    Route::new("ApplicationRestore", "")
+        .write()
+        .event("restore app", detail!(|it: pb::ApplicationRestoreRequest| restored(it))),
+];
+
+const BUCKET_BEGINS: pb::bucket_restore_request::Step = pb::bucket_restore_request::Step::Begin;
+const TOPIC_BEGINS: pb::topic_restore_request::Step = pb::topic_restore_request::Step::Begin;
+
+fn run(request: &pb::BackupRecordRequest) -> String {
+    format!("{} in {} complete={}", request.run, request.destination, request.complete)
+}
+
+fn quota(request: &pb::ApplicationSetRequest) -> String {
+    let pb::ApplicationQuota { bytes, partitions, buckets, connections, rate } =
+        request.quota.unwrap_or_default();
+    let name = &request.name;
+    format!(
+        "{name} bytes={bytes} partitions={partitions} buckets={buckets} connections={connections} rate={rate}"
+    )
+}
+
+fn grant(application: &str, grant: Option<&pb::ResourceGrant>) -> Option<String> {
+    grant.map(|it| format!("{application} {}/{} {}", it.kind, it.name, it.privilege).trim_end().into())
+}
+
+fn restored(request: &pb::ApplicationRestoreRequest) -> Option<String> {
+    Some(request.saved.as_ref().filter(|_| !request.dry_run)?.application.as_ref()?.name.clone())
+}

@@ -1,0 +1,162 @@
+//! The administration as a [`Service`] of a member. It runs no replicas, only background tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus_client::metrics::MetricType::Gauge;
+use quorate_admin::{BuildResult, Registry};
+use quorate_config::{ClusterState, Config};
+use quorate_node::cluster::{Hosted, Job, NewReplica, ServiceBuilder};
+use quorate_node::metrics::family::{Family, Value, one};
+use quorate_node::ports::{Listener, Port, PortOpener};
+use quorate_node::replica::replay::{Replay, ReplayResult};
+use quorate_node::workers::report_failure;
+use quorate_node::{Cluster, Service, Task};
+use quorate_storage::StorageError;
+use tokio::time::sleep;
+use tonic::Status;
+
+use crate::applications::upkeep;
+use crate::certificates::{self, Issuer};
+use crate::{defaults, events, trash};
+
+const OBSERVATION_INTERVAL: Duration = Duration::from_secs(2);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+struct Builder {
+    registry: &'static Registry,
+    issuer: Option<Arc<Issuer>>,
+}
+
+pub fn build(config: &Config, registry: &'static Registry) -> BuildResult {
+    let Some(settings) = &config.authority else { return Ok(Box::new(Builder { registry, issuer: None })) };
+    // That flag would move the data directory aside, with the configuration and the secrets in it.
+    if config.replace_lost_disk {
+        return Err("replace this member with `quorate join --replace-lost-disk`, in an empty folder".into());
+    }
+    // The first member lists no other, so without its log it would found a second cluster.
+    let would_found = config.initial_cluster_state == ClusterState::New && !config.has_run();
+    if would_found && settings.folder.admin().cert_file.exists() {
+        return Err(
+            "this member has run before, but its log is missing: see `quorate join --replace-lost-disk`"
+                .into(),
+        );
+    }
+    Ok(Box::new(Builder { registry, issuer: Some(Arc::new(Issuer::open(config, settings)?)) }))
+}
+
+impl ServiceBuilder for Builder {
+    fn listeners(&self, _: &Config) -> Vec<Listener> {
+        Vec::new()
+    }
+
+    fn replay(&self, _: Replay<'_>) -> ReplayResult {
+        unreachable!("only the first service of a kind runs its replicas")
+    }
+
+    fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
+        self.issuer.iter().for_each(|issuer| issuer.renew(cluster.member()));
+        Arc::new(Operations { cluster: Arc::clone(cluster), registry: self.registry, issuer: self.issuer })
+    }
+}
+
+pub struct Operations {
+    cluster: Arc<Cluster>,
+    registry: &'static Registry,
+    pub issuer: Option<Arc<Issuer>>,
+}
+
+type Duty = for<'a> fn(&'a Arc<Cluster>, &'static Registry) -> Task<'a, Result<(), Status>>;
+
+/// What the leader of the first group does at intervals. Each has its own task, so none delays another.
+const DUTIES: [(&str, Duty); 4] = [
+    ("replica-count", |cluster, _| Box::pin(defaults::follow_members(cluster))),
+    ("applications", |cluster, registry| Box::pin(upkeep::settle_all(cluster, registry))),
+    ("application-quotas", |cluster, registry| Box::pin(upkeep::enforce_quotas(cluster, registry))),
+    ("trash", |cluster, registry| Box::pin(trash::purge_expired(cluster, registry))),
+];
+
+impl Operations {
+    async fn repeat(self: Arc<Self>, name: &str, duty: Duty) {
+        loop {
+            sleep(UPKEEP_INTERVAL).await;
+            if self.cluster.first.leadership.is_leader()
+                && let Err(status) = duty(&self.cluster, self.registry).await
+            {
+                report_failure(format_args!("the task {name} is held up: {}", status.message()));
+            }
+        }
+    }
+
+    async fn observe(self: Arc<Self>) {
+        let mut observations = events::Observations::default();
+        loop {
+            observations.update(&self.cluster);
+            sleep(OBSERVATION_INTERVAL).await;
+        }
+    }
+}
+
+impl Service for Operations {
+    fn start(self: Arc<Self>, _: Vec<Vec<Port>>, _: &PortOpener) -> Vec<(&'static str, Job)> {
+        let node = &self.cluster.node;
+        if let Some(issuer) = self.issuer.clone() {
+            node.workers.spawn(&node.runtime, ("certificates", Box::pin(issuer.run(self.cluster.member()))));
+        }
+        node.spawn_when_ready(
+            &node.runtime,
+            ("events", Box::pin(events::replicate(Arc::clone(&self.cluster)))),
+        );
+        node.spawn_when_ready(&node.runtime, ("observation", Box::pin(Arc::clone(&self).observe())));
+        for (name, duty) in DUTIES {
+            node.spawn_when_ready(&node.runtime, (name, Box::pin(Arc::clone(&self).repeat(name, duty))));
+        }
+        Vec::new()
+    }
+
+    fn start_replica(&self, _: NewReplica<'_>) -> Result<Hosted, StorageError> {
+        unreachable!("only the first service of a kind runs its replicas")
+    }
+
+    fn check_before_serving(&self) -> Task<'_, Result<(), String>> {
+        Box::pin(async {
+            while self.issuer.is_some()
+                && let Err(status) = defaults::initialize(&self.cluster).await
+            {
+                report_failure(format_args!(
+                    "no client is served until authentication is on: {}",
+                    status.message()
+                ));
+                sleep(OBSERVATION_INTERVAL).await;
+            }
+            Ok(())
+        })
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let auth = self.cluster.users().unwrap_or_default();
+        let mut warnings = certificates::warnings(&self.cluster.node.config);
+        warnings.extend(auth.applications().live().filter_map(|application| upkeep::warning(application)));
+        warnings
+    }
+
+    fn metrics(&self) -> Vec<Family> {
+        let backup_seconds = self.cluster.directory().administration().last_backup_ms / 1000;
+        let help = "When the last complete backup began; 0 if none is recorded";
+        let backup = one(Gauge, "quorate_last_backup_timestamp_seconds", help, backup_seconds as i64);
+        let auth = self.cluster.users().unwrap_or_default();
+        let samples = Vec::from_iter(
+            auth.applications()
+                .live()
+                .map(|it| (vec![("application", it.name.clone())], Value::Number(it.is_full.into()))),
+        );
+        let help = "1 while an application is above its quota of bytes";
+        let full = (!samples.is_empty()).then_some(Family {
+            name: "quorate_application_full",
+            help,
+            kind: Gauge,
+            samples,
+        });
+        [Some(backup), full, certificates::metric(&self.cluster.node.config)].into_iter().flatten().collect()
+    }
+}

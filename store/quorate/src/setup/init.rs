@@ -1,0 +1,87 @@
+//! `quorate init`: the first member of a cluster.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use quorate_operations::token::JoinToken;
+use quorate_server::identity::unix_seconds;
+use quorate_tls::authority::ClusterAuthority;
+use quorate_tls::issue::write;
+
+use super::Result;
+use super::machine::{Machine, check_ports};
+
+const TOKEN_SECONDS: u64 = 3600;
+
+/// Make this machine the first member of a cluster, with all services, TLS and authentication
+///
+/// It writes a configuration, prints the command for the other machines, and then serves. Run again, it only
+/// serves.
+#[derive(Debug, clap::Args)]
+pub struct Init {
+    #[command(flatten)]
+    machine: Machine,
+    /// Take the master keys of another cluster, to restore its encrypted objects
+    #[arg(long, value_name = "FILE")]
+    master_key_file: Option<PathBuf>,
+    /// Write the token to this file instead of printing it, for `quorate join --token-file`
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl Init {
+    pub fn main(self) -> u8 {
+        self.machine.run("init", false, || self.set_up())
+    }
+
+    fn set_up(&self) -> Result<()> {
+        let machine = &self.machine;
+        let settings = machine.settings(|settings| {
+            let unique = format!("{}-{}", unix_seconds(), std::process::id());
+            settings.set("This counts only at the first start.", "initial-cluster-token", unique);
+        });
+        let config = settings.resolve()?;
+        check_ports(&config)?;
+        let folder = machine.folder();
+        if folder.admin().cert_file.exists() {
+            return Err(
+                "a member has run in this folder: see `quorate join --replace-lost-disk`, or name a new one"
+                    .into(),
+            );
+        }
+        let authority = machine.own_authority()?.map_or_else(ClusterAuthority::generate, Ok)?;
+        authority.save(&folder)?;
+        self.provide_master_key()?;
+        let endpoints = config.advertise_client_urls.iter().map(|url| url.authority()).collect();
+        let token = JoinToken::new(&authority, endpoints, unix_seconds() + TOKEN_SECONDS);
+        self.token_file.iter().try_for_each(|path| write(path, &format!("{token}\n"), 0o600))?;
+        machine.finish(&settings)?;
+        eprintln!("No backup has these secrets. Keep a copy of them, apart from the backups:");
+        eprintln!(
+            "  {}, without which encrypted objects cannot be read",
+            machine.master_key_file().display()
+        );
+        eprintln!("  {} and ca.pem beside it, which clients trust", folder.authority().key_file.display());
+        if self.token_file.is_none() {
+            eprintln!(
+                "Within an hour, run this on each other machine. The token gives full control of the cluster."
+            );
+            writeln!(std::io::stdout(), "quorate join {token} --data-dir DIR --address HOST")?;
+        }
+        Ok(())
+    }
+
+    fn provide_master_key(&self) -> Result<()> {
+        let own = self.machine.master_key_file();
+        match &self.master_key_file {
+            Some(path) => {
+                let keys = std::fs::read_to_string(path)
+                    .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+                Ok(write(&own, &keys, 0o600)?)
+            }
+            None if own.exists() => Ok(()),
+            None => Ok(quorate_ctl::add_master_key(&own)
+                .map_err(|error| format!("cannot write {}: {error}", own.display()))?),
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! `quorate join`: a further member of a cluster.
+//!
+//! The command first fetches the authority's certificate without verifying the server, and compares it with
+//! the fingerprint in the token. It shows the token only on a second connection, which that authority has
+//! verified.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use quorate_api::duration::parse_duration;
+use quorate_api::proto::quorate as pb;
+use quorate_client::{Client, ClientError, Endpoint};
+use quorate_operations::token::JoinToken;
+use quorate_server::identity::unix_seconds;
+use quorate_tls::issue::write;
+use tonic::Code;
+
+use super::Result;
+use super::machine::{CLIENT_PORT, Machine, check_ports};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The lifetime of a token that the command makes itself. It allows for clocks that differ.
+const OWN_TOKEN_SECONDS: u64 = 3600;
+
+/// Make this machine a member of a cluster of `quorate init`
+///
+/// It writes a configuration, and then serves. Run again, it only serves.
+#[derive(Debug, clap::Args)]
+pub struct Join {
+    /// What `quorate init` or `quorate token` has printed. With --authority-key, the addresses of members
+    /// instead, separated by commas
+    #[arg(required_unless_present = "token_file", conflicts_with = "token_file")]
+    token: Option<String>,
+    /// Read the token from this file, which other processes cannot see as they can a command line
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    machine: Machine,
+    /// Take the place of the member at this address, whose data is lost
+    #[arg(long)]
+    replace_lost_disk: bool,
+    /// How long to wait for the cluster to answer, and for --token-file to appear
+    #[arg(long, default_value = "1m", value_name = "TIME", value_parser = duration)]
+    wait: Duration,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_duration(text).ok_or("write a duration such as 30s")
+}
+
+fn is_temporary(error: &(dyn std::error::Error + 'static)) -> bool {
+    match error.downcast_ref() {
+        Some(ClientError::Refused { code, .. }) => matches!(code, Code::Unavailable | Code::DeadlineExceeded),
+        Some(ClientError::Io { error, .. }) => error.kind() == ErrorKind::NotFound,
+        Some(ClientError::Unreachable(_) | ClientError::Unknown(_)) => true,
+        _ => false,
+    }
+}
+
+impl Join {
+    pub fn main(self) -> u8 {
+        self.machine.run("join", self.replace_lost_disk, || self.set_up())
+    }
+
+    fn set_up(&self) -> Result<()> {
+        let machine = &self.machine;
+        let config = machine.settings(|_| {}).resolve()?;
+        check_ports(&config)?;
+        let [peer_url] = &config.initial_advertise_peer_urls[..] else {
+            return Err("a member that joins has one peer URL".into());
+        };
+        let request = pb::JoinRequest {
+            token: String::new(),
+            name: config.name.clone(),
+            peer_url: peer_url.to_string(),
+            replace_lost_disk: self.replace_lost_disk,
+        };
+        let answer = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(self.persist(request))?;
+        write(&machine.folder().authority().key_file, &answer.authority_key, 0o600)?;
+        if !answer.master_keys.is_empty() {
+            write(&machine.master_key_file(), &answer.master_keys, 0o600)?;
+        }
+        machine.finish(&machine.settings(|settings| {
+            if answer.master_keys.is_empty() {
+                settings.set("", "s3-master-key-file", "");
+            }
+            settings.set("As on the other members.", "protocol", &answer.protocol);
+            settings.set("", "certificate-lifetime", format!("{}s", answer.certificate_lifetime_seconds));
+            settings.set("These count only at the first start.", "initial-cluster-state", "existing");
+            settings.set("", "initial-cluster", &answer.initial_cluster);
+        }))
+    }
+
+    async fn persist(&self, request: pb::JoinRequest) -> Result<pb::JoinResponse> {
+        let begun = Instant::now();
+        let mut has_told = false;
+        loop {
+            match self.ask(request.clone()).await {
+                Err(error) if is_temporary(&*error) && begun.elapsed() < self.wait => {
+                    if !std::mem::replace(&mut has_told, true) {
+                        eprintln!("quorate join: waiting up to {:?} (--wait): {error}", self.wait);
+                    }
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn ask(&self, request: pb::JoinRequest) -> Result<pb::JoinResponse> {
+        let token = self.token()?;
+        let endpoints = token.endpoints.iter().map(|it| format!("https://{it}").parse());
+        let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, String>>()?;
+        let unverified = Client::for_endpoints(endpoints.clone(), None, CALL_TIMEOUT);
+        let chain = unverified.read(&pb::AuthorityGetRequest {}).await?.certificate;
+        if !token.pins(&chain) {
+            return Err(format!(
+                "the token is for another cluster than the one at {}",
+                token.endpoints.join(", ")
+            )
+            .into());
+        }
+        let file = self.machine.folder().authority().cert_file;
+        write(&file, &chain, 0o644)?;
+        // The call can be repeated, so it is tried at one member after another, like a read.
+        let verified = Client::for_endpoints(endpoints, Some(file), CALL_TIMEOUT);
+        Ok(verified.read(&pb::JoinRequest { token: token.to_string(), ..request }).await?)
+    }
+
+    fn token(&self) -> Result<JoinToken> {
+        let text = match &self.token_file {
+            Some(path) => std::fs::read_to_string(path)
+                .map_err(|error| ClientError::Io { what: path.display().to_string(), error })?,
+            None => self.token.clone().unwrap_or_default(),
+        };
+        match (text.parse::<JoinToken>(), self.machine.own_authority()?) {
+            (Err(_), Some(authority)) => {
+                let has_port = |address: &str| address.contains(':') && !address.ends_with(']');
+                let endpoints = text
+                    .trim()
+                    .split(',')
+                    .map(|it| if has_port(it) { it.into() } else { format!("{it}:{CLIENT_PORT}") });
+                Ok(JoinToken::new(&authority, endpoints.collect(), unix_seconds() + OWN_TOKEN_SECONDS))
+            }
+            (token, _) => Ok(token?),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+// Caches, and one cache with its slow commands and its keys.
+
+import { spell } from "../../bytes.js";
+import { h } from "../../dom.js";
+import { formatUsage } from "../../sizes.js";
+import { askDeletion, field, outcome, rowButton } from "../../views/form.js";
+import { button, card, detail, loaded, pageLink, preview, problem, table, time } from "../../views/parts.js";
+import { Caches } from "../models/caches.js";
+import { changeCard, createForm } from "./forms.js";
+
+/** @typedef {import('../text.js').Words} Words */
+/** @typedef {import('../models/caches.js').Cache} Cache */
+/** @typedef {{ id: string, name: string }[]} Members */
+
+/** @param {Words} words @param {Members} members @param {Caches} model */
+function cachesView(words, members, model) {
+  const { cache: text } = words;
+  const heads = [text.name, text.port, text.leader, text.replicas, text.memory, words.keys, text.hitRatio, text.commands, ""];
+  return loaded(words, model.list, ({ caches, hasMore }) => [
+    card(
+      words.caches,
+      h("p.soft", {}, text.why),
+      model.name === "" && createForm(words, model),
+      h("div.sticky", { key: "remove" }, outcome(words, model.actions.remove)),
+      caches.length === 0 ? h("p", {}, text.empty) : table(heads, caches.map((cache) => cacheRow(words, members, model, cache))),
+      caches.map(({ name, error, figures }) => [
+        problem(words, error && `${name}: ${error}`),
+        problem(words, figures?.notListening ? `${name}: ${text.notListening} ${figures.notListening}` : ""),
+      ]),
+      hasMore && button(words.more, () => void model.list.more()),
+    ),
+    model.name !== "" && caches.map((cache) => changeCard(words, model, cache)),
+    model.name !== "" && caches.map(({ id, figures }) => figures !== null && [slowCard(words, figures), keysCard(words, model, id)]),
+  ]);
+}
+
+/** @param {Words} words @param {Members} members @param {Caches} model @param {Cache} cache */
+function cacheRow(words, members, { api, list, actions }, cache) {
+  const { locale, cache: text } = words;
+  const { name, settings, leader, replicas, figures } = cache;
+  const remove = () => api.change("cache/delete", { id: cache.id }).then(() => list.load());
+  const ask = () => void askDeletion(words, api, actions.remove, words.edit.sureDelete(name), remove);
+  const nameOf = (/** @type {string} */ id) => members.find((member) => member.id === id)?.name ?? id;
+  const numbers = figures && [
+    formatUsage(figures.used, figures.limit),
+    figures.keys.toLocaleString(locale),
+    figures.hitRatio?.toLocaleString(locale, { style: "percent", maximumFractionDigits: 1 }) ?? "–",
+    figures.commands.toLocaleString(locale),
+  ];
+  const link = [pageLink("caches", name), !settings.complete && [" ", h("span.badge.warn", {}, words.edit.incomplete)]];
+  const leading = leader === "" ? h("span.badge.down", {}, text.noLeader) : nameOf(leader);
+  const cells = [link, settings.port, leading, replicas.map(nameOf).sort().join(", "), ...(numbers ?? ["–", "–", "–", "–"])];
+  return { key: name, cells: [...cells, rowButton(words.delete, name, ask)] };
+}
+
+/** @param {Words} words @param {NonNullable<Cache['figures']>} figures */
+function slowCard(words, { slow }) {
+  const { cache: text } = words;
+  const rows = slow.map(({ id, seconds, microseconds, words: command, client }) => ({
+    key: String(id),
+    cells: [time(words, seconds * 1000), `${microseconds / 1000} ms`, h("code", {}, command.map(preview).join(" ")), spell(client)],
+  }));
+  return card(text.slow, rows.length === 0 ? h("p.soft", {}, words.none) : h("div.of-cache", {}, table([text.time, text.duration, text.command, text.client], rows)));
+}
+
+/** @param {Words} words @param {Caches} model @param {number} id */
+function keysCard(words, model, id) {
+  const { cache: text } = words;
+  const onsubmit = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    const data = new FormData(/** @type {HTMLFormElement} */ (event.target));
+    model.scan({ id, db: String(Number(data.get("db"))), pattern: String(data.get("pattern") || "*"), cursor: "0" });
+  };
+  const fields = [field(text.database, "db", { type: "number", min: 0, max: 15, placeholder: "0" }), field(text.pattern, "pattern", { placeholder: "*" })];
+  const page = (/** @type {NonNullable<NonNullable<Caches['keys']>['content']>} */ { keys, next }) => {
+    const rows = keys.map(({ name, type, seconds, length, value }, at) => ({
+      key: String(at),
+      cells: [h("code", {}, preview(name)), type, type && length, seconds < 0 ? "–" : `${seconds} s`, h("code", {}, preview(value))],
+    }));
+    return [
+      rows.length === 0 ? h("p.soft", {}, text.noKeys) : h("div.of-cache", {}, table([text.key, text.type, text.length, text.expires, text.value], rows)),
+      next !== null && button(text.next, () => model.scan(next)),
+    ];
+  };
+  return card(words.keys, h("form.create", { onsubmit }, fields, h("button.main", {}, text.scan)), model.keys !== null && loaded(words, model.keys, page));
+}
+
+/**
+ * @param {import('../../services.js').Context} context
+ * @returns {import('../../services.js').Page<import('../text.js').Words>}
+ */
+export function cachesPage({ api, cluster, changed }) {
+  const caches = new Caches(api, changed);
+  return {
+    actions: caches.actions,
+    list: () => caches.list,
+    show: (path) => caches.open(path),
+    view(words) {
+      const view = cachesView(words, cluster.known.members, caches);
+      return caches.name === "" ? view : detail(words, { page: "caches", title: words.caches, name: caches.name }, view);
+    },
+  };
+}

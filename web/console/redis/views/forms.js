@@ -1,0 +1,93 @@
+// The forms that create and change a cache.
+
+import { Failure } from "../../api.js";
+import { h } from "../../dom.js";
+import { formatQuota, parseQuota } from "../../sizes.js";
+import { choice, field, form, outcome, secretBox } from "../../views/form.js";
+import { button, card, problem } from "../../views/parts.js";
+import { configure, createCache, listCaches, randomPassword } from "../models/changes.js";
+
+/** @typedef {import('../text.js').Words} Words */
+/** @typedef {import('../../views/form.js').Values} Values */
+/** @typedef {import('../models/caches.js').Caches} Caches */
+
+const EVICTIONS = [
+  "noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random",
+  "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
+];
+
+const PORT = { type: "number", min: 1, max: 65_535 };
+const REPLICAS = { type: "number", min: 0, max: 99 };
+
+/** @param {Values} value */
+const parameters = (value) => ({ durability: value("durability"), "maxmemory-policy": value("eviction") });
+
+/** @param {Words} words @param {import('../../views/form.js').Action} action */
+function passwordBox(words, action) {
+  return action.result && secretBox(words, action, words.edit.once(action.result.name), action.result.password);
+}
+
+/** @param {Words} words @param {Caches} model */
+export function createForm(words, { api, list, actions }) {
+  const { cache, edit: text } = words;
+  const fields = [
+    field(cache.name, "name", { required: true, maxlength: 63 }),
+    field(cache.memory, "memory", { size: 8, placeholder: "64MB" }),
+    field(cache.port, "port", { ...PORT, required: true }),
+    field(cache.replicas, "replicas", { ...REPLICAS, placeholder: words.optional }),
+    choice(text.durability, "durability", ["sync", "async", "none"]),
+    choice(text.eviction, "eviction", EVICTIONS),
+  ];
+  const create = async (/** @type {Values} */ value) => {
+    const name = value("name");
+    const settings = {
+      memory_bytes: parseQuota(words, value("memory") || "64MB"),
+      port: Number(value("port")),
+      replicas: Number(value("replicas")),
+      volatile: value("durability") === "none",
+    };
+    return { name, password: await createCache(api, name, settings, parameters(value)).finally(() => void list.load()) };
+  };
+  return [form(words, actions.create, text.create, fields, create), passwordBox(words, actions.create)];
+}
+
+/** @param {Words} words @param {Caches} model @param {import('../models/caches.js').Cache} cache */
+export function changeCard(words, { api, list, actions }, { id, name, settings, figures }) {
+  const { cache, edit: text } = words;
+  if (!settings.complete) return problem(words, text.unfinished);
+  const options = (/** @type {string[]} */ values, now = "") =>
+    Object.fromEntries([["", now ? `${text.unchanged} (${now})` : text.unchanged], ...values.map((one) => [one, one])]);
+  const fields = [
+    field(cache.memory, "memory", { size: 8, placeholder: formatQuota(settings.memory_bytes ?? 0) }),
+    field(cache.port, "port", { ...PORT, placeholder: settings.port }),
+    field(cache.replicas, "replicas", { ...REPLICAS, placeholder: settings.replicas }),
+    !settings.volatile && choice(text.durability, "durability", options(["sync", "async"], figures?.durability)),
+    choice(text.eviction, "eviction", options(EVICTIONS, figures?.eviction)),
+  ];
+  const change = async (/** @type {Values} */ value) => {
+    // The request replaces all settings, so the others must be the current ones.
+    const wanted = (await listCaches(api)).find((one) => one.id === id)?.settings;
+    if (!wanted) throw new Failure(text.gone, 5);
+    if (value("memory")) wanted.memory_bytes = parseQuota(words, value("memory"));
+    for (const number of ["port", "replicas"].filter(value)) wanted[number] = Number(value(number));
+    if (["memory", "port", "replicas"].some(value)) await api.change("cache/set", { id, settings: wanted });
+    // A lower `maxmemory` that a client has set would override the new limit.
+    await configure(api, id, { ...parameters(value), maxmemory: value("memory") && "0" });
+    await list.load();
+    return true;
+  };
+  const renew = async () => {
+    const password = randomPassword();
+    await configure(api, id, { requirepass: password });
+    if (actions.create.result?.name === name) actions.create.clear();
+    return { name, password };
+  };
+  return card(
+    text.change,
+    form(words, actions.change, text.change, fields, change),
+    actions.change.result && h("p.good", { role: "status" }, words.saved),
+    button(text.renew, () => actions.password.ask(text.sureRenew(name), text.renew, renew)),
+    outcome(words, actions.password),
+    passwordBox(words, actions.password),
+  );
+}
