@@ -78,7 +78,7 @@ pub trait Gate: Any + Send + Sync {
         &self,
         headers: &HeaderMap,
         extensions: &Extensions,
-        is_for_learners: bool,
+        route: &Route,
     ) -> Result<Admission, ApiError>;
 
     /// Replicates a command in the default keyspace, with the caller's rights.
@@ -127,7 +127,7 @@ impl Service {
         extensions: &Extensions,
         request: &dyn Any,
     ) -> Result<Caller<'_>, ApiError> {
-        let admission = self.gate.admit(headers, extensions, self.route.is_for_learners)?;
+        let admission = self.gate.admit(headers, extensions, self.route)?;
         let caller = Caller { gate: &*self.gate, admission };
         let auth = users(caller.cluster())?;
         match self.route.need {

@@ -15,7 +15,7 @@ mod outages;
 mod outbox;
 mod requests;
 mod rights;
-mod samples;
+pub mod samples;
 mod space;
 mod transactions;
 

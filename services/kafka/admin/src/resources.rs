@@ -106,12 +106,17 @@ impl Resources for Topics {
     fn variables(&self, cluster: &Cluster, access: &Access<'_>) -> Variables {
         let config = &cluster.node.config;
         let Some(own) = config.advertised_kafka_urls().into_iter().next() else { return Vec::new() };
-        // Unless the addresses are set by hand, assume that the other members have the same port. A client
-        // skips a bootstrap server that does not answer.
+        // Unless the addresses are set by hand, assume that the other members have the same port, but for
+        // their offsets on a shared host. A client skips a bootstrap server that does not answer.
         let mut servers = vec![access.host.map_or(own.clone(), |host| own.with_host(host)).authority()];
         if config.kafka.advertise_urls.is_empty() {
-            servers
-                .extend(access.client_urls(cluster).iter().map(|url| own.with_host(url.host()).authority()));
+            let urls = access.client_urls(cluster);
+            let offset = |at: usize| config.keyspace_url(0, &urls[at]).port();
+            for (at, url) in urls.iter().enumerate() {
+                servers.push(
+                    url.with_port(own.port().wrapping_add(offset(at)).wrapping_sub(offset(0))).authority(),
+                );
+            }
             servers.dedup();
         }
         let protocol = if own.is_secure() { "SASL_SSL" } else { "SASL_PLAINTEXT" };

@@ -121,7 +121,7 @@ impl KeyspaceRouter {
         }
         if let Some((name, id)) = &self.own {
             if tenancy::is_for_cluster(&self.default, name, request.uri().path()) {
-                return Ok(None);
+                return Ok(Some(Target::Here(Arc::clone(&self.default))));
             }
             // Backup calls bypass the keyspace's users, so they are refused on the keyspace's own port.
             if backup::is_call(request.uri().path()) {

@@ -4,12 +4,13 @@ use std::any::Any;
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap};
-use quorate_admin::{Admission, Gate};
+use quorate_admin::{Admission, Gate, Route};
 use quorate_api::ApiError;
 use quorate_kv::{Applied, Command};
 use quorate_node::{Cluster, Task};
 
 use super::admission::{Caller, Service};
+use super::needs::Need;
 use crate::keyspace::KeyspaceReplica;
 
 pub(super) struct KeyspaceGate {
@@ -43,12 +44,18 @@ impl Gate for KeyspaceGate {
         &self,
         headers: &HeaderMap,
         extensions: &Extensions,
-        is_for_learners: bool,
+        route: &Route,
     ) -> Result<Admission, ApiError> {
         if self.keyspace().is_some() && !self.is_for_all {
+            // A caller without the right in the addressed keyspace is told that first.
+            let addressed = Service::new(Arc::clone(&self.addressed));
+            let need = if route.need == quorate_admin::Need::Root { Need::Root } else { Need::User };
+            addressed
+                .resume(addressed.admit_headers(headers, extensions, route.is_for_learners)?)
+                .check(need)?;
             return Err(ApiError::OnlyDefaultKeyspace);
         }
-        self.default.admit_headers(headers, extensions, is_for_learners)
+        self.default.admit_headers(headers, extensions, route.is_for_learners)
     }
 
     fn propose<'a>(&'a self, by: &'a Admission, command: &'a Command) -> Task<'a, Result<Applied, ApiError>> {

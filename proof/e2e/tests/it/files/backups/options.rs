@@ -110,7 +110,7 @@ fn an_application_is_restored_with_its_login_and_only_its_resources() {
         json(&store.cluster.ok(0, &Vec::from_iter(line.split(' ').chain(["-w=json", "--user=root:word"]))))
     };
     for store in [&source, &target] {
-        for line in ["user add root:word", "auth enable"] {
+        for line in ["user add root:word", "auth enable --all-keyspaces"] {
             store.cluster.ok(0, &Vec::from_iter(line.split(' ')));
         }
     }
