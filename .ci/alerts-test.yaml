@@ -179,3 +179,30 @@ tests:
           - {labels: '{alertname="QuorateMirrorAlone"}', value: 1}
           - {labels: '{alertname="QuorateMirrorCannotPull"}', value: 1}
           - {labels: '{alertname="QuorateMirrorWrongDigest"}', value: 1}
+
+  - name: backups, certificates and applications over two days
+    interval: 4m
+    input_series:
+      - {series: 'quorate_last_backup_timestamp_seconds{job="never"}', values: 0x600}
+      - {series: 'quorate_last_backup_timestamp_seconds{job="once"}', values: 1x600}
+      - {series: 'quorate_last_backup_timestamp_seconds{job="daily",instance="a"}', values: 1x360 86400x240}
+      # Members that lag raise no alert.
+      - {series: 'quorate_last_backup_timestamp_seconds{job="daily",instance="b"}', values: 1x600}
+      - {series: 'quorate_last_backup_timestamp_seconds{job="daily",instance="c"}', values: 0x600}
+      # These expire after 15.5 and 90 days.
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{file="cert-file"}', values: 1339200x600}
+      - {series: 'quorate_certificate_expiry_timestamp_seconds{file="peer-cert-file"}', values: 7776000x600}
+      - {series: 'quorate_application_full{application="shop",instance="a"}', values: 0x540 1x60}
+      - {series: 'quorate_application_full{application="shop",instance="b"}', values: 0x540 1x60}
+      - {series: 'quorate_application_full{application="billing"}', values: 0x600}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 35h
+        exp_samples: []
+      - expr: count by (alertname, job, file, application) (ALERTS{alertstate="firing"})
+        eval_time: 37h
+        exp_samples:
+          - {labels: '{alertname="QuorateNoBackup",job="never"}', value: 1}
+          - {labels: '{alertname="QuorateBackupOld",job="once"}', value: 1}
+          - {labels: '{alertname="QuorateCertificateExpires",file="cert-file"}', value: 1}
+          - {labels: '{alertname="QuorateApplicationFull",application="shop"}', value: 1}

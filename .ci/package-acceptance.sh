@@ -57,15 +57,19 @@ verdict=$(systemd-analyze verify --man=no quorate.service quorate-backup.service
 unit=/usr/lib/systemd/system/quorate.service
 mapfile -t variables < <(sed -n 's/^Environment=//p' "$unit"; grep '^[A-Z]' /etc/default/quorate || true)
 read -ra command < <(sed -n 's/^ExecStart=//p' "$unit")
-setpriv --reuid quorate --regid quorate --init-groups env "${variables[@]}" "${command[@]}" 2>/log &
-service=$!
-set +x
-for _ in $(seq 300); do
-    ! grep -q 'ready to serve client requests' /log || break
-    kill -0 "$service" || fail "$(cat /log)"
-    sleep 0.1
-done
-set -x
+start_service() {
+    : >/log
+    setpriv --reuid quorate --regid quorate --init-groups env "${variables[@]}" "${command[@]}" 2>/log &
+    service=$!
+    set +x
+    for _ in $(seq 300); do
+        ! grep -q 'ready to serve client requests' /log || break
+        kill -0 "$service" || fail "$(cat /log)"
+        sleep 0.1
+    done
+    set -x
+}
+start_service
 [ "$(etcdctl --command-timeout 20s put greeting hello)" = OK ]
 [ "$(etcdctl --command-timeout 20s get greeting --print-value-only)" = hello ]
 [ "$(stat --format %U "/proc/$service")" = quorate ]
@@ -81,6 +85,20 @@ kill -TERM "$service"
 code=0
 wait "$service" || code=$?
 [ "$code" = 0 ] || fail "exit code $code" "$(cat /log)"
+
+# The same service and backup after `quorate init`, which must not take over a member that has flags.
+as_quorate() { setpriv --reuid quorate --regid quorate --init-groups "$@"; }
+! as_quorate quorate init --data-dir /var/lib/quorate/data --address 127.0.0.1 --no-start || fail 'init has succeeded'
+for home in /var/lib/quorate /var/lib/quorate/data; do
+    find /var/lib/quorate /var/backups/quorate -mindepth 1 -delete
+    as_quorate quorate init --data-dir $home --address 127.0.0.1 --no-start >/dev/null
+    start_service
+    (source $home/admin.env && quorate app create shop >/dev/null)
+    as_quorate /usr/lib/quorate/backup
+    ls /var/backups/quorate/runs/*Z/keyspace-shop.db
+    kill -TERM "$service"
+    wait "$service"
+done
 
 # Where systemd runs, an upgrade restarts the service, and a removal stops it.
 mkdir -p /run/systemd/system
@@ -108,6 +126,6 @@ dpkg --purge quorate
 END
 
 # shellcheck disable=SC2016
-timeout --foreground 90 unshare --mount --net --pid --fork --kill-child \
+timeout --foreground 150 unshare --mount --net --pid --fork --kill-child \
     sh -c 'ip link set lo up && exec chroot "$0" /bin/bash /test' "$debian"
 echo 'the packages work'

@@ -50,6 +50,13 @@ install_cache_servers() {
     from_conda clients/cache/redis redis-server=7.2
 }
 
+# The libraries of examples/shop.
+install_shop() {
+    local packages
+    mapfile -t packages <examples/shop/requirements.txt
+    from_pypi clients/shop "${packages[@]}"
+}
+
 install_node() {
     command -v npm >/dev/null || .ci/debian nodejs npm
 }

@@ -219,6 +219,32 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot open the port of the cache {{ $labels.cache }}."
+      - alert: QuorateNoBackup
+        expr: max by (job) (quorate_last_backup_timestamp_seconds) == 0
+        for: 36h
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster {{ $labels.job }} has no record of a complete backup."
+      - alert: QuorateBackupOld
+        # This allows for a daily run that takes up to 11 hours.
+        expr: time() - (max by (job) (quorate_last_backup_timestamp_seconds) > 0) > 36 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete backup of {{ $labels.job }} began {{ $value | humanizeDuration }} ago."
+      - alert: QuorateCertificateExpires
+        # With a --certificate-lifetime of three weeks or less, lower the limit to a third of that.
+        expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate in the {{ $labels.file }} of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+      - alert: QuorateApplicationFull
+        expr: max by (job, application) (quorate_application_full) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The application {{ $labels.application }} is above its quota of bytes, and cannot add data."
       - alert: QuorateMirrorAlone
         # Give each ring a job of its own.
         expr: quorate_mirror_ring_successors == 0 and on (job) count by (job) (quorate_mirror_ring_successors) > 1

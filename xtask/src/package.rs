@@ -27,14 +27,16 @@ const OUTPUT: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The files to install from `packaging/`, each as source, destination, and whether it is executable.
-const FILES: [(&str, &str, bool); 14] = [
+const FILES: [(&str, &str, bool); 16] = [
     ("packaging/backup", "lib/quorate/backup", true),
+    ("packaging/serve", "lib/quorate/serve", true),
     ("packaging/quorate.service", "lib/systemd/system/quorate.service", false),
     ("packaging/quorate-backup.service", "lib/systemd/system/quorate-backup.service", false),
     ("packaging/quorate-backup.timer", "lib/systemd/system/quorate-backup.timer", false),
     ("packaging/quorate-mirror.service", "lib/systemd/system/quorate-mirror.service", false),
     ("packaging/debian/default", "share/doc/quorate/examples/default", false),
     ("packaging/Dockerfile", "share/doc/quorate/examples/Dockerfile", false),
+    ("packaging/compose.yaml", "share/doc/quorate/examples/compose.yaml", false),
     ("packaging/kubernetes/quorate.yaml", "share/doc/quorate/examples/kubernetes.yaml", false),
     ("packaging/kubernetes/mirror.yaml", "share/doc/quorate/examples/kubernetes-mirror.yaml", false),
     ("packaging/monitoring/alerts.yaml", "share/doc/quorate/examples/prometheus-alerts.yaml", false),

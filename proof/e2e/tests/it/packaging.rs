@@ -31,6 +31,10 @@ pub const CACHE_METRICS: &str = "quorate_cache_";
 /// The prefix of the metrics of mirrors. `mirror::packaging` checks them.
 pub const MIRROR_METRICS: &str = "quorate_mirror_";
 
+/// The metrics that need TLS or an application. `proof/clients/production.sh` checks them.
+const SECURE_METRICS: [&str; 2] =
+    ["quorate_certificate_expiry_timestamp_seconds", "quorate_application_full"];
+
 /// Returns the names of all metrics that occur in a file.
 pub fn named_metrics(file: &str) -> BTreeSet<String> {
     let text = read(file);
@@ -56,7 +60,8 @@ fn alerts_and_the_dashboard_name_metrics_that_exist() {
     wait_until!(metrics().contains("\nquorate_keyspace_"), TIMEOUT, "{}", metrics());
     let metrics = metrics();
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
-    let known: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
+    let known: BTreeSet<&str> =
+        samples.filter_map(|line| line.split(['{', ' ']).next()).chain(SECURE_METRICS).collect();
     for file in MONITORING {
         let named = named_metrics(file);
         assert!(named.len() > 10, "{file}: {named:?}");

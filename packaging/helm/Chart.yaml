@@ -1,0 +1,4 @@
+apiVersion: v2
+name: quorate
+description: One replicated cluster that speaks the protocols of etcd, S3, Kafka and Redis
+version: 0.1.0
