@@ -5,10 +5,12 @@ source "$(dirname "$0")/../lib/all.sh"
 
 # chaos PROTOCOL FLAG...: the members run the release build. The clients are paced, so their debug build is fast enough.
 chaos() {
-    target/debug/quorate-lab chaos --binary target/release/quorate --keep-going --logs "target/chaos/$1" --protocol "$@"
+    PYTHONPATH=target/clients/shop target/debug/quorate-lab chaos --binary target/release/quorate --keep-going \
+        --application "examples/shop/shop.py \$ENV_FILE soak" --logs "target/chaos/$1" --protocol "$@"
 }
 
 step .ci/debian e2fsprogs faketime iproute2 mount util-linux
+step install_shop
 step build_release
 step cargo build --locked --workspace --tests --bins
 

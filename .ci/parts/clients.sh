@@ -20,6 +20,8 @@ install_clients() {
     install_etcd
     install_s3_clients
     install_cache_servers
+    install_shop
+    from_conda clients/containers kubernetes-helm docker-compose
     # kafkajs is one of the packages of web/.
     install_browser
     from_conda clients/minio minio-server=2025.01.20
@@ -143,6 +145,12 @@ kafka_connect() {
     proof/clients/kafka/connect.py mirror "$installed/kafka/mirror" --program "$quorate"
 }
 
+# from_nothing SCRIPT: clusters of `quorate init` and `quorate join`.
+from_nothing() {
+    PATH=${etcdctl35%/*}:$installed/s3/bin:$PATH:$cache_kits/redis/bin:$installed/containers/bin \
+        PYTHONPATH=$installed/s3:$installed/shop "proof/clients/$1.sh" "$quorate"
+}
+
 all_of_s3() {
     step s3_clients
     step s3_differential
@@ -169,6 +177,9 @@ step sync
 beside queues redis_jobs
 step kafka acceptance --seconds 10
 finish queues
+
+step from_nothing production
+step from_nothing containers
 
 beside etcd etcd_clients
 beside s3 all_of_s3

@@ -12,6 +12,7 @@
 //! | `testbed` | the cluster with its certificates and users, and the operator's commands |
 //! | `services` | the trait `Service`, and its implementation for each protocol |
 //! | `load` | the threads that run the clients |
+//! | `application` | an outside program that runs beside the clients |
 //! | `history` | what clients and the operator have observed |
 //! | `checks` | the four properties, as pure functions of the history |
 //! | `episode` | the steps of one episode |
@@ -22,6 +23,7 @@
 //! [`Violation`].
 #![forbid(unsafe_code)]
 
+mod application;
 pub mod careless;
 mod checks;
 mod episode;
@@ -40,6 +42,7 @@ use std::time::{Duration, Instant};
 
 use quorate_checker::Violation;
 
+use self::application::Application;
 use self::episode::Runner;
 pub use self::faults::{FAULTS, Fault};
 use self::history::History;
@@ -74,9 +77,15 @@ pub struct Options {
 }
 
 /// Runs the plan, and gives each part of the report to `print` once it is known.
-pub fn run(options: &Options, mut print: impl FnMut(&str)) -> Vec<Violation> {
+pub fn run(options: &Options, print: impl FnMut(&str)) -> Vec<Violation> {
+    run_with(options, None, print)
+}
+
+/// Like [`run`], with a shell command that runs as an application, and whose audit must succeed.
+pub fn run_with(options: &Options, application: Option<&str>, mut print: impl FnMut(&str)) -> Vec<Violation> {
     let mut testbed = Testbed::start(options, MEMBERS, &[]);
     let services = services::create(&testbed).expect("the services are created");
+    let mut application = application.map(|it| Application::start(&testbed, it).expect("an application"));
     let load = Load::start(&testbed, &services);
     let mut runner = Runner { testbed: &mut testbed, services: &services, load: &load };
     let recovery = runner.await_recovery();
@@ -107,11 +116,20 @@ pub fn run(options: &Options, mut print: impl FnMut(&str)) -> Vec<Violation> {
         runner.testbed.save("clients.log", &report::errors(&history));
         drop(history);
         print(&text);
+        if let Some(application) = &application {
+            print(&format!("  acknowledged to the application so far: {}\n", application.acknowledged()));
+        }
         violations.extend(found);
         episodes.push(episode);
     }
     let history = load.finish();
     testbed.save("clients.log", &report::errors(&history));
+    if let Some(application) = &mut application {
+        let found = application.audit();
+        testbed.save("application.log", &application.log());
+        print(&report::violations(found.as_slice()));
+        violations.extend(found);
+    }
     violations.extend(check_contents(&testbed, &services, &history, &mut print));
     print(&report::summary(&history, &episodes));
     violations

@@ -88,7 +88,7 @@ impl Testbed {
         self.cluster.home().join("ca.pem")
     }
 
-    fn key_pair(&self, name: &str) -> KeyPair {
+    pub fn key_pair(&self, name: &str) -> KeyPair {
         let path = self.cluster.home().join(name);
         KeyPair { cert_file: path.with_extension("pem"), key_file: path.with_extension("key") }
     }

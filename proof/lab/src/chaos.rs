@@ -46,6 +46,10 @@ pub(crate) struct Chaos {
     /// For how long each careless client runs alone
     #[arg(long, default_value_t = 20, requires = "careless")]
     alone_seconds: u64,
+    /// Also run this shell command as an application, whose env file is $ENV_FILE. It must print a line once
+    /// it works, and exit with 0 after SIGTERM
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["careless", "no_namespaces"])]
+    application: Option<String>,
     /// Hit only members in this role
     #[arg(long, value_name = "ROLE", value_parser = Role::ALL.map(Role::name))]
     target: Option<String>,
@@ -119,7 +123,7 @@ impl Chaos {
         ));
         let violations = match &careless {
             Some(careless) => careless::run(&options, careless, &mut print),
-            None => quorate_chaos::run(&options, &mut print),
+            None => quorate_chaos::run_with(&options, self.application.as_deref(), &mut print),
         };
         match violations.len() {
             0 => print("every promise was kept\n"),

@@ -51,6 +51,7 @@ mod packaging;
 mod peers;
 mod placement;
 mod ports;
+mod production;
 mod protocols;
 mod readiness;
 mod recorded_answers;

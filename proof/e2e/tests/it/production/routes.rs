@@ -1,0 +1,161 @@
+//! Calls every method and route of the client ports, without credentials and as another application.
+//!
+//! Whatever is not listed here must be refused for lack of a right. An error of another kind does not count,
+//! since a better request might have succeeded.
+
+use std::collections::BTreeSet;
+
+use quorate_api::ApiError;
+use quorate_api::schema::{self, Method, Schema};
+use quorate_server::REGISTRY;
+use serde_json::{Value, json};
+
+use super::application::{App, KINDS, Kind};
+use super::calls::{Grpc, Port, encode, method};
+use super::machine::{CLIENT_PORT, cluster};
+use super::{describe, retry};
+
+/// `Watch` of gRPC's health service is public, too.
+const PUBLIC: &str = "Authenticate AuthStatus AuthorityGet Join Check ServerReflectionInfo";
+/// What any application may call on the cluster's port. The lists are filtered.
+const FOR_APPLICATIONS: &str = "MemberList Status Alarm TopicList ConsumerGroupList";
+/// What the owner may call in its keyspace, and on the cluster's port. In this order, no call blocks.
+const FOR_KEYS: &str = "Range RangeStream Put Txn Watch Compact LeaseGrant LeaseKeepAlive LeaseTimeToLive \
+    LeaseLeases Lock Campaign Leader Observe Proclaim Resign Unlock DeleteRange LeaseRevoke \
+    TransactionCommit";
+const FOR_TOPICS: &str = "TopicCreate TopicGet TopicSet TopicRead TopicWrite TopicTrim ConsumerGroupReset \
+    ConsumerGroupDelete TransactionCommit TopicDelete";
+const PUBLIC_PAGES: &str = "/health /health/cluster /livez /readyz /readyz?verbose /version /console/";
+const OWNER: &str = "shop";
+const ENTRY: &str = "private";
+const LEASE: u32 = 7;
+
+/// Returns a request that names the owner's data wherever it can.
+fn request(method: &Method) -> Value {
+    let key = encode(ENTRY);
+    let reads = json!([{ "request_range": { "key": key } }]);
+    let fields = Schema::get().message(method.input).fields.iter().filter_map(|field| {
+        let value = match (&*field.name, field.kind) {
+            ("name" | "topic", _) if method.service.ends_with("Streams") => json!("shop.orders"),
+            ("name" | "bucket" | "role" | "user", schema::Kind::String) => json!(OWNER),
+            ("key", schema::Kind::String) => json!(ENTRY),
+            ("key" | "name", schema::Kind::Bytes) => json!(key),
+            ("ID" | "lease", _) => json!(LEASE),
+            ("TTL", _) => json!(600),
+            ("create_request", _) => json!({ "key": key }),
+            ("leader", schema::Kind::Message(_)) => {
+                json!({ "name": key, "key": key, "rev": 2, "lease": LEASE })
+            }
+            ("success", _) => reads.clone(),
+            ("parts", _) if method.name == "TransactionCommit" => {
+                json!([{ "keyspace": OWNER, "success": reads }])
+            }
+            ("records", _) if method.name == "TopicWrite" => json!([{ "value": encode("foreign") }]),
+            _ => return None,
+        };
+        Some((field.name.clone(), value))
+    });
+    fields.collect()
+}
+
+fn is_denial(answer: &str) -> bool {
+    let denials = [ApiError::PermissionDenied, ApiError::UserNameEmpty, ApiError::OnlyDefaultKeyspace];
+    denials.iter().any(|denial| answer.contains(&denial.to_string()))
+        || answer.contains("PermissionDenied")
+        || answer.contains(r#""code":7"#)
+}
+
+fn is_leak(answer: &str) -> bool {
+    [OWNER, ENTRY, &encode(ENTRY)].iter().any(|text| answer.contains(text))
+}
+
+/// Returns the answers of a method over gRPC, and at each of its paths for JSON.
+fn answers(port: &Port, caller: &Grpc, method: &'static Method) -> Vec<String> {
+    let request = request(method);
+    let mut answers = vec![describe(caller.begin(method, &request).and_then(|mut it| it.receive()))];
+    let routes = REGISTRY.apis().filter(|api| api.name == method.service).flat_map(|api| api.routes);
+    for route in routes.filter(|route| route.method == method.name && !route.path.is_empty()) {
+        answers.push(port.http(&format!("POST /v3/{}", route.path), &caller.headers, &request.to_string()).1);
+    }
+    answers
+}
+
+/// Returns what is served but not listed, or shows the owner's data.
+fn walk(port: &Port, caller: &Grpc, listed: &[&str]) -> Vec<String> {
+    let listed = BTreeSet::from_iter(listed.iter().flat_map(|names| names.split(' ')));
+    let mut findings = Vec::new();
+    for method in Schema::get().methods() {
+        let is_listed = listed.contains(&*method.name) || method.service == "grpc.health.v1.Health";
+        let mut served = answers(port, caller, method).into_iter().filter(|answer| !is_denial(answer));
+        let wrong = served.find(|answer| !is_listed || is_leak(answer));
+        findings.extend(wrong.map(|answer| format!("{}: {answer:.300}", method.name)));
+    }
+    for path in PUBLIC_PAGES.split(' ').chain(["/metrics", "/metrics/", "//metrics", "/debug/vars"]) {
+        let (status, answer) = port.http(&format!("GET {path}"), &caller.headers, "");
+        let is_listed = PUBLIC_PAGES.split(' ').any(|page| page == path);
+        if ![401, 403, 404].contains(&status) && (!is_listed || is_leak(&answer)) {
+            findings.push(format!("{path}: {answer:.600}"));
+        }
+    }
+    findings
+}
+
+#[test]
+fn only_listed_routes_are_open_to_strangers_and_other_applications() {
+    let [machine] = cluster("");
+    let shop = machine.create_app(OWNER);
+    let billing = machine.create_app("billing");
+    shop.write_all(ENTRY);
+    retry(|| shop.commit(&shop.topic()));
+    let owner = shop.etcd().expect("a login");
+    for name in ["LeaseGrant", "Put"] {
+        owner.call(name, request(method(name))).expect(name);
+    }
+    let common = machine.port(CLIENT_PORT);
+    let mut findings = Vec::new();
+    for (place, port, keyspace, open) in [
+        ("on the cluster's port", &common, None, FOR_APPLICATIONS),
+        ("by header", &common, Some(OWNER), ""),
+        ("on the owner's port", &shop.port(Kind::Keyspace), None, ""),
+    ] {
+        let stranger = port.grpc().expect("a connection");
+        let other = stranger.clone().log_in(&billing.login, &billing.secret).expect("a login");
+        for (who, mut caller, open) in [("a stranger", stranger, ""), ("billing", other, open)] {
+            caller.headers.extend(keyspace.map(|name| ("quorate-keyspace", name.into())));
+            findings
+                .extend(walk(port, &caller, &[PUBLIC, open]).iter().map(|it| format!("{who} {place}: {it}")));
+        }
+    }
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
+    shop.assert_has(&KINDS, &[ENTRY]);
+    assert!(is_leak(&machine.metrics()));
+    assert_eq!(common.clone().presenting(machine.certificate("admin")).http("GET /metrics", &[], "").0, 200);
+    other_origins_are_refused(&[common.clone(), shop.port(Kind::Keyspace)]);
+    the_same_requests_serve_the_owner(&common, &shop);
+}
+
+fn the_same_requests_serve_the_owner(common: &Port, shop: &App) {
+    for (port, listing, names) in
+        [(&shop.port(Kind::Keyspace), "Range", FOR_KEYS), (common, "TopicList", FOR_TOPICS)]
+    {
+        let owner = port.grpc().and_then(|it| it.log_in(&shop.login, &shop.secret)).expect("a login");
+        assert!(answers(port, &owner, method(listing)).iter().all(|answer| is_leak(answer)), "{listing}");
+        for name in names.split(' ') {
+            let answers = answers(port, &owner, method(name));
+            assert!(!answers.iter().any(|answer| is_denial(answer)), "{name}: {answers:?}");
+        }
+    }
+}
+
+fn other_origins_are_refused(ports: &[Port]) {
+    for port in ports {
+        let uploaded_page = format!("https://{}:9000", port.address.ip());
+        for line in ["GET /version", "GET /health", "POST /v3/auth/status", "OPTIONS /v3/kv/range"] {
+            let status = |origin: &str| port.http(line, &[("origin", origin.into())], "").0;
+            assert_eq!(status(&format!("https://{}", port.address)), 200, "{line}");
+            assert_eq!([status(&uploaded_page), status("null")], [403; 2], "{line}");
+        }
+        let page = port.grpc().expect("a connection").with("origin", &uploaded_page);
+        assert!(page.call("AuthStatus", json!({})).is_err());
+    }
+}
