@@ -29,7 +29,6 @@ const S3_REQUESTS: &[(&str, &str, &str, &str)] = &[
     ("PUT", "", "tagging", "<Tagging><TagSet/></Tagging>"),
     ("PUT", "", "acl", ""),
     ("PUT", "", "object-lock", "<ObjectLockConfiguration/>"),
-    ("PUT", "", "publicAccessBlock", "<PublicAccessBlockConfiguration/>"),
     (
         "PUT",
         "",

@@ -20,7 +20,9 @@ const INVALID: &str = "etcdserver: invalid auth token";
 const DENIED: &str = "etcdserver: permission denied";
 
 /// The RPCs served to every caller, and why.
-const FOR_ALL: [(&str, &str); 2] = [
+const FOR_ALL: [(&str, &str); 4] = [
+    ("AuthorityGet", "the certificate of the authority is public"),
+    ("Join", "its credential is the join token in the request"),
     ("Authenticate", "this is how a client says who it is"),
     ("AuthStatus", "a client must be able to find out whether it has to"),
 ];
