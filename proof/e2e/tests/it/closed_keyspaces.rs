@@ -94,8 +94,6 @@ async fn a_client_without_a_user_is_refused_every_call_at_every_member() {
             let path = format!("/{}/{}", method.service, method.name).leak();
             let due = match &*method.name {
                 "AuthStatus" => "ok",
-                // A machine that joins has no user yet.
-                "AuthorityGet" | "Join" => "quorate: only the default keyspace serves this",
                 "Authenticate" => "etcdserver: authentication failed, invalid user ID or password",
                 _ => NO_USER,
             };

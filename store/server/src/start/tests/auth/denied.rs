@@ -6,7 +6,7 @@ use axum::body::Body;
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
 use prost::Message;
-use quorate_api::proto::{etcdserverpb as pb, v3electionpb as electionpb, v3lockpb as lockpb};
+use quorate_api::proto::{etcdserverpb as pb, quorate, v3electionpb as electionpb, v3lockpb as lockpb};
 use quorate_kv::{Command, Put};
 use tonic::{Code, Status};
 use tower::Service;
@@ -49,6 +49,11 @@ fn message(method: &str) -> Vec<u8> {
         "Txn" => {
             let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put())) };
             pb::TxnRequest { failure: vec![put], ..Default::default() }.encode_to_vec()
+        }
+        "TransactionCommit" => {
+            let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put())) };
+            let part = quorate::TransactionPart { failure: vec![put], ..Default::default() };
+            quorate::TransactionCommitRequest { parts: vec![part], ..Default::default() }.encode_to_vec()
         }
         "Watch" => {
             let create = pb::WatchCreateRequest { key: key(), ..Default::default() };
