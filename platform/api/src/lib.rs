@@ -43,6 +43,7 @@ pub mod version;
 
 pub use error::ApiError;
 pub use quorate_duration as duration;
+pub use quorate_kv::levels;
 
 /// The generated messages and services, one module per protobuf package.
 ///

@@ -23,9 +23,6 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// The cluster level from which members send their condition.
-    pub const LEVEL: u32 = 7;
-
     pub fn has_withdrawn(&self, group: GroupId) -> bool {
         self.dropout.is_some() || self.withdrawn.contains(&group)
     }

@@ -28,7 +28,7 @@ pub(crate) struct Peer {
     pub answered_ms: u64,
     /// When any member was last known to reach the peer.
     pub seen_ms: u64,
-    /// `None` until the cluster has reached [`Condition::LEVEL`].
+    /// `None` until the cluster has reached the level at which members send it.
     pub condition: Option<Condition>,
 }
 

@@ -72,6 +72,55 @@ impl GroupKind {
             GroupKind::Keyspace | GroupKind::Volume | GroupKind::Cache => false,
         }
     }
+
+    /// Returns true if the directory checks names of this kind as it does those of keyspaces.
+    pub fn has_keyspace_name(self) -> bool {
+        match self {
+            GroupKind::Keyspace | GroupKind::Cache => true,
+            GroupKind::Bucket | GroupKind::Volume | GroupKind::Shard => false,
+        }
+    }
+
+    /// Returns true if groups of this kind take part in transactions across groups.
+    pub fn is_transactional(self) -> bool {
+        match self {
+            GroupKind::Keyspace | GroupKind::Shard => true,
+            GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
+        }
+    }
+
+    /// Returns true if a replica holds all its data in memory. It is placed by the memory of members, and
+    /// does not delay their readiness while it is loaded.
+    pub fn is_in_memory(self) -> bool {
+        match self {
+            GroupKind::Cache => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Shard => false,
+        }
+    }
+
+    /// Returns true if a replica mostly appends to its state, so a small page cache suffices.
+    pub fn is_log_structured(self) -> bool {
+        match self {
+            GroupKind::Shard | GroupKind::Cache => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume => false,
+        }
+    }
+
+    /// Returns true if a replica needs disk space that its member withholds for it.
+    pub fn has_disk_reserve(self) -> bool {
+        match self {
+            GroupKind::Shard => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
+        }
+    }
+
+    /// Returns true if a group hands out offsets, which it must not use again after it has lost entries.
+    pub fn has_offsets(self) -> bool {
+        match self {
+            GroupKind::Shard => true,
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Volume | GroupKind::Cache => false,
+        }
+    }
 }
 
 /// Returns true for a system group: a group that its service needs for every request, such as the bucket with

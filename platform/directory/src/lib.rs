@@ -30,6 +30,7 @@ mod entry;
 mod error;
 mod kind;
 mod layout;
+pub mod levels;
 mod pins;
 mod recalls;
 mod recovery;
@@ -331,7 +332,7 @@ impl Directory {
         write_quorum: u32,
         founders: Vec<u64>,
     ) -> Result<(), Error> {
-        if matches!(kind, GroupKind::Keyspace | GroupKind::Cache) {
+        if kind.has_keyspace_name() {
             validate_name(name)?;
         }
         let name = kind.name(name);

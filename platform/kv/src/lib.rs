@@ -74,7 +74,7 @@ pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcom
 pub use quorate_directory::{
     Administration, CacheSettings, Caches, DEFAULT_KEYSPACE, Deletion, Directory, DirectoryChange,
     DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, TrashChange,
-    Trashed, is_system_group, original_name,
+    Trashed, is_system_group, levels, original_name,
 };
 pub use record::{Event, KeyValue, LeaseId, Record, Revision};
 pub use state::{HashKv, HashingKv, History, LeaseView, MAX_TTL, State, clamp_ttl, txn_is_read_only};

@@ -42,7 +42,7 @@ use crate::storage::{Meta, Storage};
 use crate::tree::CountedTree;
 use crate::versions::Versions;
 use crate::{Error, KeyValue};
-use quorate_directory::{Directory, DirectoryChange};
+use quorate_directory::{Directory, DirectoryChange, levels};
 
 mod access;
 mod applications;
@@ -247,7 +247,8 @@ impl<S: Storage> State<S> {
         let directory = self.meta.directory.as_deref();
         if let MemberChange::Remove { id, strict: true } = change
             && directory.is_some_and(|directory| {
-                directory.depends_on(*id) || (self.meta.level >= 7 && directory.may_depend_on(*id))
+                directory.depends_on(*id)
+                    || (self.meta.level >= levels::RECALLS && directory.may_depend_on(*id))
             })
         {
             return Err(Error::LastReplica);
@@ -305,7 +306,7 @@ impl<S: Storage> State<S> {
 
     /// Drops the record of recalls below level 7, where members of earlier releases must have the same state.
     fn limit_directory_to_level(&mut self) {
-        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level < 7) {
+        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level < levels::RECALLS) {
             Arc::make_mut(directory).earlier_mut().for_each(Vec::clear);
         }
     }
@@ -313,7 +314,9 @@ impl<S: Storage> State<S> {
     /// Starts numbering the moves of all directory entries, once the cluster is at level 5 or higher. A
     /// `generation` of 0 means that an entry's moves are not numbered, so this raises every 0 to 1.
     fn begin_generations(&mut self) {
-        if let Some(directory) = self.meta.directory.as_mut().filter(|_| self.meta.level >= 5) {
+        if let Some(directory) =
+            self.meta.directory.as_mut().filter(|_| self.meta.level >= levels::MOVE_GENERATIONS)
+        {
             Arc::make_mut(directory)
                 .generations_mut()
                 .for_each(|generation| *generation = 1.max(*generation));

@@ -5,16 +5,13 @@ mod scheduler;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Move, Placement};
+use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Move, Placement, levels};
 use quorate_protocol::NodeId;
 
 use super::placement::{self, Leaders};
 use super::space::Space;
 use crate::{FIRST_GROUP, GroupId};
 use scheduler::Scheduler;
-
-/// The cluster level from which leaders are spread for each kind.
-const LEADERS_BY_KIND_LEVEL: u32 = 7;
 
 /// The maximum number of leaderships that a member transfers at a time. Each transfer pauses its group
 /// briefly.
@@ -178,7 +175,7 @@ impl Balancer {
         cluster: &Cluster<'_>,
         is_unfit: impl Fn(NodeId) -> bool,
     ) -> BTreeMap<GroupId, NodeId> {
-        if self.level < LEADERS_BY_KIND_LEVEL {
+        if self.level < levels::LEADERS_BY_KIND {
             return cluster.first_leaders(is_unfit);
         }
         let fit = BTreeSet::from_iter(
@@ -231,7 +228,7 @@ impl Balancer {
     /// while the imbalance is recent and small: it has lately been the preferred leader, and it leads at most
     /// one group of that kind more than the bound.
     fn due_leaders(&mut self, cluster: &Cluster<'_>, now: u64) -> BTreeMap<GroupId, NodeId> {
-        if self.level < LEADERS_BY_KIND_LEVEL {
+        if self.level < levels::LEADERS_BY_KIND {
             return cluster.leaders();
         }
         let Cluster { own, members, directory, .. } = *cluster;

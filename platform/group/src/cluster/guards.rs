@@ -200,7 +200,7 @@ impl Survey {
             return Vec::new();
         };
         let mut groups = self.assessed(|kind, name| {
-            matches!(kind, GroupKind::Keyspace | GroupKind::Shard)
+            kind.is_transactional()
                 && self.directory.get(&kind.name(name)).is_some_and(|it| !self.has_no_replica(it))
         });
         groups.retain(|group| match group.id == entry.id {

@@ -109,7 +109,7 @@ impl Space {
     /// Only a shard needs room to grow, or its new member would withdraw all its shards.
     pub(super) fn replica_bytes(&self, kind: GroupKind) -> u64 {
         if kind.has_consensus() {
-            return if kind == GroupKind::Shard && !self.withheld_bytes.is_empty() { SHARD_BYTES } else { 0 };
+            return if kind.has_disk_reserve() && !self.withheld_bytes.is_empty() { SHARD_BYTES } else { 0 };
         }
         // Leaving members may have only a part of a volume. They are left out, so the estimate errs high.
         let has_reported = |member: &u64| self.block_bytes.contains_key(member);
@@ -133,7 +133,7 @@ impl Space {
     /// Returns the room that each member has left once the moves in `directory` have ended.
     pub(super) fn left(&self, kind: GroupKind, directory: &Directory) -> BTreeMap<u64, Room> {
         let mut left = self.measured(kind).clone();
-        for (member, bytes) in self.withheld_bytes.iter().filter(|_| kind == GroupKind::Shard) {
+        for (member, bytes) in self.withheld_bytes.iter().filter(|_| kind.has_disk_reserve()) {
             left.entry(*member).or_default().take(*bytes);
         }
         self.subtract_arrivals(kind, directory, &mut left, |_| true);
@@ -142,7 +142,7 @@ impl Space {
         match kind {
             GroupKind::Shard => self.subtract_arrivals(GroupKind::Volume, directory, &mut left, is_shared),
             GroupKind::Volume => self.subtract_arrivals(GroupKind::Shard, directory, &mut left, is_shared),
-            _ => {}
+            GroupKind::Keyspace | GroupKind::Bucket | GroupKind::Cache => {}
         }
         left
     }

@@ -10,15 +10,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use quorate_kv::levels;
 use quorate_protocol::{NodeId, layout};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use crate::node::process;
 use crate::node::rpc::Interface;
-
-/// The cluster level that introduced [`HistoryCalls`].
-const LEVEL: u32 = 6;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -131,9 +129,9 @@ impl Cluster {
         if !peers.is_reachable(NodeId(member)) {
             return None;
         }
-        if self.node.level.get() < LEVEL {
+        if self.node.level.get() < levels::METRIC_HISTORY {
             let max_level = self.ask_levels(member).await?.max;
-            if max_level < LEVEL {
+            if max_level < levels::METRIC_HISTORY {
                 return Some(History { max_level, ..History::default() });
             }
         }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use quorate_config::{Url, same_urls};
 use quorate_group::cluster::guards::names;
-use quorate_kv::{Command, Member, MemberChange};
+use quorate_kv::{Command, Member, MemberChange, levels};
 use quorate_protocol::NodeId;
 use quorate_wire::PeerResponse;
 
-use super::{Cluster, recovery};
+use super::Cluster;
 use crate::node::identity::{member_id, unix_seconds};
 use crate::node::workers::report_failure;
 use crate::replica::RequestError;
@@ -91,7 +91,7 @@ impl Cluster {
     /// Refuses to replace the member `lost` if some groups have no majority without that member. Such groups
     /// could not add the new member.
     async fn guard_replacement(self: &Arc<Self>, lost: u64) -> Result<(), String> {
-        let has_remedy = self.node.level.get() >= recovery::LEVEL;
+        let has_remedy = self.node.level.get() >= levels::RECOVERY;
         if !has_remedy || !self.node.config.strict_reconfig_check || self.directory().is_empty() {
             return Ok(());
         }

@@ -6,16 +6,13 @@ use std::time::Duration;
 
 use quorate_group::cluster::recovery::{Obstacle, Plan};
 use quorate_group::cluster::report::Progress;
-use quorate_kv::{Command, DirectoryChange, Recovery};
+use quorate_kv::{Command, DirectoryChange, Recovery, levels};
 use quorate_protocol::NodeId;
 use quorate_wire::PeerResponse;
 use tokio::time::timeout;
 
 use super::{Cluster, NotApplied};
 use crate::node::identity::Identity;
-
-/// The cluster level that introduced the recovery from permanently lost members.
-pub(super) const LEVEL: u32 = 6;
 
 /// How long `plan_recovery` waits for a majority of the first group. It is shorter than the clients' timeout,
 /// so that they learn why the request has failed.
@@ -52,7 +49,7 @@ impl Cluster {
     /// Fails if the cluster's level is too low, if the first group has no majority, if a supposedly lost
     /// member is still running, or if it is not certain which replicas are left.
     pub async fn plan_recovery(self: &Arc<Self>, lost: &[u64]) -> Result<Plan, NotRecovered> {
-        if self.node.level.get() < LEVEL {
+        if self.node.level.get() < levels::RECOVERY {
             return Err(NotRecovered::Level);
         }
         let confirmed = timeout(CONFIRM_TIMEOUT, self.first.confirm_read()).await;

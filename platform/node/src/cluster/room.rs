@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_group::cluster::placement::Fitness;
+use quorate_kv::levels;
 use quorate_protocol::NodeId;
 use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::Cluster;
 use crate::node::Shortage;
 use crate::node::groups::FIRST_GROUP;
-
-/// The cluster level that introduced [`PeerRequest::Room`].
-const LEVEL: u32 = 6;
 
 const TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -66,7 +64,7 @@ impl Cluster {
         if member == self.member() {
             return node.shortage_for_new_group();
         }
-        if node.level.get() < LEVEL || !node.peers.is_reachable(NodeId(member)) {
+        if node.level.get() < levels::ROOM_REQUESTS || !node.peers.is_reachable(NodeId(member)) {
             return None;
         }
         match node.peers.ask(FIRST_GROUP, NodeId(member), &PeerRequest::Room, TIMEOUT).await? {

@@ -10,15 +10,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use quorate_kv::levels;
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
 use super::Cluster;
 use crate::node::rpc::Interface;
 use crate::replica::Replica;
-
-/// The cluster level that introduced [`StoppingCalls`].
-const LEVEL: u32 = 6;
 
 /// How long a member waits for its peers to acknowledge its announcement that it is stopping.
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,7 +62,7 @@ impl Cluster {
 
     /// Tells the responsive peers that this member is stopping.
     pub async fn announce_stop(self: &Arc<Self>) {
-        if self.node.level.get() < LEVEL {
+        if self.node.level.get() < levels::STOP_ANNOUNCEMENTS {
             return;
         }
         let own = self.member();

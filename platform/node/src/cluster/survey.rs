@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
 use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport};
+use quorate_kv::levels;
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
@@ -24,12 +25,6 @@ use super::Cluster;
 use crate::node::groups::GroupId;
 use crate::node::rpc::Interface;
 use probe::Probe;
-
-/// The cluster level that introduced [`ReportCalls`].
-const LEVEL: u32 = 6;
-
-/// The cluster level that introduced [`FullReportCalls`].
-const FULL_LEVEL: u32 = 7;
 
 /// How long a member may take to report. After that it counts as down.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -168,7 +163,7 @@ impl Cluster {
         };
         let answers = join_all(survey.members.iter().map(|member| ask(member.id, member.id))).await;
         survey.answers = answers.into_iter().flatten().collect();
-        if self.node.level.get() >= FULL_LEVEL {
+        if self.node.level.get() >= levels::FULL_SURVEYS {
             let missing = self.unreached().into_iter().filter(|id| !survey.answers.contains_key(id));
             let relayed =
                 Vec::from_iter(missing.filter_map(|id| Some(ask(id, survey.relay_to(id, self.member())?))));
@@ -194,11 +189,11 @@ impl Cluster {
         if !self.is_reached(through) {
             return None;
         }
-        if self.node.level.get() >= FULL_LEVEL {
+        if self.node.level.get() >= levels::FULL_SURVEYS {
             let FullReport(report) = self.rpc.call::<FullReportCalls>(through, &member).await.ok()?.ok()?;
             return Some(Some(report));
         }
-        if self.node.level.get() < LEVEL && self.ask_levels(member).await?.max < LEVEL {
+        if self.node.level.get() < levels::SURVEYS && self.ask_levels(member).await?.max < levels::SURVEYS {
             return Some(None);
         }
         self.rpc.call::<ReportCalls>(member, &ReportRequest {}).await.ok()?.ok().map(Some)

@@ -3,6 +3,8 @@
 
 use alloc::vec::Vec;
 
+use quorate_directory::levels;
+
 use super::volumes::Volumes;
 use crate::error::Error;
 use crate::message::{Health, Report, Request, Response};
@@ -31,8 +33,11 @@ impl Volumes {
     /// few missing blocks. The uploading member reports this, and the method then sets the affected member's
     /// [`Health::is_counted`] to false.
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
-        let request =
-            if self.host.level() < 6 { Request::Report } else { Request::Heartbeat { missed: Vec::new() } };
+        let request = if self.host.level() < levels::VOLUME_HEARTBEATS {
+            Request::Report
+        } else {
+            Request::Heartbeat { missed: Vec::new() }
+        };
         let mut members = Vec::new();
         for (member, answer) in self.answers(&request, limit_ms).await {
             members.push(match answer {

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use bytes::Bytes;
+use quorate_directory::levels;
 
 use super::volumes::Volumes;
 use crate::blob::{Blob, BlockId};
@@ -93,7 +94,9 @@ impl Download {
 
     fn retain_blobs(&mut self) {
         let (volumes, now) = (&self.volumes, self.volumes.now_ms());
-        if now >= self.retained_ms + volumes.options.sweep_ms / 3 && volumes.host.level() >= 6 {
+        if now >= self.retained_ms + volumes.options.sweep_ms / 3
+            && volumes.host.level() >= levels::BLOB_RETENTION
+        {
             self.retained_ms = now;
             let blobs = self.blobs.iter().map(|blob| blob.id).collect();
             let request = Request::Retain { owner: self.owner, blobs };

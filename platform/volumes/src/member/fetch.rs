@@ -15,6 +15,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_directory::levels;
+
 use super::owners::OwnerHandle;
 use super::repair::Rounds;
 use super::volumes::Volumes;
@@ -112,7 +114,7 @@ impl Volumes {
     async fn publish_complete(&self, rounds: &Rounds, incomplete: &BTreeSet<u32>) {
         let silent = rounds.owners.iter().filter_map(|(id, known)| Some((*id, known.silent_since_ms?)));
         let silent: Vec<(u32, u64)> = silent.collect();
-        let may_copy = self.host.level() >= 6
+        let may_copy = self.host.level() >= levels::BLOCK_COPIES
             && silent.iter().all(|(_, since_ms)| self.now_ms() >= since_ms + LIST_TIMEOUT_MS);
         if !silent.is_empty() && !may_copy {
             return;

@@ -21,6 +21,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::future::poll_fn;
 
+use quorate_directory::levels;
+
 use super::volumes::Volumes;
 use crate::error::Error;
 use crate::host::{Severity, Task};
@@ -70,7 +72,7 @@ impl Volumes {
             peer.hints_sent.append(&mut peer.hints);
             peer.hints_sent.iter().copied().collect()
         });
-        let request = match (self.host.level() >= 6, missed.is_empty()) {
+        let request = match (self.host.level() >= levels::VOLUME_HEARTBEATS, missed.is_empty()) {
             (true, _) => Request::Heartbeat { missed },
             (false, true) => Request::Report,
             (false, false) => Request::Repair,

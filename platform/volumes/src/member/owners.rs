@@ -3,15 +3,12 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use quorate_directory::{Directory, GroupKind};
+use quorate_directory::{Directory, GroupKind, levels};
 
 use super::volumes::Volumes;
 use crate::blob::BlobId;
 use crate::error::Error;
 use crate::owner::Owner;
-
-/// The cluster level that [`Owner::changes`] needs.
-const CHANGES_LEVEL: u32 = 6;
 
 /// An owner that the directory lists. If the host has no handle to it, every request fails with
 /// `Error::Unavailable`.
@@ -50,7 +47,7 @@ impl OwnerHandle {
     /// Returns the owner's count of changes, and its epoch. The count is `None` if the cluster's level is too
     /// low to support it.
     pub async fn changes(&mut self, level: u32) -> Result<(Option<u64>, u32), Error> {
-        if level < CHANGES_LEVEL {
+        if level < levels::BLOB_CHANGES {
             return Ok((None, self.owner()?.epoch().await?));
         }
         let (changes, epoch) = self.owner()?.changes().await?;

@@ -16,7 +16,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use quorate_directory::{DirectoryEntry, GroupKind};
+use quorate_directory::{DirectoryEntry, GroupKind, levels};
 
 use super::fetch::Listed;
 use super::volumes::Volumes;
@@ -68,7 +68,7 @@ impl Volumes {
             let counted = within(self.count_without_copy(member), self.host.sleep(TIMEOUT_MS)).await;
             return Ok(Removal { blocks_without_copy: counted.flatten(), ..safe });
         }
-        if self.host.level() < 6 {
+        if self.host.level() < levels::REMOVAL_CHECKS {
             let is_safe = within(self.are_others_complete(member), self.host.sleep(TIMEOUT_MS)).await;
             return if is_safe == Some(true) { Ok(safe) } else { Err(Error::Unconfirmed) };
         }

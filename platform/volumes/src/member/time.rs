@@ -10,6 +10,8 @@ use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
+use quorate_directory::levels;
+
 use super::owners::owners_in;
 use super::volumes::Volumes;
 use crate::clocks::{self, Bases, ClusterTime, Finding};
@@ -17,9 +19,6 @@ use crate::error::Error;
 use crate::host::Severity;
 use crate::message::{Request, Response};
 use crate::tasks::race;
-
-/// The cluster level that [`Request::Clock`] needs.
-const LEVEL: u32 = 6;
 
 /// The interval between two readings of the clocks. `SHORT_INTERVAL_MS` applies instead while a clock is far
 /// off, or no majority answers.
@@ -62,7 +61,7 @@ impl Volumes {
     /// Returns [`Error::Unavailable`] if this member has never heard from a majority of the cluster's voting
     /// members.
     pub async fn stamp_ms(&self) -> Result<u64, Error> {
-        if self.host.level() < LEVEL {
+        if self.host.level() < levels::MAJORITY_CLOCK {
             return Ok(self.wall_ms());
         }
         let known = || {
@@ -92,7 +91,7 @@ impl Volumes {
             let mut interval_ms = INTERVAL_MS;
             let is_wanted = self.state(|state| core::mem::take(&mut state.clocks.is_wanted))
                 || owners_in(&self.host.directory()).next().is_some();
-            if self.host.level() >= LEVEL && is_wanted {
+            if self.host.level() >= levels::MAJORITY_CLOCK && is_wanted {
                 self.read_clocks(Wait::ForAll).await;
                 if !self.state(|state| state.clocks.is_calm()) {
                     interval_ms = SHORT_INTERVAL_MS;

@@ -8,7 +8,7 @@
 //! alarm is replicated: the whole group stops growing, and operators see why. If the member that raised an
 //! alarm no longer has a replica, the other members clear the alarm.
 
-use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn};
+use quorate_kv::{Alarm, AlarmChange, AlarmKind, Command, Load, Meta, Op, Record, Txn, levels};
 use quorate_protocol::NodeId;
 
 /// The approximate size of one stored version of a key, not counting its key and value. A lease counts as the
@@ -17,7 +17,7 @@ const OVERHEAD_BYTES: u64 = 64;
 
 /// From this level on, the alarm `CORRUPT` refuses writes when they are applied. The level in the keyspace's
 /// own state counts, so that all replicas, and every replay of the log, begin to do so at the same entry.
-pub const READ_ONLY_LEVEL: u32 = 7;
+pub const READ_ONLY_LEVEL: u32 = levels::READ_ONLY_ALARM;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use quorate_kv::levels;
 use quorate_protocol::layout;
 
 /// The maximum number of partitions of all topics together.
@@ -74,10 +75,10 @@ pub const MAX_ALL_PENDING_OFFSET_BYTES: usize = 16 << 20;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The level from which shards store their [`Limits`], and never forget a producer to make room for another.
-pub const LIMITS_LEVEL: u32 = 7;
+pub const LIMITS_LEVEL: u32 = levels::SHARD_LIMITS;
 
 /// The level from which topics can be in the trash, and applications have quotas of partitions.
-pub const TRASH_LEVEL: u32 = 7;
+pub const TRASH_LEVEL: u32 = levels::TOPIC_TRASH;
 
 /// A limit on what all clients of one shard hold together. An operator can change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

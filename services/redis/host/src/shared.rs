@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use quorate_budget::{Connections, Share};
 use quorate_commands::ClientId;
+use quorate_kv::levels;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
 use quorate_node::groups::GroupId;
@@ -22,9 +23,6 @@ use crate::time::{Time, monotonic_ms};
 
 const DISK_INTERVAL: Duration = Duration::from_millis(250);
 const BUFFER_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The cluster level that introduced [`Message::Congestion`].
-const CONGESTION_LEVEL: u32 = 7;
 
 pub struct Shared {
     pub cluster: Arc<Cluster>,
@@ -113,7 +111,9 @@ impl Shared {
             let routes = self.all_routes();
             for route in &routes {
                 route.buffer_share.store((bytes / routes.len()) as u64, Ordering::Relaxed);
-                route.can_report_congestion.store(node.level.get() >= CONGESTION_LEVEL, Ordering::Relaxed);
+                route
+                    .can_report_congestion
+                    .store(node.level.get() >= levels::CACHE_FLOW_CONTROL, Ordering::Relaxed);
                 route.enforce_limits(monotonic_ms());
             }
             drop(routes);

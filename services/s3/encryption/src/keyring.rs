@@ -8,7 +8,7 @@
 //!    bucket, so the object cannot end up in a later bucket of the same name, which has another key.
 
 use bytes::Bytes;
-use quorate_files::{self as files, Bucket, Command, ObjectStore, Saved};
+use quorate_files::{self as files, Bucket, Command, ObjectStore, Saved, levels};
 
 use crate::{Error, Key, MasterKeys};
 
@@ -116,7 +116,7 @@ impl Keyring {
         if let Some(envelope) = Envelope::read(bucket).await? {
             return self.open(&envelope);
         }
-        if bucket.level() < 6 {
+        if bucket.level() < levels::OBJECT_ENCRYPTION {
             return Err(Error::NotUpgraded);
         }
         let envelope = self.seal(&Key::random()?, self.ensure_current().await?, BucketDefault::Off)?;
@@ -204,6 +204,6 @@ impl Keyring {
             Ok(()) | Err(files::Error::BucketExists) => self.files.bucket(self.registry).await?,
             Err(error) => return Err(error.into()),
         };
-        if bucket.level() < 6 { Err(Error::NotUpgraded) } else { Ok(bucket) }
+        if bucket.level() < levels::OBJECT_ENCRYPTION { Err(Error::NotUpgraded) } else { Ok(bucket) }
     }
 }

@@ -47,6 +47,7 @@ pub use member::{Bucket, Download, Losses, ObjectStore, Options, Writer};
 pub use message::{Request, Response};
 pub use object::{Attributes, Checksum, Content, Info, Object, Part, Summary, Upload, VersionId, Versioning};
 pub use query::{Answer, Entry, List, Listed, Page, Query};
+pub use quorate_kv::levels;
 pub use quorate_volumes::{
     Blob, BlobId, BlockId, DiskState, FreeSpace, Health, MemberState, Removal, Report, ScrubPosition,
     Severity, Task, folder,

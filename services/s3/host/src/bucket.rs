@@ -10,7 +10,7 @@ use quorate_files::bucket::{self, Applied, BucketKind};
 use quorate_files::{
     Answer, Command, Delete, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query, Versioning,
 };
-use quorate_kv::{GroupKind, State};
+use quorate_kv::{levels, GroupKind, State};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::layout;
 use quorate_storage::Store;
@@ -22,9 +22,6 @@ use quorate_node::replica::Replica;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::proposals::{Origin, ProposalError, Proposer};
 use quorate_node::volumes::unavailable;
-
-/// The cluster level that introduced [`Error::IndexFull`].
-const INDEX_FULL_LEVEL: u32 = 7;
 
 /// What the last [comparison](crate::comparison) has found about a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -150,7 +147,7 @@ impl BucketReplica {
         let kind =
             if matches!(command, Command::Import { .. }) { IndexGrowth::Restore } else { IndexGrowth::Write };
         if adds_names && !self.replica.index.admit(kind) {
-            let is_understood = self.replica.node.level.get() >= INDEX_FULL_LEVEL;
+            let is_understood = self.replica.node.level.get() >= levels::INDEX_FULL;
             return Err(if is_understood { Error::IndexFull } else { Error::Full });
         }
         let ticket = self.proposer.reserve(growth, self.replica.deadline(None)).await.map_err(unavailable)?;

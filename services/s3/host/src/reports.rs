@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_kv::levels;
 use quorate_files::Error;
 use quorate_node::Cluster;
 use quorate_node::groups::GroupId;
@@ -16,7 +17,7 @@ use crate::bucket::{BucketReplica, Verdict, buckets_with};
 use crate::key_file::KeyFile;
 
 /// The cluster level that introduced [`ReportCalls`].
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = levels::BUCKET_REPORTS;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 

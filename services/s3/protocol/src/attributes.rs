@@ -1,8 +1,8 @@
 //! The attributes that a client gives an object: headers and tags. Headers are returned as they were sent.
 
 use http::HeaderMap;
-use quorate_files::Attributes;
 use quorate_files::system::STORAGE_CLASS;
+use quorate_files::{Attributes, levels};
 use s3s::dto::Tag;
 use s3s::{S3Result, s3_error};
 
@@ -47,7 +47,7 @@ pub fn set_storage_class(attributes: &mut Attributes, headers: &HeaderMap, level
                 s3_error!(InvalidStorageClass, "the storage class must be STANDARD or REDUCED_REDUNDANCY");
             return Err(error.with("StorageClassRequested", class));
         }
-        Some(class) if level < 6 => {
+        Some(class) if level < levels::OBJECT_ATTRIBUTES => {
             return Err(s3_error!(NotImplemented, "{class} needs cluster level 6: run `quorate upgrade`"));
         }
         Some(class) => attributes.set_system(STORAGE_CLASS, Some(class.into())),

@@ -2,7 +2,7 @@
 
 mod headers;
 
-use quorate_files::{Attributes, Bucket, ObjectStore};
+use quorate_files::{Attributes, Bucket, ObjectStore, levels};
 use quorate_s3_encryption::{BucketDefault, Cipher, Envelope, Error, Key, Keyring, MasterKeys, Mode};
 use s3s::{S3Error, S3ErrorCode as Code, S3Result};
 
@@ -65,7 +65,9 @@ impl Encryption {
         let (mode, key) = match wanted {
             Wanted::BucketDefault => return self.by_default(bucket, attributes).await,
             Wanted::BucketKey => (Mode::Bucket, Box::pin(self.keyring.ensure_key(bucket)).await?),
-            Wanted::CustomerKey(_) if bucket.level() < 6 => return Err(Error::NotUpgraded),
+            Wanted::CustomerKey(_) if bucket.level() < levels::OBJECT_ENCRYPTION => {
+                return Err(Error::NotUpgraded);
+            }
             Wanted::CustomerKey(key) => (Mode::Customer, key),
         };
         Cipher::create(mode, &key, attributes).map(Some)

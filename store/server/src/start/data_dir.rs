@@ -271,7 +271,7 @@ impl DataDir<'_> {
 
     fn files(&self, id: GroupId) -> StateFiles {
         let mut files = files(self.config, id);
-        if matches!(self.kinds.get(&id), Some(GroupKind::Shard | GroupKind::Cache)) {
+        if self.kinds.get(&id).is_some_and(|kind| kind.is_log_structured()) {
             files.options.cache_bytes = SHARD_CACHE_BYTES;
         }
         files

@@ -71,7 +71,7 @@ pub fn force(config: &Config, services: &Services, opened: Opened) -> Result<(),
         let change = |state: &mut State<Store>| {
             // Make a shard's applied index jump. The shard then knows that it may have lost records, and does
             // not reuse their offsets.
-            if kind == GroupKind::Shard {
+            if kind.has_offsets() {
                 skip_indexes(state, identity.member);
             }
             Ok(alone(config, state.meta(), identity.member, &here))

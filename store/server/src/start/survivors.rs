@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_config::{Config, Url};
 use quorate_group::cluster::guards::names;
 use quorate_group::cluster::report::{Progress, ReplicaReport};
-use quorate_kv::{GroupKind, Member, Meta};
+use quorate_kv::{levels, GroupKind, Member, Meta};
 use quorate_node::groups::GroupId;
 use quorate_node::identity::Identity;
 use quorate_node::peers::question;
@@ -20,9 +20,6 @@ use quorate_wire::{PeerRequest, PeerResponse};
 
 use super::error::StartError;
 use super::{protocols, tls};
-
-/// The lowest cluster level that can record lost members.
-const LEVEL: u32 = 6;
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -128,7 +125,7 @@ fn check_members(own: &Own<'_>, meta: &Meta, others: &BTreeSet<u64>, tls: &PeerT
         if others.len() + 1 == meta.members.len() {
             return Err("no member is lost: start without this flag and --surviving-members".into());
         }
-        if meta.level < LEVEL {
+        if meta.level < levels::RECOVERY {
             return Err("other members can stay only once the upgrade to release 0.4 is complete".into());
         }
     }

@@ -61,7 +61,7 @@ impl Unread {
     /// ready until they are.
     pub fn count_without_caches(&self) -> usize {
         let begun = self.readings.values().filter(|it| it.removal.is_none()).map(|it| it.kind);
-        self.logs.values().map(|(kind, _)| *kind).chain(begun).filter(|it| *it != GroupKind::Cache).count()
+        self.logs.values().map(|(kind, _)| *kind).chain(begun).filter(|it| !it.is_in_memory()).count()
     }
 
     /// Starts threads that read further groups' states, up to `MAX_READINGS` at a time. Each wakes the

@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use quorate_kv::{DirectoryEntry, GroupKind, Placement};
+use quorate_kv::{DirectoryEntry, GroupKind, Placement, levels};
 
 use super::{Cluster, Moves, Timing};
 use crate::GroupId;
@@ -158,7 +158,9 @@ impl Scheduler {
 /// Below level 7 the directory takes a former target for a source. Unless a complete replica stays, a recall
 /// would then send clients to a replica that may be empty.
 fn can_record(level: u32, entry: &DirectoryEntry, placement: &Placement) -> bool {
-    level >= 7 || entry.is_settled() || entry.complete().any(|member| placement.replicas.contains(&member))
+    level >= levels::RECALLS
+        || entry.is_settled()
+        || entry.complete().any(|member| placement.replicas.contains(&member))
 }
 
 /// A member's part in one move.

@@ -52,7 +52,7 @@ impl<'a> Planner<'a> {
         if eligible == 0 || situation.directory.of_kind(kind).next().is_none() {
             return Vec::new();
         }
-        if kind == GroupKind::Cache {
+        if kind.is_in_memory() {
             return caches::plan(situation, &self.ring);
         }
         let items = self.items(kind, eligible);

@@ -6,7 +6,8 @@ use std::net::Shutdown;
 use std::sync::Arc;
 
 use parking_lot::RwLockReadGuard;
-use quorate_detector::{Action, Condition, Detector};
+use quorate_detector::{Action, Detector};
+use quorate_kv::levels;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
 use quorate_wire::PeerRequest;
@@ -118,7 +119,7 @@ impl Peers {
 
     /// Sends this member's condition to a peer.
     pub(super) fn announce(&self, peer: NodeId, link: &Arc<Link>) {
-        if self.local.level.get() >= Condition::LEVEL && link.connected().is_some() {
+        if self.local.level.get() >= levels::CONDITIONS && link.connected().is_some() {
             // Two threads announce. The lock keeps an older condition from overtaking a newer one.
             let _announcing = link.announcing.lock();
             let condition = Writer::whole(self.detector().condition());

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use quorate_api::proto::quorate::keyspace::Access;
-use quorate_kv::DirectoryEntry;
+use quorate_kv::{DirectoryEntry, levels};
 use quorate_node::groups::GroupId;
 use quorate_node::rpc::Interface;
 use quorate_protocol::{NodeId, layout};
@@ -19,9 +19,6 @@ use tokio::time::timeout;
 
 use super::KeyspaceReplica;
 use super::routes::Route;
-
-/// The cluster level that introduced [`AccessCalls`].
-const LEVEL: u32 = 6;
 
 struct AccessCalls;
 
@@ -152,7 +149,7 @@ impl KeyspaceReplica {
         if member == self.cluster.member() {
             return self.answer_access(request).await.ok();
         }
-        if self.node.level.get() < LEVEL || !self.node.peers.is_responsive(NodeId(member)) {
+        if self.node.level.get() < levels::ACCESS_CALLS || !self.node.peers.is_responsive(NodeId(member)) {
             return None;
         }
         self.cluster.rpc.call::<AccessCalls>(member, &request).await.ok()?.ok()

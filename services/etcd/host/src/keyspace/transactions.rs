@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use quorate_kv::levels;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::convert::response;
@@ -27,7 +28,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// From this cluster level on, a keyspace [retires](Retirement) before it is deleted: it refuses new
 /// transactions across keyspaces, and finishes those in progress.
-pub const RETIREMENT_LEVEL: u32 = 6;
+pub const RETIREMENT_LEVEL: u32 = levels::KEYSPACE_RETIREMENT;
 
 impl KeyspaceReplica {
     /// Answers [`PeerRequest::Retire`]: tells the keyspace to refuse new transactions across keyspaces, and

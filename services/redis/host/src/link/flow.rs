@@ -3,8 +3,7 @@
 //! Without it, the buffers of the sockets and of a TLS tunnel take tens of megabytes, in order. Both ends
 //! count the payloads of all frames, and the receiver acknowledges its count.
 
-/// The cluster level that introduced acknowledgements.
-const LEVEL: u32 = 7;
+use quorate_kv::levels;
 
 const WINDOW_BYTES: u64 = 1 << 20;
 const ACKNOWLEDGE_BYTES: u64 = WINDOW_BYTES / 4;
@@ -47,7 +46,7 @@ impl ReceiveWindow {
         self.received_bytes += bytes as u64;
         let is_due = match self.acknowledged_bytes {
             Some(bytes) => self.received_bytes - bytes >= ACKNOWLEDGE_BYTES,
-            None => level >= LEVEL,
+            None => level >= levels::CACHE_FLOW_CONTROL,
         };
         is_due.then(|| *self.acknowledged_bytes.insert(self.received_bytes))
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_files::{Error, Health, ObjectStore, Report};
-use quorate_kv::{DirectoryEntry, GroupKind};
+use quorate_kv::{DirectoryEntry, GroupKind, levels};
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -28,9 +28,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 const REPORT_TIMEOUT_MS: u64 = 2_000;
-
-/// The cluster level that introduced the object store.
-const LEVEL: u32 = 5;
 
 fn message(report: Report) -> pb::FilesReport {
     pb::FilesReport {
@@ -74,7 +71,7 @@ pub async fn current(cluster: &Arc<Cluster>, store: &S3Service) -> pb::FilesStat
     for member in &mut status.members {
         member.buckets = of_buckets.remove(&member.id).map(buckets_message);
     }
-    if cluster.node.level.get() < LEVEL {
+    if cluster.node.level.get() < levels::OBJECT_STORE {
         let assessed = cluster.survey(Duration::ZERO).await;
         for member in status.members.iter_mut().filter(|member| member.report.is_none()) {
             member.older_release = assessed.survey.answers.get(&member.id) == Some(&None);

@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_kv::{DirectoryChange, DirectoryEntry, GroupKind};
+use quorate_kv::{DirectoryChange, DirectoryEntry, GroupKind, levels};
 use quorate_volumes::Hints;
 use quorate_volumes::tasks::within;
 
@@ -146,7 +146,11 @@ impl Bucket {
 
     /// Sets a new bucket's creation time, and the range of its version and upload ids. This is idempotent.
     pub(super) async fn open(&mut self) -> Result<(), Error> {
-        let command = if self.level() < 6 { Command::Open } else { Command::OpenAs { group: self.id } };
+        let command = if self.level() < levels::BUCKET_COMMANDS {
+            Command::Open
+        } else {
+            Command::OpenAs { group: self.id }
+        };
         self.execute(command).await.map(drop)
     }
 
@@ -178,7 +182,7 @@ impl Bucket {
     /// Returns the bucket's size in bytes. Returns `None` if the cluster's level is below 6, or if the bucket
     /// is still counting its bytes.
     pub async fn bytes(&mut self) -> Result<Option<u64>, Error> {
-        if self.store.host().level() < 6 {
+        if self.store.host().level() < levels::BUCKET_SIZES {
             return Ok(None);
         }
         if let Answer::Bytes(Some(bytes)) = self.query(Query::Bytes).await? {
@@ -295,7 +299,7 @@ impl Bucket {
     /// Returns a guard operation: a command that contains it fails unless versioning is enabled. Returns
     /// `None` below cluster level 6, where that operation does not exist.
     pub fn check_versioning(&self) -> Option<Operation> {
-        (self.store.host().level() >= 6).then_some(Operation::CheckVersioning)
+        (self.store.host().level() >= levels::BUCKET_COMMANDS).then_some(Operation::CheckVersioning)
     }
 
     /// Replaces the tags of an object's version, if `condition` holds for the object's key. Below cluster
@@ -306,13 +310,14 @@ impl Bucket {
         tags: Vec<(String, String)>,
         condition: Condition,
     ) -> Result<Changed, Error> {
-        let command = match condition == Condition::Always || self.store.host().level() < 6 {
-            true => Command::SetTags { key, version, tags },
-            false => {
-                let check = Operation::Check { key: key.clone(), condition };
-                Command::Change([check, Operation::SetTags { key, version, tags }].into())
-            }
-        };
+        let command =
+            match condition == Condition::Always || self.store.host().level() < levels::BUCKET_COMMANDS {
+                true => Command::SetTags { key, version, tags },
+                false => {
+                    let check = Operation::Check { key: key.clone(), condition };
+                    Command::Change([check, Operation::SetTags { key, version, tags }].into())
+                }
+            };
         match self.execute(command).await? {
             Outcome::Changed(mut changes) => changes.pop().ok_or(Error::UnexpectedResponse),
             _ => Err(Error::UnexpectedResponse),
@@ -320,7 +325,7 @@ impl Bucket {
     }
 
     pub async fn execute(&mut self, command: Command) -> Result<Outcome, Error> {
-        if self.level() < 6 && command.needs_level_6() {
+        if self.level() < levels::BUCKET_COMMANDS && command.needs_level_6() {
             return Err(Error::NotAllUpgraded);
         }
         if command.is_growth() && self.entry().is_some_and(|group| !self.store.volumes.has_space_in(&group)) {

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use core::future::poll_fn;
 use core::task::Poll;
 
+use quorate_kv::levels;
 use quorate_volumes::tasks::{for_each_concurrent, race, within};
 
 use super::buckets::Bucket;
@@ -19,9 +20,6 @@ use super::store::ObjectStore;
 use crate::error::Error;
 use crate::message::{Request, Response};
 use crate::object::Info;
-
-/// The cluster level that [`Request::Dates`] needs.
-const LEVEL: u32 = 6;
 
 /// The timeout of each of two steps: asking the members for creation times, and querying the buckets.
 const TIMEOUT_MS: u64 = 2_000;
@@ -47,7 +45,7 @@ impl ObjectStore {
             let page: Vec<_> = wanted.by_ref().take(limit - listed.len()).collect();
             let dates = self.dates(&page).await;
             let is_in_doubt = |(_, bucket): &&(String, Bucket)| {
-                self.host().level() < LEVEL || !dates.contains_key(&bucket.id)
+                self.host().level() < levels::BUCKET_DATES || !dates.contains_key(&bucket.id)
             };
             let answers = self.ask_buckets(page.iter().filter(is_in_doubt).cloned().collect()).await;
             for (name, bucket) in page {
@@ -101,7 +99,8 @@ impl ObjectStore {
                 questions.entry(member).or_default().push(bucket.id);
             }
         }
-        questions.retain(|member, _| self.host().level() >= LEVEL && self.volumes.is_up(*member));
+        questions
+            .retain(|member, _| self.host().level() >= levels::BUCKET_DATES && self.volumes.is_up(*member));
         let mut calls: Vec<_> = questions
             .into_iter()
             .map(|(member, ids)| self.replicas.call(member, Request::Dates(ids)))

@@ -8,6 +8,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_kv::levels;
 use quorate_volumes::Severity;
 
 use super::buckets::Bucket;
@@ -19,7 +20,7 @@ use crate::object::{Summary, VersionId};
 use crate::query::{Entry, List};
 
 /// The cluster level that the expiry commands need.
-const LEVEL: u32 = 6;
+const LEVEL: u32 = levels::OBJECT_EXPIRY;
 
 /// Returns the query for the page of a listing that begins after this key and version. Each page is read at
 /// the current revision: changes between pages are harmless, because the expiry commands check their

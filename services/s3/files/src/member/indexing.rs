@@ -6,14 +6,11 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use quorate_kv::GroupKind;
+use quorate_kv::{GroupKind, levels};
 
 use super::store::ObjectStore;
 use crate::command::{Command, Outcome};
 use crate::error::Error;
-
-/// The cluster level that [`Command::BuildIndexes`] needs.
-const LEVEL: u32 = 6;
 
 /// The interval between two checks for buckets that are new, or newly led by this member.
 const INTERVAL_MS: u64 = 1_000;
@@ -25,7 +22,7 @@ impl ObjectStore {
         let mut indexed = BTreeSet::new();
         loop {
             self.host().sleep(INTERVAL_MS).await;
-            if self.host().level() < LEVEL {
+            if self.host().level() < levels::BUCKET_INDEXES {
                 continue;
             }
             let (before, mut due) = (core::mem::take(&mut indexed), Vec::<(String, u32)>::new());

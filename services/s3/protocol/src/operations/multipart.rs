@@ -7,7 +7,7 @@
 mod completion;
 
 use quorate_files::system::PARTS;
-use quorate_files::{Attributes, Checksum, Command, Error, Outcome, Part};
+use quorate_files::{Attributes, Checksum, Command, Error, Outcome, Part, levels};
 use quorate_s3_encryption::{Cipher, Mode, part_size};
 use s3s::dto::{self, ChecksumAlgorithm, ChecksumType, CreateMultipartUploadOutput, ETag};
 use s3s::dto::{AbortMultipartUploadInput, AbortMultipartUploadOutput, ListPartsInput, ListPartsOutput};
@@ -109,7 +109,7 @@ impl Call<'_> {
         let rights = self.gate.rights(self.caller(), &target.bucket).await?;
         let Destination { mut bucket, mut attributes, .. } =
             self.new_object(&rights, &target.key, &self.headers, None).await?;
-        attributes.set_system(PARTS, (bucket.level() >= 6).then(String::new));
+        attributes.set_system(PARTS, (bucket.level() >= levels::OBJECT_ATTRIBUTES).then(String::new));
         let mode = Mode::of(&attributes);
         let wanted = self.optional("x-amz-checksum-type");
         match self.optional("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()? {

@@ -1,6 +1,6 @@
 //! Tags of buckets and of objects.
 
-use quorate_files::{Condition, Operation};
+use quorate_files::{Condition, Operation, levels};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
@@ -79,7 +79,7 @@ impl Call<'_> {
             (tags.is_empty() && action == Action::PutObjectTagging).then_some(Action::DeleteObjectTagging);
         let (mut bucket, checks) = rights.check_change_as(action, alias, &key, version).await?;
         // Below level 6, a change of tags cannot be combined with checks.
-        let changed = if checks.is_empty() || bucket.level() < 6 {
+        let changed = if checks.is_empty() || bucket.level() < levels::BUCKET_COMMANDS {
             bucket.set_tags((key.clone(), version), tags, Condition::Always).await.or_s3()
         } else {
             let operation = Operation::SetTags { key: key.clone(), version, tags };

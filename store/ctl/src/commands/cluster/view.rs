@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_api::levels;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_api::proto::etcdserverpb::{MemberListRequest, StatusRequest};
@@ -15,7 +16,7 @@ use quorate_client::{Client, ClientError, Endpoint};
 use tokio::time::timeout;
 
 /// The cluster level from which members report links, dropouts and refusals.
-const LEVEL: u32 = 7;
+const LEVEL: u32 = levels::FULL_SURVEYS;
 
 /// How long the other members may take to answer if the first is in a minority.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);

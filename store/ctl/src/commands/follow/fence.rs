@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use quorate_api::levels;
 use futures_util::future::{select_ok, try_join_all};
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::quorate::KeyspaceListRequest;
@@ -16,7 +17,7 @@ use quorate_client::{Client, ClientError, Endpoint};
 use super::{ZERO, alarm, revision, revision_of};
 
 /// The level from which Quorate refuses writes when they are applied.
-const READ_ONLY_LEVEL: u32 = 7;
+const READ_ONLY_LEVEL: u32 = levels::READ_ONLY_ALARM;
 
 /// A member that does not answer within this time counts as silent.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,6 +3,7 @@
 
 use std::io::Read;
 
+use quorate_api::levels;
 use bytes::Bytes;
 use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
@@ -15,7 +16,7 @@ use quorate_client::{ClientError, Connection};
 const DEFAULT_KEYSPACE: &str = "default";
 
 /// The cluster level from which all members can raise the revision in a restore.
-const BUMP_LEVEL: u32 = 7;
+const BUMP_LEVEL: u32 = levels::REVISION_BUMP;
 
 const PART_BYTES: usize = 256 << 10;
 

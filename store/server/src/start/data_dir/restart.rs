@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_config::Config;
 use quorate_group::applied_id;
 use quorate_group::cluster::{DELETED, Stored};
-use quorate_kv::{GroupKind, State};
+use quorate_kv::{levels, GroupKind, State};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::Identity;
 use quorate_node::peers::registry::{PeerAddresses, roster_addresses};
@@ -27,11 +27,6 @@ const EARLY_CACHE_BYTES: u64 = 16 << 20;
 /// The state of a group other than a cache is read in the background, not during startup, if it exceeds this
 /// size.
 const EARLY_STATE_BYTES: u64 = 64 << 20;
-
-/// Below this cluster level, all states are read during startup. Members of older releases assume that all
-/// replicas of a connected member are running, and would keep sending them leadership transfers and
-/// transactions.
-const POSTPONING_LEVEL: u32 = 6;
 
 /// A group's state as a restart finds it, or why it cannot be used.
 type LoadedState = Result<State<Store>, String>;
@@ -186,7 +181,7 @@ impl DataDir<'_> {
     /// Returns the states of the groups, and the groups whose states would take too long to read now.
     fn load_states(&mut self) -> Result<(States, BTreeSet<GroupId>), StartError> {
         let first = self.try_load(FIRST_GROUP)?;
-        let may_have_older_peers = first.as_ref().is_ok_and(|state| state.meta().level < POSTPONING_LEVEL);
+        let may_have_older_peers = first.as_ref().is_ok_and(|state| state.meta().level < levels::POSTPONED_STATES);
         let needs_all =
             self.config.force_new_cluster || self.config.replace_lost_disk || may_have_older_peers;
         let listed = first.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());

@@ -1,0 +1,107 @@
+//! The features that depend on the cluster's level, each with the lowest level at which it may be used.
+//!
+//! A cluster reaches a level once all its members can read what that level adds. The commands of the first
+//! group are not listed, because `Command::level` checks them when they are encoded.
+
+/// Buckets and volumes exist.
+pub const OBJECT_STORE: u32 = 5;
+
+/// The moves of a directory entry are numbered.
+pub const MOVE_GENERATIONS: u32 = 5;
+
+/// Members ask each other for the history of their metrics.
+pub const METRIC_HISTORY: u32 = 6;
+
+/// The directory records members that are lost for good.
+pub const RECOVERY: u32 = 6;
+
+/// Members ask each other how many more groups they can hold.
+pub const ROOM_REQUESTS: u32 = 6;
+
+/// A member tells the others that it is stopping.
+pub const STOP_ANNOUNCEMENTS: u32 = 6;
+
+/// Members report on their replicas, for the status and the guards.
+pub const SURVEYS: u32 = 6;
+
+/// A member may connect before it has read all states. Members of older releases assume that all its replicas
+/// run, and would keep sending them leadership transfers and transactions.
+pub const POSTPONED_STATES: u32 = 6;
+
+/// The keepers of blocks exchange their health in heartbeats.
+pub const VOLUME_HEARTBEATS: u32 = 6;
+
+/// A download keeps its blobs from being swept.
+pub const BLOB_RETENTION: u32 = 6;
+
+/// Blocks are copied between members while their owner is silent.
+pub const BLOCK_COPIES: u32 = 6;
+
+/// The owner of blobs lists what has changed, instead of all its blobs.
+pub const BLOB_CHANGES: u32 = 6;
+
+/// A member that is to be removed checks that its blocks have other copies.
+pub const REMOVAL_CHECKS: u32 = 6;
+
+/// Members ask for each other's clocks.
+pub const MAJORITY_CLOCK: u32 = 6;
+
+/// Members confirm that they have applied a change of access.
+pub const ACCESS_CALLS: u32 = 6;
+
+/// A keyspace finishes its transactions across groups before it is deleted.
+pub const KEYSPACE_RETIREMENT: u32 = 6;
+
+/// Buckets take the commands for which `needs_level_6` is true, such as conditional changes of tags.
+pub const BUCKET_COMMANDS: u32 = 6;
+
+/// Buckets count their bytes.
+pub const BUCKET_SIZES: u32 = 6;
+
+/// Members ask each other for the creation times of many buckets at once.
+pub const BUCKET_DATES: u32 = 6;
+
+/// Buckets index their null versions.
+pub const BUCKET_INDEXES: u32 = 6;
+
+/// Members report on their buckets and master keys.
+pub const BUCKET_REPORTS: u32 = 6;
+
+/// Lifecycle rules are carried out.
+pub const OBJECT_EXPIRY: u32 = 6;
+
+/// Objects can be encrypted.
+pub const OBJECT_ENCRYPTION: u32 = 6;
+
+/// Objects keep their storage class and the list of their parts.
+pub const OBJECT_ATTRIBUTES: u32 = 6;
+
+/// Members send their condition, for the failure detector.
+pub const CONDITIONS: u32 = 7;
+
+/// Reports include links, dropouts and refusals.
+pub const FULL_SURVEYS: u32 = 7;
+
+/// Leaders are spread for each kind of group.
+pub const LEADERS_BY_KIND: u32 = 7;
+
+/// The directory records the former targets of a recalled move.
+pub const RECALLS: u32 = 7;
+
+/// The alarm `CORRUPT` refuses writes when they are applied.
+pub const READ_ONLY_ALARM: u32 = 7;
+
+/// A restore can raise a keyspace's revision.
+pub const REVISION_BUMP: u32 = 7;
+
+/// A bucket refuses writes with an error of its own when the memory for indexes is full.
+pub const INDEX_FULL: u32 = 7;
+
+/// Shards store their limits.
+pub const SHARD_LIMITS: u32 = 7;
+
+/// Topics can be in the trash, and count towards the quotas of applications.
+pub const TOPIC_TRASH: u32 = 7;
+
+/// The links of caches carry acknowledgements and reports of congestion.
+pub const CACHE_FLOW_CONTROL: u32 = 7;
