@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+pub mod arguments;
 pub mod bitfield;
 pub mod float;
 pub mod geo;

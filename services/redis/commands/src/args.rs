@@ -1,8 +1,9 @@
 //! Reads the arguments of commands, and fails with Redis's errors.
 
 use alloc::format;
-use core::ops::{Deref, RangeInclusive};
+use core::ops::RangeInclusive;
 
+pub(crate) use quorate_algorithms::arguments::{Keyword, index_range, is, keyword, lenient_double};
 use quorate_algorithms::float::{LongDouble, parse_double};
 use quorate_resp::parse_integer;
 use quorate_table::{DATABASES, Db};
@@ -11,35 +12,6 @@ use crate::error::{Error, Result, SYNTAX};
 
 pub(crate) const NOT_INTEGER: Error = Error::text("ERR value is not an integer or out of range");
 pub(crate) const NOT_FLOAT: Error = Error::text("ERR value is not a valid float");
-
-const MAX_KEYWORD_BYTES: usize = 24;
-
-/// A word in lower case, on the stack, for `match &*keyword(word)`.
-pub(crate) struct Keyword {
-    bytes: [u8; MAX_KEYWORD_BYTES],
-    len: usize,
-}
-
-/// Converts a word to lower case. A word that is longer than any keyword becomes empty.
-pub(crate) fn keyword(word: &[u8]) -> Keyword {
-    let len = if word.len() <= MAX_KEYWORD_BYTES { word.len() } else { 0 };
-    let mut bytes = [0; MAX_KEYWORD_BYTES];
-    bytes[..len].copy_from_slice(&word[..len]);
-    bytes.make_ascii_lowercase();
-    Keyword { bytes, len }
-}
-
-impl Deref for Keyword {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-}
-
-pub(crate) fn is(word: &[u8], keyword: &str) -> bool {
-    word.eq_ignore_ascii_case(keyword.as_bytes())
-}
 
 /// The options that a command has not read yet.
 pub(crate) struct Options<'a>(pub &'a [&'a [u8]]);
@@ -86,20 +58,6 @@ pub(crate) fn database(index: i64) -> Result<Db> {
 /// Reads a double. It may be infinite, but it is never NaN.
 pub(crate) fn double(word: &[u8]) -> Result<f64> {
     parse_double(word).filter(|parsed| parsed.is_in_range).map(|parsed| parsed.value).ok_or(NOT_FLOAT)
-}
-
-/// Parses a bound of a score range. Unlike `double`, it accepts an empty word, leading spaces, overflow and
-/// underflow.
-pub(crate) fn lenient_double(word: &[u8]) -> Option<f64> {
-    if word.is_empty() { Some(0.0) } else { parse_double(word.trim_ascii_start()).map(|parsed| parsed.value) }
-}
-
-/// Converts the inclusive indexes `first` and `last` into a range within `0..len`. Negative indexes count
-/// from the end.
-pub(crate) fn index_range(first: i64, last: i64, len: usize) -> core::ops::Range<usize> {
-    let position = |index: i64| if index < 0 { index + len as i64 } else { index };
-    let start = position(first).clamp(0, len as i64);
-    start as usize..position(last).saturating_add(1).clamp(start, len as i64) as usize
 }
 
 /// Reads the timeout of a blocking command, and rounds it up to milliseconds. 0 means no timeout.

@@ -44,6 +44,8 @@ pub(crate) mod flags {
     pub const PUBSUB: u32 = 1 << 21;
     /// The command changes subscriptions. Its confirmations are sent even to a client that wants no replies.
     pub const CONFIRMS: u32 = 1 << 22;
+    /// The command is reported to [`Environment::audit`](crate::Environment::audit).
+    pub const AUDITED: u32 = 1 << 23;
 }
 
 /// The positions of a command's keys among its arguments.

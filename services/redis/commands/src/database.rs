@@ -94,6 +94,7 @@ impl Default for StreamNodes {
 pub(crate) struct Savepoint {
     table: quorate_table::Savepoint,
     effects: usize,
+    audited: usize,
     needs: u64,
     system_changed_at: u64,
     counters: Counters,
@@ -125,6 +126,8 @@ pub(crate) struct Database {
     /// A message has been published in this epoch, whether or not anybody received it.
     pub has_published: bool,
     pub effects: Vec<Effect>,
+    /// The user and the words of each administrative command that the current request has executed.
+    pub audited: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
     pub counters: Counters,
     /// The position of the newest mutation that the current call has seen.
     pub needs: u64,
@@ -161,6 +164,7 @@ impl Database {
             event_budget: QUICK_EVENT_WORK,
             has_published: false,
             effects: Vec::new(),
+            audited: Vec::new(),
             counters: Counters::default(),
             needs: 0,
             system_changed_at: 0,
@@ -354,6 +358,7 @@ impl Database {
         Savepoint {
             table: self.table.savepoint(),
             effects: self.effects.len(),
+            audited: self.audited.len(),
             needs,
             system_changed_at,
             counters,
@@ -363,6 +368,7 @@ impl Database {
     pub fn roll_back(&mut self, to: Savepoint) {
         self.table.roll_back(to.table);
         self.effects.truncate(to.effects);
+        self.audited.truncate(to.audited);
         self.needs = to.needs;
         self.system_changed_at = to.system_changed_at;
         self.counters = to.counters;

@@ -292,6 +292,7 @@ impl Engine {
         let mut rest = requests;
         let mut unfetched = requests.len();
         self.users.log_in_without_password(&mut client.profile);
+        let login = client.profile.user.as_ref().map(|user| user.id);
         while !rest.is_empty() && !client.closes && reply.mark() < ANSWER_BYTES && !self.db.has_worked_long()
         {
             let Some(after) = split_request(rest, &mut args) else { return Ok(Some(Response::Closed)) };
@@ -308,6 +309,9 @@ impl Engine {
             let dispatched = self.dispatch(client, request, &args, &mut reply);
             self.is_caller_resp3 = client.profile.is_resp3;
             self.carry_out_effects_of(None, dispatched == Ok(None));
+            for (user, words) in self.db.audited.drain(..) {
+                self.environment.audit(&client.profile.origin, &user, &words);
+            }
             match dispatched {
                 Ok(None) => self.serve_ready_keys(),
                 _ if rest.len() < requests.len() => break,
@@ -324,6 +328,10 @@ impl Engine {
                 Err(postponed) => return Err(postponed),
             }
             rest = after;
+            // The host charges a whole answer to one user.
+            if client.profile.user.as_ref().map(|user| user.id) != login {
+                break;
+            }
             // A message to the caller follows the answer, and must precede the replies to later requests.
             if self.pending[earlier_responses..].iter().any(|(id, _)| *id == client.id) {
                 break;

@@ -1,9 +1,11 @@
 //! What an engine asks of its host.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use crate::contract::Facts;
 use crate::interpreter::Interpreter;
+use crate::session::Origin;
 
 /// The host's services to an engine. `()` is an environment in which no time passes.
 pub trait Environment: Send {
@@ -38,6 +40,9 @@ pub trait Environment: Send {
 
     /// Logs a message that a script has passed to `redis.log`.
     fn log_for_script(&self, _message: &[u8]) {}
+
+    /// Reports an administrative command that has been executed. Its words may include passwords.
+    fn audit(&self, _origin: &Origin, _user: &[u8], _words: &[Vec<u8>]) {}
 }
 
 impl Environment for () {}

@@ -61,5 +61,5 @@ pub use interpreter::{
 };
 pub use registry::{commands, is_repeatable, may_block, may_remove};
 pub use server::REDIS_VERSION;
-pub use session::{Origin, new_session};
+pub use session::{Origin, new_session, updated_user};
 pub use settings::{Durability, Reads, Settings};

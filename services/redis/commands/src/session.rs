@@ -110,6 +110,14 @@ pub fn new_session(origin: Origin) -> Bytes {
     Writer::whole(&Change::Profile(Profile { origin, ..Profile::default() }))
 }
 
+/// Returns the name of the client's user if the update states it. The name is empty without a login.
+pub fn updated_user(update: &SessionUpdate) -> Option<Bytes> {
+    let (SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes)) = update else { return None };
+    // `take_update` encodes the profile first.
+    let Ok(Change::Profile(profile)) = Change::decode(&mut Reader::new(bytes.clone())) else { return None };
+    Some(profile.user.map(|login| login.name).unwrap_or_default())
+}
+
 /// The state of the connection's copy of a session.
 #[derive(Debug, Default)]
 struct Saved {

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use quorate_commands::{Environment, Facts, Interpreter};
+use quorate_commands::{Environment, Facts, Interpreter, Origin};
 use quorate_config::Url;
 use quorate_kv::GroupKind;
 use quorate_node::groups::GroupId;
@@ -70,6 +70,12 @@ impl Environment for MemberEnvironment {
 
     fn log_for_script(&self, message: &[u8]) {
         tracing::debug!(group = ?self.group, "a script logs: {}", message.escape_ascii());
+    }
+
+    fn audit(&self, origin: &Origin, user: &[u8], words: &[Vec<u8>]) {
+        if let Some(shared) = self.shared.upgrade() {
+            crate::audit::record(&shared.cluster, self.group, origin, user, words);
+        }
     }
 
     fn replica_count(&self) -> usize {

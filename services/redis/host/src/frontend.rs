@@ -54,8 +54,7 @@ impl Frontend for CacheFrontend {
             let mut session =
                 Session::new(&self.route, id, Origin { address, local_address, is_operator: false });
             let client = open.client();
-            session.meter =
-                Meter::new(&self.shared.cluster, self.route.group, client.clone(), socket.peer_ip());
+            session.meter = Meter::new(&self.shared.cluster, self.route.group);
             if session.meter.is_none() {
                 return;
             }

@@ -21,6 +21,7 @@
 //! 3. Each call gets a response, or its session learns that it may have been lost.
 #![forbid(unsafe_code)]
 
+mod audit;
 mod buffers;
 mod client;
 mod environment;
@@ -46,8 +47,8 @@ mod threads;
 mod time;
 mod transit;
 
+pub use audit::administrative_commands;
 pub use holders::Holders;
 pub use link::Message as LinkMessage;
-pub use meter::administrative_commands;
 pub use runner::is_running_cache;
 pub use service::{RedisBuilder, RedisService, Unavailable};

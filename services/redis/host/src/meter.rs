@@ -1,20 +1,17 @@
-//! Counts a connection towards the quotas of the application that owns its cache, and finds the commands that
-//! leave an event.
+//! Counts a connection towards the quotas of the application whose login it has.
 //!
-//! Only a cache's leader knows as which user a client has logged in, so all clients count for the owner.
-//! Their requests are counted when they are answered; the connection is then not read until they are paid
-//! for.
+//! Only a cache's replicas check logins, so the meter learns the user from their answers. Requests are
+//! counted when they are answered; the connection is then not read until they are paid for. A client without
+//! a login, or with that of one of the cache's own users, counts for no application.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_budget::{Client, Tenant};
-use quorate_commands::Answer;
+use quorate_commands::{Answer, updated_user};
 use quorate_kv::GroupKind;
-use quorate_kv::application::Resource;
+use quorate_kv::application::{Application, Resource};
 use quorate_node::Cluster;
-use quorate_node::events::Actor;
 use quorate_node::groups::GroupId;
 use quorate_resp::split_request;
 
@@ -24,9 +21,12 @@ const REFRESH_MS: u64 = 1_000;
 pub struct Meter {
     cluster: Arc<Cluster>,
     cache: String,
-    client: Client,
-    address: Option<IpAddr>,
-    /// The owner, with its rate.
+    /// Empty without a login.
+    user: Vec<u8>,
+    /// Counts as one of the application's connections. It is not the socket's `Client`, because it must be
+    /// dropped when the login ends.
+    permit: Option<Client>,
+    /// The application, with its rate.
     tenant: Option<(Arc<Tenant>, u32)>,
     refresh_ms: u64,
     /// The time until which no input is read.
@@ -35,122 +35,60 @@ pub struct Meter {
 
 impl Meter {
     /// Returns `None` if the cache has been deleted.
-    pub fn new(
-        cluster: &Arc<Cluster>,
-        group: GroupId,
-        client: Client,
-        address: Option<IpAddr>,
-    ) -> Option<Meter> {
+    pub fn new(cluster: &Arc<Cluster>, group: GroupId) -> Option<Meter> {
         let cache =
             cluster.directory().live(GroupKind::Cache).find(|(_, entry)| entry.id == group)?.0.to_owned();
         Some(Meter {
             cluster: Arc::clone(cluster),
             cache,
-            client,
-            address,
+            user: Vec::new(),
+            permit: None,
             tenant: None,
             refresh_ms: 0,
             paused_until_ms: None,
         })
     }
 
-    /// Counts those of `requests` that have been answered. Returns false if the owner has too many
+    /// Counts those of `requests` that have been answered. Returns false if the application has too many
     /// connections.
     pub fn count(&mut self, requests: &[u8], answer: &Answer, now_ms: u64) -> bool {
-        if !answer.is_authenticated {
-            return true;
+        // An answer ends with the request that changes the login, so it counts for the previous one, if any.
+        let mut previous = None;
+        if let Some(user) = updated_user(&answer.session).filter(|user| user[..] != self.user[..]) {
+            self.user = user.to_vec();
+            self.refresh_ms = 0;
+            previous = self.tenant.take();
         }
-        let requests = requests.get(..answer.consumed as usize).unwrap_or(requests);
-        if may_be_administrative(requests)
-            && !answer.replies.starts_with(b"-")
-            && let Some(rest) = split_request(requests, &mut Vec::new())
-            && let Some(commands) = administrative_commands(&requests[..requests.len() - rest.len()])
-        {
-            let actor = Actor::client(Some(&format!("a client of cache {}", self.cache)), self.address);
-            self.cluster.node.events.record(
-                &actor,
-                "cache command",
-                &format!("{}: {commands}", self.cache),
-                false,
-            );
-        }
-        if now_ms >= self.refresh_ms && !self.refresh(now_ms) {
-            return false;
-        }
-        if let Some((tenant, rate @ 1..)) = &self.tenant {
+        let is_admitted = now_ms < self.refresh_ms || self.refresh(now_ms);
+        if let Some((tenant, rate @ 1..)) = previous.as_ref().or(self.tenant.as_ref()) {
+            let requests = requests.get(..answer.consumed as usize).unwrap_or(requests);
             let mut words = Vec::new();
             let count =
                 std::iter::successors(Some(requests), |rest| split_request(rest, &mut words)).count() - 1;
             let pause_ms = tenant.charge(*rate, count as u32, Instant::now()).as_millis() as u64;
             self.paused_until_ms = (pause_ms > 0).then_some(now_ms + pause_ms);
         }
-        true
+        is_admitted
     }
 
     fn refresh(&mut self, now_ms: u64) -> bool {
         self.refresh_ms = now_ms + REFRESH_MS;
-        let owner = self
-            .cluster
-            .users()
-            .and_then(|it| it.applications().owner(Resource::Cache, &self.cache).cloned());
-        let Some(owner) = owner else { return true };
-        let tenant =
-            self.client.join(&self.cluster.node.tenants, (owner.id, "Redis"), owner.quota.connections);
-        self.tenant = tenant.map(|tenant| (tenant, owner.quota.rate));
+        let Some(application) = application_of(&self.cluster, &self.cache, &self.user) else {
+            self.permit = None;
+            self.tenant = None;
+            return true;
+        };
+        let quota = &application.quota;
+        let permit = self.permit.get_or_insert_default();
+        let tenant = permit.join(&self.cluster.node.tenants, (application.id, "Redis"), quota.connections);
+        self.tenant = tenant.map(|tenant| (tenant, quota.rate));
         self.tenant.is_some()
     }
 }
 
-/// Looks only at the first request, since this runs for every call. So a command in the middle of a pipeline
-/// leaves no event.
-fn may_be_administrative(requests: &[u8]) -> bool {
-    let name = requests.splitn(3, |byte| *byte == b'\n').nth(2).and_then(|rest| rest.first_chunk::<3>());
-    name.is_some_and(|name| [b"ACL", b"CON", b"FLU"].iter().any(|known| name.eq_ignore_ascii_case(*known)))
-}
-
-/// Names the requests that change a cache's users or settings, or empty it. Values and rules are left out,
-/// since they can be passwords.
-pub fn administrative_commands(mut requests: &[u8]) -> Option<String> {
-    const MAX_NAMED: usize = 10;
-    let mut found = Vec::new();
-    let mut words = Vec::new();
-    while found.len() < MAX_NAMED
-        && let Some(rest) = split_request(requests, &mut words)
-    {
-        requests = rest;
-        let is =
-            |at: usize, name: &str| words.get(at).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-        let shown = match () {
-            () if is(0, "FLUSHALL") || is(0, "FLUSHDB") => words[..1].to_vec(),
-            () if is(0, "ACL") && is(1, "DELUSER") => words.clone(),
-            () if is(0, "ACL") && is(1, "SETUSER") => words.iter().copied().take(3).collect(),
-            () if is(0, "CONFIG") && is(1, "SET") && words.len() % 2 == 0 => {
-                words[..2].iter().chain(words[2..].iter().step_by(2)).copied().collect()
-            }
-            () => continue,
-        };
-        found.push(String::from_utf8_lossy(&shown.join(&b' ')).into_owned());
-    }
-    (!found.is_empty()).then(|| found.join("; "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn administrative_commands_are_named_without_their_secrets() {
-        let mut requests = Vec::new();
-        for line in [
-            "config set requirepass secret maxmemory 1",
-            "SET k secret",
-            "ACL SETUSER bob on >secret",
-            "flushdb",
-        ] {
-            quorate_resp::encode_request(&Vec::from_iter(line.split(' ')), &mut requests);
-        }
-        assert!(may_be_administrative(&requests) && !may_be_administrative(b"*1\r\n$4\r\nPING\r\n"));
-        let named = administrative_commands(&requests);
-        assert_eq!(named.as_deref(), Some("config set requirepass maxmemory; ACL SETUSER bob; flushdb"));
-    }
+/// Returns the application whose login `user` is, if it has a right to the cache.
+pub fn application_of(cluster: &Cluster, cache: &str, user: &[u8]) -> Option<Arc<Application>> {
+    let users = cluster.users()?;
+    let application = users.applications().by_login(str::from_utf8(user).ok()?).cloned();
+    application.filter(|it| it.privilege(Resource::Cache, cache).is_some())
 }

@@ -46,6 +46,8 @@ pub struct Session {
     leader: Option<Claim>,
     /// The replica to which the session was last presented.
     attached: Option<Target>,
+    /// The attachment of the last request. The connection ignores the responses to earlier ones.
+    attachment: u32,
     has_called: bool,
     alarm: Alarm,
     charged: Usage,
@@ -64,6 +66,7 @@ impl Session {
             mail: Vec::new(),
             leader: None,
             attached: None,
+            attachment: 0,
             has_called: false,
             alarm: Alarm::default(),
             charged: Usage::default(),
@@ -127,7 +130,7 @@ impl Session {
         !self.connection.is_idle()
     }
 
-    /// Returns the time until which the rate of the cache's owner allows no input.
+    /// Returns the time until which the rate of the client's application allows no input.
     pub fn paused_until_ms(&self) -> Option<u64> {
         self.meter.as_ref()?.paused_until_ms
     }
@@ -165,8 +168,11 @@ impl Session {
         for mail in self.mail.drain(..) {
             match mail {
                 Mail::Response { attachment, response, .. } => {
+                    let is_current = attachment == self.attachment && connection.member().is_some();
                     let is_admitted = match &response {
-                        Response::Answer(answer) => count(&mut self.meter, connection, answer, now_ms),
+                        Response::Answer(answer) if is_current => {
+                            count(&mut self.meter, connection, answer, now_ms)
+                        }
                         _ => true,
                     };
                     connection.on_response(attachment, response, now_ms);
@@ -194,6 +200,7 @@ impl Session {
             self.has_called = true;
             self.attached = self.leader.as_ref().map(|claim| claim.target.clone());
         }
+        self.attachment = attachment;
         let client = self.id;
         match &self.attached {
             Some(Target::Local(runner)) => {

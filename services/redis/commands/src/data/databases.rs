@@ -18,16 +18,17 @@ use crate::error::{Result, SYNTAX};
 const MAX_EXPIRED: usize = 100;
 
 const REPLACE: u32 = WRITE | ANY_KEY | DANGEROUS;
+const FLUSH: u32 = REPLACE | AUDITED;
 
 pub(super) static COMMANDS: &[Command] = &[
     data("keys", 2, READ | ANY_KEY | DANGEROUS, Keys::None, keys),
     data("scan", -2, READ | ANY_KEY, Keys::None, scan),
     data("randomkey", 1, READ | ANY_KEY, Keys::None, randomkey),
     data("dbsize", 1, READ | ANY_KEY | FAST, Keys::None, dbsize),
-    data("flushdb", -1, REPLACE, Keys::None, |db, args, reply| {
+    data("flushdb", -1, FLUSH, Keys::None, |db, args, reply| {
         flush(db, args, reply, db.selected..db.selected + 1)
     }),
-    data("flushall", -1, REPLACE, Keys::None, |db, args, reply| flush(db, args, reply, 0..DATABASES)),
+    data("flushall", -1, FLUSH, Keys::None, |db, args, reply| flush(db, args, reply, 0..DATABASES)),
     data("swapdb", 3, REPLACE | FAST, Keys::None, swapdb),
 ];
 

@@ -9,13 +9,14 @@ use quorate_resp::{MAX_BULK_BYTES, Reply};
 use super::{ANSWER_BYTES, Engine};
 use crate::access::{Source, reports_miss};
 use crate::command::flags::{
-    ANY_KEY, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
+    ANY_KEY, AUDITED, BLOCKING, CONFIRMS, DENY_OOM, MAY_WRITE, NO_TOUCH, NOT_QUEUED, READ, WRITE,
 };
 use crate::command::{Args, Command, DataFunction, Handler};
 use crate::contract::Postponed;
 use crate::database::{Class, Database, LONG_KEY_BYTES, QUICK_WORK};
 use crate::error::{Block, Error, REPLY_TOO_LARGE, Result};
 use crate::registry::resolve;
+use crate::server::clients::user_of;
 use crate::server::transaction::queued_flags;
 use crate::server::transfer::check_available;
 use crate::session::Client;
@@ -27,6 +28,9 @@ const MAX_REQUEST_BYTES: u64 = 1 << 30;
 /// A client may always keep this much memory in use between calls, so that one greedy client does not stop
 /// the small transactions of all others.
 const OWN_PINNED_BYTES: usize = 16 << 10;
+
+/// One transaction or script reports at most this many administrative commands.
+const MAX_AUDITED: usize = 100;
 
 const TOO_MUCH_PINNED: Error = Error::limit(
     "OOM open transactions, watched keys, subscriptions and blocked requests exceed this cache's --memory, or \
@@ -216,6 +220,9 @@ impl Engine {
                 let own_effects = self.db.effects.split_off(earlier_effects);
                 missed.iter().for_each(|key| self.db.notify(Class::Miss, "keymiss", key));
                 self.db.effects.extend(own_effects);
+            }
+            if command.has(AUDITED) && outcome.is_ok() && self.db.audited.len() < MAX_AUDITED {
+                self.db.audited.push((user_of(client).to_vec(), args.iter().map(|it| it.to_vec()).collect()));
             }
             self.track_keys(client, command, args);
             self.feed_monitors(client, command, args);

@@ -32,8 +32,8 @@ const QUERY: u32 = NO_SCRIPT | REPEATABLE | REVERSIBLE;
 pub(super) static COMMANDS: &[Command] = &[container("acl", SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[Command] = &[
-    server("acl|setuser", -3, ADMIN | NO_SCRIPT | MAY_WRITE, set_user),
-    server("acl|deluser", -3, ADMIN | NO_SCRIPT | MAY_WRITE, delete_users),
+    server("acl|setuser", -3, ADMIN | NO_SCRIPT | MAY_WRITE | AUDITED, set_user),
+    server("acl|deluser", -3, ADMIN | NO_SCRIPT | MAY_WRITE | AUDITED, delete_users),
     server("acl|getuser", 3, ADMIN | QUERY, get_user),
     server("acl|list", 2, ADMIN | QUERY, list),
     server("acl|users", 2, ADMIN | QUERY, list),

@@ -23,7 +23,7 @@ pub(super) static COMMANDS: &[Command] = &[container("config", SUBCOMMANDS)];
 
 static SUBCOMMANDS: &[Command] = &[
     server("config|get", -3, ADMIN | NO_SCRIPT | REPEATABLE | REVERSIBLE, get),
-    server("config|set", -4, ADMIN | NO_SCRIPT, set),
+    server("config|set", -4, ADMIN | NO_SCRIPT | AUDITED, set),
     server("config|resetstat", 2, ADMIN | NO_SCRIPT, reset_statistics),
     refused("config|rewrite", "what CONFIG SET changes is stored already"),
     help("config|help"),
