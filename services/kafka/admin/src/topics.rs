@@ -63,6 +63,7 @@ pub fn status_of(error: Error) -> Status {
         | Error::NoRoomForShards
         | Error::TooManyPartitions
         | Error::ApplicationFull
+        | Error::ShareExceeded(_)
         | Error::PartitionQuotaExceeded => Code::ResourceExhausted,
         Error::Unavailable | Error::NotHere | Error::Unreadable => Code::Unavailable,
         Error::Internal => Code::DataLoss,

@@ -1,12 +1,13 @@
 //! Implements [`ShardHost`], which gives topics access to the replicas of shards, and [`Users`].
 
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use quorate_kafka::Users;
 use quorate_kafka::records::Codecs;
-use quorate_kv::Auth;
 use quorate_kv::application::Applications;
+use quorate_kv::{Auth, GroupKind};
 use quorate_node::Cluster;
 use quorate_node::panics::contain;
 use quorate_node::replica::apply::KindHost;
@@ -15,8 +16,8 @@ use quorate_protocol::NodeId;
 use quorate_streams::compaction::Job;
 use quorate_streams::group::{GroupAnswer, GroupRequest};
 use quorate_streams::{
-    Answer, Call, Command, Error, Outcome, PartitionId, Query, Request, Response, SegmentCache, ShardHost,
-    Task,
+    Answer, CATALOG, Call, Catalog, Command, Error, Outcome, PartitionId, Query, Request, Response,
+    SegmentCache, ShardHost, Task,
 };
 
 use crate::shard::ShardReplica;
@@ -42,11 +43,26 @@ pub struct MemberHost {
     cluster: Weak<Cluster>,
     cache: Mutex<SegmentCache>,
     pub allowances: Arc<Allowances>,
+    pub last_share_warning: Mutex<Option<Instant>>,
 }
 
 impl MemberHost {
     pub fn new(cluster: &Arc<Cluster>) -> Self {
-        MemberHost { cluster: Arc::downgrade(cluster), cache: Mutex::default(), allowances: Arc::default() }
+        MemberHost {
+            cluster: Arc::downgrade(cluster),
+            cache: Mutex::default(),
+            allowances: Arc::default(),
+            last_share_warning: Mutex::default(),
+        }
+    }
+
+    /// Returns the catalog as this member's replica has it. Every voter has one.
+    pub fn known_catalog(&self) -> Option<Arc<Catalog>> {
+        let id = self.cluster.upgrade()?.directory().get(&GroupKind::Shard.name(CATALOG))?.id;
+        match self.query_local(id, &Query::Catalog) {
+            Ok(Answer::Catalog(catalog)) => Some(catalog),
+            _ => None,
+        }
     }
 
     fn shard(&self, id: u32) -> Result<Arc<ShardReplica>, Error> {
@@ -65,11 +81,11 @@ impl ShardHost for MemberHost {
     }
 
     fn execute(&self, shard: u32, command: Command, time_ms: u64) -> Task<'_, Result<Outcome, Error>> {
-        Box::pin(async move { self.shard(shard)?.execute(command, time_ms).await })
+        Box::pin(async move { self.execute_within_shares(self.shard(shard)?, command, time_ms).await })
     }
 
     fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
-        Box::pin(async move { self.shard(shard)?.coordinate(request).await })
+        Box::pin(async move { self.coordinate_within_shares(self.shard(shard)?, request).await })
     }
 
     fn leader(&self, shard: u32) -> Result<Option<u64>, Error> {

@@ -11,6 +11,7 @@ mod metrics;
 mod plan;
 mod service;
 mod shard;
+mod shares;
 mod space;
 mod usage;
 

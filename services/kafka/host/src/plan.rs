@@ -208,6 +208,21 @@ mod tests {
     }
 
     #[test]
+    fn the_free_space_that_the_manual_names_is_enough() {
+        let with = |size: u64, free: u64| {
+            let reserve = (size / 20).min(2_048);
+            Measurement { log_bytes: 0, ..member(size - reserve, free - reserve) }
+        };
+        for (size, least) in [(2_048, 500), (20_480, 2_048), (65_536, 4_608), (1 << 20, 4_608)] {
+            for it in (least..size).step_by(100).map(|free| with(size, free)) {
+                assert!(it.allowance() >= BASE_ALLOWANCE, "{it:?}");
+                assert!(Some(it.withheld_bytes(it.allowance())) < it.state_disk.spare_bytes, "{it:?}");
+            }
+        }
+        assert_eq!([with(20_480, 12_800), with(65_536, 13_824)].map(|it| it.allowance()), [64 * MIB; 2]);
+    }
+
+    #[test]
     fn a_short_log_is_shared_with_the_other_groups() {
         let member = member(19_000, 18_000);
         assert_eq!(member.retained_by_others(64 * MIB, 8), u64::MAX);

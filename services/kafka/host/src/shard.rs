@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_commit::{InDoubt, SiteId, answer_for_retired};
 use quorate_group::transactions::{Outgoing, TxnMessage};
+use quorate_kv::application::Application;
 use quorate_node::groups::GroupId;
 use quorate_node::replica::apply::{KindHost, SharedMachine};
 use quorate_node::replica::checkpoint::Schedule;
@@ -76,7 +77,7 @@ impl ShardReplica {
         if self.replica.has_failed() { Err(Error::NotHere) } else { Ok(state.query(query)) }
     }
 
-    async fn confirm_read(&self) -> Result<(), Error> {
+    pub async fn confirm_read(&self) -> Result<(), Error> {
         let confirmed = self.replica.unless_cut_off(self.replica.confirm_read()).await;
         Ok(confirmed.ok_or(Error::Unavailable)?.map_err(unavailable)?)
     }
@@ -105,7 +106,11 @@ impl ShardReplica {
         })
     }
 
-    pub async fn coordinate(&self, request: GroupRequest) -> Result<GroupAnswer, Error> {
+    pub async fn coordinate(
+        &self,
+        request: GroupRequest,
+        owner: Option<Arc<Application>>,
+    ) -> Result<GroupAnswer, Error> {
         if !self.replica.leadership.is_leader() || self.proposer.check().is_err() {
             return Err(Error::NotHere);
         }
@@ -115,7 +120,11 @@ impl ShardReplica {
             self.confirm_read().await?;
         }
         let waiter = self.group_requests.register(0).ok_or(Error::Overloaded)?;
-        self.machine.submit(Input::Group { token: waiter.number(), request });
+        let token = waiter.number();
+        self.machine.submit(match owner {
+            Some(owner) => Input::OwnedGroup { token, request, owner },
+            None => Input::Group { token, request },
+        });
         match wait_for(self.replica.deadline(None), waiter.wait()).await {
             Waited::Done(answer) => answer,
             Waited::Stopped | Waited::Expired => Err(Error::OutcomeUnknown),

@@ -97,6 +97,7 @@ impl Code {
             | Error::TooManyTransactions
             | Error::PartitionQuotaExceeded
             | Error::ApplicationFull
+            | Error::ShareExceeded(_)
             | Error::NoRoomForShards => Code::POLICY_VIOLATION,
             Error::PartitionsCannotShrink => Code::INVALID_PARTITIONS,
             Error::OffsetOutOfRange => Code::OFFSET_OUT_OF_RANGE,

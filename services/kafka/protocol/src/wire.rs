@@ -1,5 +1,8 @@
 //! The encoding of Kafka's messages. It is big-endian, and each version of a message has its own fields. In
 //! *flexible* versions, lengths are variable-length integers, and each struct ends with tagged fields.
+//!
+//! The library `kafka-protocol` is not used, because it allocates by the lengths that a message claims: a few
+//! bytes from a client could exhaust a member's memory.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 pub use quorate_protocol::codec::Malformed;

@@ -17,11 +17,12 @@ use alloc::vec::Vec;
 
 use quorate_group::{Context, Replicated};
 use quorate_kv::Storage;
+use quorate_kv::application::{Application, Resource};
 use quorate_protocol::codec::Writer;
 
 use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
-use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Identity, Listed};
+use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Identity, Listed, Offset};
 use crate::limits::{Limit, MAX_GROUP_BYTES, usable_bytes};
 use crate::shard::{Output, ShardState};
 use crate::topic::PartitionId;
@@ -96,6 +97,7 @@ impl Coordinator {
         state: &ShardState<S>,
         token: u64,
         GroupRequest { group: name, mut call }: GroupRequest,
+        owner: Option<&Application>,
         context: &mut Context<Output>,
     ) {
         if matches!(call, GroupCall::List) {
@@ -105,8 +107,8 @@ impl Coordinator {
         let mut answers = Answers::new();
         let stored = || state.group(&name).map(|record| Group::new(record, now_ms));
         let found = self.groups.remove(&name).or_else(stored);
-        let result =
-            self.admit(state, found.as_ref(), &call).and_then(|()| fit_offsets(state, &name, &mut call));
+        let admitted = self.admit(state, found.as_ref(), owner, &call);
+        let result = admitted.and_then(|()| fit_offsets(state, &name, owner, &mut call));
         let mut group = found.unwrap_or_default();
         let bytes_before = matches!(call, GroupCall::Join(_) | GroupCall::Sync(_)).then(|| group.bytes());
         let served = result.and_then(|partial| {
@@ -128,6 +130,7 @@ impl Coordinator {
         &self,
         state: &ShardState<S>,
         group: Option<&Group>,
+        owner: Option<&Application>,
         call: &GroupCall,
     ) -> Result<(), Error> {
         let (missing, more_bytes) = match call {
@@ -160,8 +163,29 @@ impl Coordinator {
                 return Err(Error::GroupTooLarge);
             }
         }
+        if let Some(owner) = owner {
+            self.check_shares(state, group, owner, more_bytes as u64)?;
+        }
         let is_heartbeat = matches!(call, GroupCall::Heartbeat { .. });
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
+    }
+
+    /// Checks an application's shares of consumer groups and of their members. `group` is not in `groups`.
+    fn check_shares<S: Storage>(
+        &self,
+        state: &ShardState<S>,
+        group: Option<&Group>,
+        owner: &Application,
+        more_bytes: u64,
+    ) -> Result<(), Error> {
+        let owned = self.groups.iter().filter(|(name, _)| owner.owns(Resource::Group, name));
+        if group.is_none() {
+            let used = state.group_count().max(self.groups.len() as u64);
+            let held = || state.group_count_of(owner).max(owned.clone().count() as u64);
+            state.check_share(Limit::Groups, used, 1, held)?;
+        }
+        let held = || owned.map(|(_, it)| it).chain(group).map(Group::bytes).sum::<usize>() as u64;
+        state.check_share(Limit::MembershipBytes, self.bytes() as u64, more_bytes, held)
     }
 
     /// Advances a consumer group's rebalance, and proposes its `GroupRecord` if it has changed. Then puts the
@@ -249,22 +273,28 @@ impl Coordinator {
 fn fit_offsets<S: Storage>(
     state: &ShardState<S>,
     group: &str,
+    owner: Option<&Application>,
     call: &mut GroupCall,
 ) -> Result<Option<GroupAnswer>, Error> {
+    let check = |offsets: &[(PartitionId, Offset)]| -> Result<(), Error> {
+        owner.map_or(Ok(()), |owner| state.check_offset_share(owner, group, offsets))?;
+        if state.has_room_for_offsets(group, offsets) { Ok(()) } else { Err(Error::TooManyGroups) }
+    };
     match call {
-        GroupCall::Commit { offsets, .. } if !state.has_room_for_offsets(group, offsets) => {
-            let refusal =
-                |offset: &_| (state.offset_growth(group, offset) > 0).then_some(Error::TooManyGroups);
+        GroupCall::Commit { offsets, .. } => {
+            let Err(error) = check(offsets) else { return Ok(None) };
+            let refusal = |offset: &_| (state.offset_growth(group, offset) > 0).then_some(error);
             let errors = offsets.iter().map(refusal).collect();
             offsets.retain(|offset| refusal(offset).is_none());
             // A member of release 0.4 would take a partial answer for a success.
             if offsets.is_empty() || !state.has_limits() {
-                return Err(Error::TooManyGroups);
+                return Err(error);
             }
             Ok(Some(GroupAnswer::Each(errors)))
         }
-        GroupCall::CommitInTransaction { offsets, .. } if !state.has_room_for_offsets(group, offsets) => {
-            Err(Error::TooManyGroups)
+        GroupCall::CommitInTransaction { offsets, .. } => {
+            owner.map_or(Ok(()), |owner| state.check_pending_share(owner))?;
+            check(offsets).map(|()| None)
         }
         _ => Ok(None),
     }

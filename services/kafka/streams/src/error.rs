@@ -4,6 +4,8 @@ use core::fmt;
 
 use quorate_protocol::layout;
 
+use crate::limits::Limit;
+
 /// The error of a request. Nothing has changed, except perhaps after [`Error::OutcomeUnknown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
@@ -75,6 +77,8 @@ pub enum Error {
     PartitionQuotaExceeded,
     /// The application that owns the topic has more bytes than its quota allows.
     ApplicationFull,
+    /// The application that owns the name holds too much of what is left of a shard's limit.
+    ShareExceeded(Limit),
 }
 
 impl From<quorate_volumes::Error> for Error {
@@ -110,6 +114,8 @@ const TOO_MANY_PRODUCERS: &str = "\
 const PARTITION_QUOTA_EXCEEDED: &str = "\
     the application would exceed its quota of partitions, which includes its topics in the trash: \
     purge some, or raise the quota";
+const SHARE_EXCEEDED: &str = "\
+    the application has used up its share of a shard's limit: let it use less, or raise";
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -149,6 +155,7 @@ impl fmt::Display for Error {
             Error::TooManyProducers => TOO_MANY_PRODUCERS,
             Error::PartitionQuotaExceeded => PARTITION_QUOTA_EXCEEDED,
             Error::ApplicationFull => "the application is above its quota of bytes",
+            Error::ShareExceeded(limit) => return write!(f, "{SHARE_EXCEEDED} {}", limit.name()),
             Error::UnknownMember => "the consumer group has no such member",
             Error::IllegalGeneration => "the consumer group has another generation",
             Error::RebalanceInProgress => "the consumer group is rebalancing",
@@ -213,4 +220,5 @@ layout!(enum Error "error: unknown kind" {
     39 => TooManyProducers,
     40 => PartitionQuotaExceeded,
     41 => ApplicationFull,
+    42 => ShareExceeded(limit),
 });

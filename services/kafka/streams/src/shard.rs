@@ -16,11 +16,13 @@ mod partition;
 mod producers;
 mod read;
 mod recovery;
+mod shares;
 mod site;
 mod state;
 mod transactions;
 mod writes;
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
@@ -30,6 +32,7 @@ use quorate_group::commits::decode_record;
 use quorate_group::transactions::{Outgoing, Transactions, TxnMessage};
 use quorate_group::{Context, GroupId, Kind};
 use quorate_kv::Storage;
+use quorate_kv::application::Application;
 use quorate_protocol::codec::{Malformed, Reader};
 
 use crate::command::{Command, Outcome, Proposal};
@@ -64,6 +67,8 @@ pub enum Input {
     Group { token: u64, request: GroupRequest },
     /// A message of atomic commit, with its sender.
     Txn(SiteId, Message),
+    /// Like `Group`, for a consumer group that counts towards an application's share of the limits.
+    OwnedGroup { token: u64, request: GroupRequest, owner: Arc<Application> },
 }
 
 #[derive(Debug)]
@@ -156,9 +161,12 @@ impl<S: Storage> Kind for ShardKind<S> {
     fn step(&mut self, state: &Self::State, input: Input, context: &mut Context<Output>) {
         match (input, &mut self.coordinator) {
             (Input::Group { token, request }, Some(coordinator)) => {
-                coordinator.handle(state, token, request, context)
+                coordinator.handle(state, token, request, None, context)
             }
-            (Input::Group { token, .. }, None) => {
+            (Input::OwnedGroup { token, request, owner }, Some(coordinator)) => {
+                coordinator.handle(state, token, request, Some(&*owner), context)
+            }
+            (Input::Group { token, .. } | Input::OwnedGroup { token, .. }, None) => {
                 context.outputs.push(Output::Group { token, answer: Err(Error::NotHere) })
             }
             (Input::Txn(from, message), _) => {

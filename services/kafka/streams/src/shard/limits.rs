@@ -60,14 +60,18 @@ impl<S: Storage> ShardState<S> {
             && held.sum::<u64>() / factor >= limit.saturating_sub(self.producer_count)
     }
 
-    pub(super) fn can_remember(&self, id: PartitionId, producer: i64) -> bool {
+    /// Returns true if a partition takes a producer's batch however little room is left.
+    pub(super) fn is_assured(&self, id: PartitionId, producer: i64) -> bool {
         producer < 0
             || self
                 .partitions
                 .get(&id)
                 .map(|it| &it.head.producers)
                 .is_none_or(|it| it.count() < ASSURED_PRODUCERS || it.has(producer))
-            || !self.is_crowded(id.topic, PRODUCERS_PER_FREE)
+    }
+
+    pub(super) fn can_remember(&self, id: PartitionId, producer: i64) -> bool {
+        self.is_assured(id, producer) || !self.is_crowded(id.topic, PRODUCERS_PER_FREE)
     }
 
     /// Forgets idle producers. Those of crowded topics expire early: otherwise a program that starts a

@@ -97,6 +97,8 @@ pub struct ShardState<S> {
     pub(super) producer_count: u64,
     /// The sum of the [weights](offset_weight) of all committed offsets.
     pub(super) offset_bytes: u64,
+    /// The same sum for each consumer group that has offsets, by its name.
+    pub(super) offset_bytes_by_group: BTreeMap<Vec<u8>, u64>,
 }
 
 impl<S: Storage> ShardState<S> {
@@ -137,7 +139,7 @@ impl<S: Storage> ShardState<S> {
     pub(super) fn commit(&mut self, index: u64, writes: Writes, frees_batches: bool) {
         for (key, new) in writes.0.iter().filter(|(key, _)| key[0] == keys::OFFSET) {
             let weight = |value: &Option<Bytes>| value.as_ref().map_or(0, |it| offset_weight(key, it));
-            self.offset_bytes = self.offset_bytes + weight(new) - weight(&self.value(key));
+            self.count_offset(key, weight(&self.value(key)), weight(new));
         }
         let write = |(key, value): (Vec<u8>, Option<Bytes>)| match value {
             Some(value) => Op::Put(Put { key: key.into(), value, ..Put::default() }),
@@ -151,6 +153,19 @@ impl<S: Storage> ShardState<S> {
         if frees_batches || is_large || revision - self.store.compact_revision() >= COMPACTION_REVISIONS {
             // This fails only if there is nothing to compact.
             self.store.execute_by(&Principal::Node, index, &kv::Command::Compact { revision });
+        }
+    }
+
+    fn count_offset(&mut self, key: &[u8], old_weight: u64, new_weight: u64) {
+        if old_weight == new_weight {
+            return;
+        }
+        self.offset_bytes = self.offset_bytes + new_weight - old_weight;
+        let group = keys::group_in(key).unwrap_or_default();
+        let bytes = self.offset_bytes_by_group.entry(group.to_vec()).or_default();
+        *bytes = *bytes + new_weight - old_weight;
+        if *bytes == 0 {
+            self.offset_bytes_by_group.remove(group);
         }
     }
 
@@ -197,7 +212,7 @@ impl<S: Storage> ShardState<S> {
             keys::ENDED => _ = Reader::whole::<Ended>(value)?,
             keys::GROUP => drop(Reader::whole::<StoredGroup>(value)?),
             keys::OFFSET => {
-                self.offset_bytes += offset_weight(key, &value);
+                self.count_offset(key, 0, offset_weight(key, &value));
                 Reader::whole::<Offset>(value)?;
             }
             keys::FENCE => {
@@ -244,6 +259,7 @@ impl<S: Storage> Replicated for ShardState<S> {
             limits: None,
             producer_count: 0,
             offset_bytes: 0,
+            offset_bytes_by_group: BTreeMap::new(),
         };
         state.keys(&[], |key| !key.is_empty()).iter().try_for_each(|key| state.load(key))?;
         state.producer_count = state.partitions.values().map(|it| it.head.producers.count()).sum();
@@ -266,6 +282,7 @@ impl<S> PartialEq for ShardState<S> {
             && (&self.partitions, &self.blobs) == (&other.partitions, &other.blobs)
             && (self.tail_weight, &self.active, &self.open) == (other.tail_weight, &other.active, &other.open)
             && (self.producer_count, self.offset_bytes) == (other.producer_count, other.offset_bytes)
+            && self.offset_bytes_by_group == other.offset_bytes_by_group
             && (&self.limits, &self.fences) == (&other.limits, &other.fences)
     }
 }

@@ -55,6 +55,8 @@ pub struct World {
     pub ahead_ms: BTreeMap<u64, u64>,
     pub down: BTreeSet<u64>,
     pub directory: Arc<Directory>,
+    /// The directories of the members that cannot reach the group that stores the current one.
+    pub stale_directories: BTreeMap<u64, Arc<Directory>>,
     pub applications: Arc<Applications>,
     pub disks: BTreeMap<u64, BTreeMap<BlockId, Bytes>>,
     pub removed_blocks: usize,
@@ -173,6 +175,7 @@ impl Runner {
             ahead_ms: MEMBERS.map(|id| (id, 0)).into(),
             down: BTreeSet::new(),
             directory: Arc::default(),
+            stale_directories: BTreeMap::new(),
             applications: Arc::default(),
             disks: MEMBERS.map(|id| (id, BTreeMap::new())).into(),
             removed_blocks: 0,

@@ -201,10 +201,12 @@ impl Host for Process {
         self.members.clone()
     }
     fn directory(&self) -> Arc<Directory> {
-        self.cluster.world().directory.clone()
+        let world = self.cluster.world();
+        world.stale_directories.get(&self.id).unwrap_or(&world.directory).clone()
     }
     fn confirm_directory(&self) -> Task<'_, Result<(), volumes::Error>> {
-        at_once(Ok(()))
+        let is_stale = self.cluster.world().stale_directories.contains_key(&self.id);
+        at_once(if is_stale { Err(volumes::Error::Unavailable) } else { Ok(()) })
     }
     fn change_directory(&self, change: DirectoryChange) -> Task<'_, Result<(), volumes::Error>> {
         Arc::make_mut(&mut self.cluster.world().directory).change(&change, &MEMBERS).unwrap();

@@ -4,10 +4,12 @@
 //! commit of a newer generation. To check the second, each consumer commits its generation as the offset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_group::{Context, Kind, Now};
 use quorate_kv::MemoryStorage;
+use quorate_kv::application::{Applications, Resource};
 use quorate_streams::group::*;
 use quorate_streams::{Command, Entry, Error, Input, Output, PartitionId, Proposal, ShardKind, ShardSite};
 
@@ -33,6 +35,9 @@ pub enum Plant {
 
 pub struct Leader {
     pub shard: Shard,
+    /// The consumer group to which requests go.
+    pub group: String,
+    pub applications: Arc<Applications>,
     pub now_ms: u64,
     /// The proposals that are not applied yet, in the order of the log.
     pub proposed: VecDeque<Bytes>,
@@ -51,6 +56,8 @@ impl Leader {
     pub fn new() -> Self {
         let mut leader = Leader {
             shard: Shard::new(),
+            group: GROUP.into(),
+            applications: Arc::default(),
             now_ms: 0,
             proposed: VecDeque::new(),
             open: BTreeSet::new(),
@@ -88,8 +95,11 @@ impl Leader {
     pub fn send(&mut self, call: GroupCall) -> u64 {
         self.next_token += 1;
         self.open.insert(self.next_token);
-        let input =
-            Input::Group { token: self.next_token, request: GroupRequest { group: GROUP.into(), call } };
+        let request = GroupRequest { group: self.group.clone(), call };
+        let input = match self.applications.owner(Resource::Group, &self.group).cloned() {
+            Some(owner) => Input::OwnedGroup { token: self.next_token, request, owner },
+            None => Input::Group { token: self.next_token, request },
+        };
         self.run(true, |kind, state, context| kind.step(state, input, context));
         self.next_token
     }

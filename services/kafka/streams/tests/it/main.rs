@@ -19,6 +19,7 @@ mod outbox;
 mod reader;
 mod recovery;
 mod shard;
+mod shares;
 mod swarm;
 mod transaction_limits;
 mod transactions;

@@ -8,7 +8,7 @@ use quorate_protocol::codec::{Reader, Writer};
 use quorate_streams::group::Offset;
 use quorate_streams::*;
 
-use crate::cluster::{Runner, SWEEP_MS};
+use crate::cluster::{MEMBERS, Runner, SWEEP_MS};
 use crate::common::{Batch, DAY_MS, START_MS, Shard, mark_of, partition};
 
 pub const DELETION: Deletion = Deletion { deleted_ms: 5, expires_ms: 6, application: 0 };
@@ -206,4 +206,33 @@ fn the_quota_counts_the_trash_except_for_deleted_applications() {
     let deletion = Deletion { application: 2, ..DELETION };
     test.runner.run(test.streams.trash_topics(&seen, &[topic.id], deletion)).unwrap();
     assert_eq!(test.create("shop", 4), Ok(()));
+}
+
+#[test]
+fn a_member_with_a_stale_directory_deletes_no_topic_for_good() {
+    let mut test = Test::new();
+    let topic = test.runner.create("t", 1, &[]);
+    let cluster = test.runner.cluster.clone();
+    let mut stale = cluster.world().directory.clone();
+    let trash_off = DirectoryChange::Trash(quorate_kv::TrashChange::Retention(0));
+    Arc::make_mut(&mut stale).change(&trash_off, &MEMBERS).unwrap();
+    cluster.world().stale_directories.insert(2, stale);
+    assert_eq!(test.runner.run(test.streams.delete_topics(&[topic.id])), [Err(Error::Unavailable)]);
+    assert_eq!(test.catalog().topic("t"), Some(&topic));
+    // A move to the trash can be undone, so it needs no confirmation.
+    let current = cluster.world().directory.clone();
+    cluster.world().stale_directories.insert(2, current);
+    test.delete(&topic);
+}
+
+#[test]
+fn offsets_in_the_trash_can_only_be_rewound_to_zero() {
+    let mut test = Test::new();
+    let topic = test.runner.create("t", 1, &[]);
+    let at = |offset| vec![(topic.partition(0).unwrap().1, Offset { offset, ..Offset::default() })];
+    test.runner.run(test.streams.overwrite_offsets("g", at(5))).unwrap();
+    test.delete(&topic);
+    let results = [1, 0].map(|offset| test.runner.run(test.streams.overwrite_offsets("g", at(offset))));
+    assert_eq!(results, [Err(Error::NoSuchTopic), Ok(())]);
+    assert_eq!(test.runner.run(test.streams.offsets("g", None)).unwrap().committed, at(0));
 }
