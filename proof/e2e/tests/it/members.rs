@@ -279,11 +279,24 @@ async fn who_was_away_while_all_others_were_replaced_learns_of_those_who_came() 
 /// `quorate_log_repairing` is 1 until the member has fetched the entries that its disk has lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_refills_its_log_says_so() {
+    const VALUE: &str = "the value that is damaged";
     let mut cluster = start(3);
-    (0..20).for_each(|_| cluster.await_write(&[0, 1, 2]));
-    cluster.agree_among(&[0, 1, 2]).await;
-    (0..3).for_each(|at| cluster.kill(at));
-    spoil_a_frame(&cluster, 2);
+    // Without member 0, each write waits for a frame of its own in the log of member 2.
+    [0, 2].iter().for_each(|&at| cluster.kill(at));
+    let files = std::fs::read_dir(cluster.data_dir(2).join("state")).expect("a folder");
+    let paths = files.map(|file| file.expect("a file").path());
+    let checkpoint = Vec::from_iter(paths.map(|path| (std::fs::read(&path).expect("read"), path)));
+    cluster.restart(2);
+    cluster.retry(&[1, 2], &["put", "key", VALUE], quorate_harness::TIMEOUT);
+    (0..3).for_each(|_| cluster.await_write(&[1, 2]));
+    [1, 2].iter().for_each(|&at| cluster.kill(at));
+    // A later checkpoint may cover the damaged entry, and the member would then lack nothing.
+    checkpoint.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).expect("written"));
+    let log = cluster.data_dir(2).join("wal/wal-0000000000000001.log");
+    let mut bytes = std::fs::read(&log).expect("read");
+    let at = bytes.windows(VALUE.len()).position(|it| it == VALUE.as_bytes()).expect("the value");
+    bytes[at] ^= 0x10;
+    std::fs::write(&log, bytes).expect("damage");
     // Alone, the member cannot serve clients, so read its metrics at a separate metrics URL.
     cluster.launch_monitored(2);
     shows(&cluster.spare_url(2), "quorate_log_repairing 1");
