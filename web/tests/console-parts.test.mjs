@@ -294,7 +294,7 @@ test("deleting the only object of the last page turns back", async () => {
   api.change = async (_, request) => keys.delete(Reflect.get(request, "key"));
   api.call = async (_, request = {}) => ({ objects: [...keys].filter((key) => key > Reflect.get(request, "after")).map((key) => ({ key })) });
   const objects = new Objects(api, () => {});
-  objects.turn("a");
+  objects.turn({ after: "a" });
   await objects.delete("", "b");
   assert.deepEqual(objects.turned, []);
 });

@@ -264,7 +264,15 @@ impl pb::applications_server::Applications for Applications {
         request: Request<pb::ApplicationDeleteRequest>,
     ) -> RpcResult<pb::ApplicationDeleteResponse> {
         let (caller, request) = self.0.admit(request)?;
-        find(&caller, &request.name).await?;
+        if let Err(error) = find(&caller, &request.name).await {
+            // The cluster may have completed an interrupted deletion.
+            let is_trashed = error.code() == tonic::Code::NotFound
+                && users(caller.cluster())?
+                    .applications()
+                    .all()
+                    .any(|it| it.name == request.name && it.deletion().is_some());
+            return if is_trashed { Ok(Response::new(pb::ApplicationDeleteResponse {})) } else { Err(error) };
+        }
         for resources in caller.gate().registry().resources() {
             resources.check_deletion(caller.cluster(), &request.name).await?;
         }

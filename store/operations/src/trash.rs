@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_admin::guards::is_forced;
-use quorate_admin::resources::Resources;
+use quorate_admin::resources::{Resources, free_port};
 use quorate_admin::trash::{self, Item};
-use quorate_admin::{Registry, Service, confirm_read, propose, users};
+use quorate_admin::{Registry, Service, confirm_read, propose, refusal, users};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_api::rpc::RpcResult;
-use quorate_kv::application::{ApplicationChange, Edit, Phase};
+use quorate_kv::application::{Application, ApplicationChange, Edit, Phase, Refusal};
 use quorate_kv::{Command, DirectoryChange, TrashChange};
 use quorate_node::Cluster;
 use tonic::{Request, Response, Status, async_trait};
@@ -28,7 +28,7 @@ type Part = (&'static dyn Resources, Item);
 
 enum Entry {
     Resource(Part),
-    Application(Item, Vec<Part>),
+    Application(Item, Vec<Part>, Phase),
 }
 
 fn label((resources, item): &Part) -> String {
@@ -38,14 +38,27 @@ fn label((resources, item): &Part) -> String {
 impl Entry {
     fn item(&self) -> &Item {
         match self {
-            Entry::Resource((_, item)) | Entry::Application(item, _) => item,
+            Entry::Resource((_, item)) | Entry::Application(item, ..) => item,
         }
+    }
+
+    /// Returns the change that is in progress, if any.
+    fn state(&self) -> Option<&'static str> {
+        match self {
+            Entry::Application(.., Phase::Deleting(_)) => Some("deleting"),
+            Entry::Application(.., Phase::Restoring) => Some("restoring"),
+            _ => None,
+        }
+    }
+
+    fn is_expired(&self, now_ms: u64) -> bool {
+        self.state().is_none() && self.item().deletion.expires_ms <= now_ms
     }
 
     fn describe(&self) -> pb::TrashItem {
         let (kind, parts) = match self {
             Entry::Resource((resources, _)) => (resources.resource().noun(), Vec::new()),
-            Entry::Application(_, parts) => ("app", parts.iter().map(label).collect()),
+            Entry::Application(_, parts, _) => ("app", parts.iter().map(label).collect()),
         };
         let Item { name, id, deletion } = self.item().clone();
         pb::TrashItem {
@@ -55,13 +68,17 @@ impl Entry {
             deleted_ms: deletion.deleted_ms,
             expires_ms: deletion.expires_ms,
             parts,
+            state: self.state().unwrap_or_default().into(),
         }
     }
 
     async fn purge(&self, cluster: &Arc<Cluster>, is_forced: bool) -> Result<(), Status> {
         let (Item { id, deletion, .. }, parts) = match self {
             Entry::Resource((resources, item)) => return resources.purge(cluster, item, is_forced).await,
-            Entry::Application(item, parts) => (item, parts),
+            Entry::Application(.., Phase::Restoring) => {
+                return Err(refuse("the application is being restored: complete that, and delete it again"));
+            }
+            Entry::Application(item, parts, _) => (item, parts),
         };
         for (resources, item) in parts {
             resources.check_purge(cluster, item, is_forced).await?;
@@ -74,7 +91,11 @@ impl Entry {
     }
 }
 
-/// Another member may be purging the same item.
+fn refuse(why: &str) -> Status {
+    Status::failed_precondition(format!("quorate: {why}"))
+}
+
+/// Another member may be purging or restoring the same item.
 fn unless_gone(result: Result<(), Status>) -> Result<(), Status> {
     result.or_else(|status| if status.code() == tonic::Code::NotFound { Ok(()) } else { Err(status) })
 }
@@ -91,23 +112,21 @@ async fn entries(cluster: &Arc<Cluster>, registry: &Registry) -> Result<Vec<Entr
         parts.extend(items.into_iter().map(|item| (resources, item)));
     }
     let mut entries = Vec::new();
-    // The parts of an application that is on its way into or out of the trash are not listed.
     for application in
         auth.applications().all().filter(|it| it.deletion().is_some() || it.phase == Phase::Restoring)
     {
         let own = parts.extract_if(.., |(_, item)| item.deletion.application == application.id).collect();
-        if let Phase::Trashed(deletion) = application.phase {
-            entries.push(Entry::Application(
-                Item { name: application.name.clone(), id: application.id, deletion },
-                own,
-            ));
-        }
+        // An application that is being restored no longer has the times of its deletion.
+        let deletion = application.deletion().unwrap_or_default();
+        let item = Item { name: application.name.clone(), id: application.id, deletion };
+        entries.push(Entry::Application(item, own, application.phase));
     }
     entries.extend(parts.into_iter().map(Entry::Resource));
     entries.sort_by_key(|entry| entry.item().deletion.deleted_ms);
     Ok(entries)
 }
 
+/// Finds an entry. If its deletion is still in progress, that is completed first.
 async fn find(
     cluster: &Arc<Cluster>,
     registry: &Registry,
@@ -117,7 +136,43 @@ async fn find(
         let item = entry.describe();
         (&*item.kind, &*item.name, item.id) == wanted
     };
-    entries(cluster, registry).await?.into_iter().find(is_wanted).ok_or_else(trash::not_found)
+    loop {
+        let all = entries(cluster, registry).await?;
+        let id = match all.into_iter().find(is_wanted).ok_or_else(trash::not_found)? {
+            Entry::Application(item, _, Phase::Deleting(_)) => item.id,
+            entry => return Ok(entry),
+        };
+        upkeep::settle(cluster, registry, id, false).await.map_err(|cause| {
+            Status::failed_precondition(format!("{}; the deletion must be completed first", cause.message()))
+        })?;
+    }
+}
+
+/// Fails if the application has expired, or if its name overlaps with another's.
+fn check_restore(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
+    let auth = users(cluster)?;
+    let kept = auth.applications().get(id).filter(|it| it.deletion().is_none_or(|it| !it.is_expired()));
+    let name = kept.ok_or_else(trash::not_found)?.name.clone();
+    // The application still has its id, and its place among the permitted number.
+    match auth.applications().check_vacancy(&Application { id: u64::MAX, name, ..Application::default() }) {
+        Ok(()) | Err(quorate_kv::Error::Application(Refusal::TooMany)) => Ok(()),
+        Err(error) => Err(refusal(error)),
+    }
+}
+
+/// Restores, with free ports, those groups of an application whose ports are in use again. [`Edit::Restore`]
+/// would refuse them. The application owns them by their names, even if only a repeated call restores it.
+async fn restore_displaced(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
+    let directory = cluster.directory();
+    for (group, trashed) in directory.trashed_with(id) {
+        if trashed.port == 0 || directory.iter().all(|(_, entry)| entry.settings.port != trashed.port) {
+            continue;
+        }
+
+        let change = TrashChange::Restore { id: group, port: free_port(cluster)?, replaced: None };
+        unless_gone(propose(cluster, Command::Keyspace(DirectoryChange::Trash(change))).await)?;
+    }
+    Ok(())
 }
 
 async fn restore(
@@ -125,7 +180,6 @@ async fn restore(
     registry: &Registry,
     request: pb::TrashRestoreRequest,
 ) -> Result<(), Status> {
-    let refuse = |why: &str| Status::failed_precondition(format!("quorate: {why}"));
     let port = u16::try_from(request.port).map_err(|_| refuse("there is no such port"))?;
     let (Item { id, name, .. }, parts) =
         match find(&cluster, registry, (&request.kind, &request.name, request.id)).await? {
@@ -136,19 +190,32 @@ async fn restore(
             Entry::Application(..) if request.replace || port != 0 => {
                 return Err(refuse("--replace and --port are not for applications"));
             }
-            Entry::Application(item, parts) => (item, parts),
+            Entry::Application(item, _, Phase::Restoring) => {
+                return upkeep::settle(&cluster, registry, item.id, false).await.map_err(unfinished);
+            }
+            Entry::Application(item, parts, _) => (item, parts),
         };
     if users(&cluster)?.applications().named(&name).is_some() {
         return Err(refuse("another application has the name now: delete it first"));
     }
-    let mut taken = occupants(&cluster, registry, &name).await?;
-    taken.retain(|occupant| parts.iter().any(|part| label(part) == *occupant));
+    let (taken, others): (Vec<_>, Vec<_>) = occupants(&cluster, registry, &name)
+        .await?
+        .into_iter()
+        .partition(|occupant| parts.iter().any(|part| label(part) == *occupant));
     if !taken.is_empty() {
         return Err(refuse(&format!(
             "these names are in use again: {:.500}; delete what has them first",
             taken.join(", ")
         )));
     }
+    check_restore(&cluster, id)?;
+    if !others.is_empty() && !request.adopt {
+        return Err(refuse(&format!(
+            "the application would own {:.500}: add --adopt if that is meant",
+            others.join(", ")
+        )));
+    }
+    restore_displaced(&cluster, id).await?;
     upkeep::edit(&cluster, id, Edit::Restore).await?;
     upkeep::settle(&cluster, registry, id, false).await.map_err(unfinished)
 }
@@ -164,7 +231,7 @@ pub async fn purge_expired(cluster: &Arc<Cluster>, registry: &Registry) -> Resul
     let volumes = cluster.volumes().ok_or(ApiError::Stopped)?.volumes;
     let now_ms = volumes.reached_ms().await.map_err(|_| ApiError::Timeout)?;
     let mut expired = entries(cluster, registry).await?;
-    expired.retain(|entry| entry.item().deletion.expires_ms <= now_ms);
+    expired.retain(|entry| entry.is_expired(now_ms));
     let mut result = Ok(());
     for entry in expired {
         let pb::TrashItem { kind, name, .. } = entry.describe();
@@ -201,10 +268,11 @@ impl pb::trash_server::Trash for Trash {
     ) -> RpcResult<pb::TrashPurgeResponse> {
         let is_forced = is_forced(&request);
         let (caller, request) = self.0.admit(request)?;
-        let entry =
-            find(caller.cluster(), caller.gate().registry(), (&request.kind, &request.name, request.id))
-                .await?;
-        run(&caller, |cluster, _| async move { entry.purge(&cluster, is_forced).await }).await?;
+        run(&caller, |cluster, registry| async move {
+            let entry = find(&cluster, registry, (&request.kind, &request.name, request.id)).await?;
+            entry.purge(&cluster, is_forced).await
+        })
+        .await?;
         Ok(Response::new(pb::TrashPurgeResponse {}))
     }
 
@@ -213,5 +281,24 @@ impl pb::trash_server::Trash for Trash {
         let change = DirectoryChange::Trash(TrashChange::Retention(request.retention_ms));
         propose(caller.cluster(), Command::Keyspace(change)).await?;
         Ok(Response::new(pb::TrashSetResponse {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_application_does_not_expire_during_a_change() {
+        let deletion = quorate_kv::Deletion { deleted_ms: 1, expires_ms: 2, application: 7 };
+        for (phase, state) in [
+            (Phase::Deleting(deletion), "deleting"),
+            (Phase::Restoring, "restoring"),
+            (Phase::Trashed(deletion), ""),
+        ] {
+            let entry = Entry::Application(Item { name: "shop".into(), id: 7, deletion }, Vec::new(), phase);
+            assert_eq!(entry.describe().state, state);
+            assert_eq!([1, 2].map(|now_ms| entry.is_expired(now_ms)), [false, state.is_empty()]);
+        }
     }
 }

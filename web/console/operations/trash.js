@@ -55,14 +55,16 @@ function trashCard(words, trash, { items = [], retention_ms: retention }) {
   const { bin: text } = words;
   const hours = field(text.hours, "hours", { type: "number", min: 0, max: 1e5, required: true });
   const set = (/** @type {Values} */ value) => trash.change("set", { retention_ms: Number(value("hours")) * HOUR_MS });
-  const row = (/** @type {Answer} */ { kind, name, id, parts = [], deleted_ms: deleted = 0, expires_ms: expires }) => {
+  const row = (/** @type {Answer} */ { kind, name, id, state, parts = [], deleted_ms: deleted = 0, expires_ms: expires }) => {
     const label = `${kind}/${name}`;
     const item = { kind, name, id };
+    const unfinished = state &&
+      [" ", h("span.badge.warn", {}, Reflect.get(words.app.states, state) ?? state), h("p.soft", {}, text.unfinished)];
     const purge = () => trash.actions.change.ask(text.surePurge(label), text.purge, () => trash.change("purge", item));
     return {
       key: `${label}/${id}`,
       cells: [
-        ...[h("code", {}, label), parts.join(", ") || "–", time(words, Number(deleted))],
+        ...[h("div", {}, h("code", {}, label), unfinished), parts.join(", ") || "–", time(words, Number(deleted))],
         expires ? time(words, Number(expires)) : h("span.badge.warn", {}, text.purging),
         [expires && rowButton(text.restore, label, () => trash.choose(item)), " ", rowButton(text.purge, label, purge)],
       ],

@@ -57,6 +57,27 @@ export const en = {
     clear: "Clear",
   },
 
+  versions: {
+    open: "Details",
+    back: "Back to the folder",
+    show: "Show versions",
+    title: "Versions",
+    version: "Version",
+    latest: "latest",
+    marker: "delete marker",
+    metadata: "Metadata",
+    type: "Content type",
+    headers: "Other headers",
+    user: "User metadata",
+    tags: "Tags",
+    encryption: "Encryption",
+    hold: "Legal hold",
+    on: "on",
+    retention: "Retention",
+    /** @param {string} mode @param {string} time */
+    until: (mode, time) => `${mode} until ${time}`,
+  },
+
   accessKey: {
     why: "Clients of S3 sign their requests with an access key. A * after a bucket’s name stands for all names that begin so.",
     name: "Name",
@@ -188,6 +209,26 @@ export const zh = {
     exists: "已有同名对象。勾选“覆盖”可以替换它。",
     size: "大小",
     clear: "清空",
+  },
+
+  versions: {
+    open: "详情",
+    back: "返回文件夹",
+    show: "显示版本",
+    title: "版本列表",
+    version: "版本",
+    latest: "最新",
+    marker: "删除标记",
+    metadata: "元数据",
+    type: "内容类型",
+    headers: "其他标头",
+    user: "用户元数据",
+    tags: "标签",
+    encryption: "加密",
+    hold: "依法保留",
+    on: "已开启",
+    retention: "保留期",
+    until: (mode, time) => `${mode}，至 ${time}`,
   },
 
   accessKey: {

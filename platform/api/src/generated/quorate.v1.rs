@@ -1148,6 +1148,99 @@ pub struct ObjectDeleteRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObjectDeleteResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectHeadRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Empty for the latest version, which can be a delete marker.
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectAttribute {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ObjectHeadResponse {
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<ObjectSummary>,
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub delete_marker: bool,
+    /// The stored headers, such as `content-type`, and the user metadata (`x-amz-meta-NAME`).
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<ObjectAttribute>,
+    #[prost(message, repeated, tag = "5")]
+    pub tags: ::prost::alloc::vec::Vec<ObjectAttribute>,
+    /// `SSE-S3`, `SSE-C` or empty.
+    #[prost(string, tag = "6")]
+    pub encryption: ::prost::alloc::string::String,
+    /// `GOVERNANCE`, `COMPLIANCE` or empty.
+    #[prost(string, tag = "7")]
+    pub retention_mode: ::prost::alloc::string::String,
+    /// In milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "8")]
+    pub retain_until_ms: u64,
+    #[prost(bool, tag = "9")]
+    pub legal_hold: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectVersion {
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<ObjectSummary>,
+    /// S3's version id; `null` for a version that was written without versioning.
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub delete_marker: bool,
+    #[prost(bool, tag = "4")]
+    pub latest: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectVersionListRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// As in `ObjectListRequest`.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Lists only the key that equals `prefix`.
+    #[prost(bool, tag = "3")]
+    pub exact: bool,
+    /// The `next` and `next_version` of the page before.
+    #[prost(string, tag = "4")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub after_version: ::prost::alloc::string::String,
+    /// The maximum number of versions and folders together, up to 500. 0 means 500.
+    #[prost(uint32, tag = "6")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ObjectVersionListResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<ObjectVersion>,
+    #[prost(string, repeated, tag = "2")]
+    pub folders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub next_version: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectVersionReadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub read: ::core::option::Option<ObjectReadRequest>,
+    /// Empty for the current version.
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ActivityListRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2486,6 +2579,9 @@ pub struct TrashItem {
     /// What was deleted with an application, each as `KIND/NAME`.
     #[prost(string, repeated, tag = "6")]
     pub parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// `deleting` or `restoring` for an application whose command was interrupted; otherwise empty.
+    #[prost(string, tag = "7")]
+    pub state: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrashListRequest {}
@@ -2512,6 +2608,9 @@ pub struct TrashRestoreRequest {
     /// Another port for a keyspace or cache; 0 for the one that it had.
     #[prost(uint32, tag = "5")]
     pub port: u32,
+    /// Lets an application own what has been created under its prefixes since its deletion.
+    #[prost(bool, tag = "6")]
+    pub adopt: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrashRestoreResponse {}
@@ -2776,7 +2875,7 @@ pub mod backups_server {
         }
     }
 }
-/// The current versions of objects, for operators. As for S3's root key, no bucket's policy applies.
+/// Objects and their versions, for operators. As for S3's root key, no bucket's policy applies.
 pub mod objects_server {
     use super::*;
     use crate::rpc::*;
@@ -2787,6 +2886,9 @@ pub mod objects_server {
     rpc!(Unary, "/quorate.v1.Objects/ObjectRead", ObjectReadRequest => ObjectReadResponse);
     rpc!(Bidirectional, "/quorate.v1.Objects/ObjectPut", ObjectPutRequest => ObjectPutResponse);
     rpc!(Unary, "/quorate.v1.Objects/ObjectDelete", ObjectDeleteRequest => ObjectDeleteResponse);
+    rpc!(Unary, "/quorate.v1.Objects/ObjectHead", ObjectHeadRequest => ObjectHeadResponse);
+    rpc!(Unary, "/quorate.v1.Objects/ObjectVersionList", ObjectVersionListRequest => ObjectVersionListResponse);
+    rpc!(Unary, "/quorate.v1.Objects/ObjectVersionRead", ObjectVersionReadRequest => ObjectReadResponse);
 
     #[tonic::async_trait]
     pub trait Objects: Send + Sync + 'static {
@@ -2799,6 +2901,13 @@ pub mod objects_server {
         async fn object_put(&self, request: Request<Streaming<ObjectPutRequest>>) -> RpcResult<Self::ObjectPutStream>;
         /// In a bucket with versioning, this adds a delete marker.
         async fn object_delete(&self, request: Request<ObjectDeleteRequest>) -> RpcResult<ObjectDeleteResponse>;
+        /// The metadata of a version. It needs no encryption key, and returns none.
+        async fn object_head(&self, request: Request<ObjectHeadRequest>) -> RpcResult<ObjectHeadResponse>;
+        /// One page of the versions and delete markers of a folder or an object. A key's newest comes first.
+        async fn object_version_list(&self, request: Request<ObjectVersionListRequest>) -> RpcResult<ObjectVersionListResponse>;
+        /// Up to 1 MiB of a version. It is a call of its own, because an older member would ignore a new field of
+        /// `ObjectRead` and return the current version.
+        async fn object_version_read(&self, request: Request<ObjectVersionReadRequest>) -> RpcResult<ObjectReadResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Objects>, call: Call) -> ResponseFuture {
@@ -2807,6 +2916,9 @@ pub mod objects_server {
             "ObjectRead" => call.unary(|request| async move { service.object_read(request).await }),
             "ObjectPut" => call.bidirectional(|request| async move { service.object_put(request).await }),
             "ObjectDelete" => call.unary(|request| async move { service.object_delete(request).await }),
+            "ObjectHead" => call.unary(|request| async move { service.object_head(request).await }),
+            "ObjectVersionList" => call.unary(|request| async move { service.object_version_list(request).await }),
+            "ObjectVersionRead" => call.unary(|request| async move { service.object_version_read(request).await }),
             _ => call.unknown(),
         }
     }

@@ -10,6 +10,7 @@ mod keys;
 mod master_keys;
 mod objects;
 mod status;
+mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,7 @@ pub(super) fn status_of(error: Error) -> Status {
         // Use the API's own errors, whose texts clients recognize.
         Error::OutcomeUnknown => return ApiError::Timeout.into(),
         Error::NotAllUpgraded => return ApiError::NeedsLevel5.into(),
-        Error::NoSuchBucket | Error::NoSuchKey => Code::NotFound,
+        Error::NoSuchBucket | Error::NoSuchKey | Error::NoSuchVersion => Code::NotFound,
         Error::BucketExists => Code::AlreadyExists,
         Error::Overlap | Error::InvalidKey | Error::TooLarge => Code::InvalidArgument,
         Error::Full | Error::IndexFull | Error::Overloaded | Error::NoDescriptors | Error::NoThreads => {

@@ -63,6 +63,9 @@ const BUCKETS: &[Route] = &[
 const OBJECTS: &[Route] = &[
     Route::new("ObjectList", "files/object/list"),
     Route::new("ObjectRead", "files/object/read"),
+    Route::new("ObjectHead", "files/object/head"),
+    Route::new("ObjectVersionList", "files/object/version/list"),
+    Route::new("ObjectVersionRead", "files/object/version/read"),
     Route::new("ObjectPut", "files/object/put").event("object put", detail!()),
     Route::new("ObjectDelete", "files/object/delete")
         .write()

@@ -31,6 +31,9 @@ enum Action {
         /// Move what has the name now to the trash; not for applications
         #[arg(long)]
         replace: bool,
+        /// Let the application own what has been created under its prefixes since its deletion
+        #[arg(long)]
+        adopt: bool,
         /// Give the keyspace or cache another port than it had
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
         port: Option<u16>,
@@ -73,12 +76,14 @@ impl Action {
         let trash = context.client.read(&pb::TrashListRequest {}).await?;
         match self {
             Action::List => show(context, &trash),
-            Action::Restore { item, id, replace, port } => {
+            Action::Restore { item, id, replace, adopt, port } => {
                 let item = find(&trash.items, &item, id)?;
                 let pb::TrashItem { kind, name, id, .. } = item.clone();
                 let port = port.unwrap_or(0).into();
-                let restored =
-                    context.client.write(&pb::TrashRestoreRequest { kind, name, id, replace, port }).await;
+                let restored = context
+                    .client
+                    .write(&pb::TrashRestoreRequest { kind, name, id, replace, adopt, port })
+                    .await;
                 if let Err(error @ ClientError::Unknown(cause)) = &restored {
                     // Without the id, a repeated `--replace` would restore what the first attempt has
                     // replaced.
@@ -94,12 +99,16 @@ impl Action {
                 if replace {
                     eprintln!("Anything that had the name is in the trash now.");
                 }
+                if item.kind == "app" {
+                    eprintln!("Any of its ports that was in use again has been replaced by a free one.");
+                    eprintln!("Print its variables again with `quorate app env {}`.", item.name);
+                }
                 context.output.show(&in_json(item), format!("Restored {}\n", label(item)))
             }
             Action::Empty { item, id, force, .. } => {
                 let items = match item {
                     Some(item) => vec![find(&trash.items, &item, id)?.clone()],
-                    None => trash.items,
+                    None => trash.items.into_iter().filter(|item| item.state != "restoring").collect(),
                 };
                 purge(&force.client(context), &items).await?;
                 let text = format!("Permanently deleted {}\n", counted(items.len() as u64, "item"));
@@ -156,8 +165,13 @@ fn show(context: &Context, trash: &pb::TrashListResponse) -> Result<(), ClientEr
         eprintln!("The trash is off; `quorate trash retention 24h` turns it on.");
     }
     let row = |item: &pb::TrashItem| {
-        let expires = if item.expires_ms == 0 { "(purging)".into() } else { timestamp(item.expires_ms) };
-        vec![label(item), item.id.to_string(), timestamp(item.deleted_ms), expires, item.parts.join(",")]
+        let expires = match (&*item.state, item.expires_ms) {
+            ("", 0) => "(purging)".into(),
+            ("", expires_ms) => timestamp(expires_ms),
+            (state, _) => format!("({state})"),
+        };
+        let deleted = if item.deleted_ms == 0 { "-".into() } else { timestamp(item.deleted_ms) };
+        vec![label(item), item.id.to_string(), deleted, expires, item.parts.join(",")]
     };
     let rows = Vec::from_iter(trash.items.iter().map(row));
     let items = Vec::from_iter(trash.items.iter().map(in_json));
@@ -178,6 +192,7 @@ fn in_json(item: &pb::TrashItem) -> Value {
         "deleted_ms": item.deleted_ms,
         "expires_ms": item.expires_ms,
         "parts": item.parts,
+        "state": item.state,
     })
 }
 

@@ -62,7 +62,21 @@ async fn for_each<F: Future<Output = Result<(), Status>>>(
 /// Finishes the changes whose commands were interrupted.
 pub async fn settle_all(cluster: &Arc<Cluster>, registry: &Registry) -> Result<(), Status> {
     let is_pending = |it: &Application| it.phase != Phase::Ready && it.generation > 0;
-    for_each(cluster, is_pending, |application| settle(cluster, registry, application.id, false)).await
+    let finish = |application: Arc<Application>| async move {
+        settle(cluster, registry, application.id, false).await?;
+        // The member that took the command may have been killed before it recorded an event.
+        match application.phase {
+            Phase::Deleting(_) => {
+                cluster.node.events.note("deletion completed", &format!("app/{}", application.name))
+            }
+            Phase::Restoring => {
+                cluster.node.events.note("restore completed", &format!("app/{}", application.name))
+            }
+            _ => {}
+        }
+        Ok(())
+    };
+    for_each(cluster, is_pending, finish).await
 }
 
 pub async fn usage(

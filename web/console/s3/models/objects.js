@@ -6,9 +6,12 @@ import { Failure, reason } from "../../api.js";
 import { fromBase64 } from "../../bytes.js";
 import { Action } from "../../models/action.js";
 import { List } from "../../models/lists.js";
+import { Details, readVersions, summary } from "./versions.js";
 
 /** @typedef {import('../../api.js').Api} Api */
-/** @typedef {import('../../api.js').Answer} Answer */
+/** @typedef {import('./versions.js').Cursor} Cursor */
+/** @typedef {import('./versions.js').Page} Page */
+/** @typedef {import('./versions.js').Summary} Summary */
 
 /** Objects and folders on a page. */
 const PAGE = 100;
@@ -22,9 +25,6 @@ const PIECE_TIMEOUT = 120_000;
 /** The messages of failures that the page itself finds. Views have words for them. */
 export const EXISTS = "exists";
 export const CANCELLED = "cancelled";
-
-/** @typedef {{ key: string, size: number, modified: number, etag: string }} Summary */
-/** @typedef {{ objects: Summary[], folders: string[], next: string }} Page */
 
 /**
  * @typedef {{
@@ -43,8 +43,11 @@ export class Objects {
     this.bucket = "";
     /** A folder, and the beginning of the names in it. */
     this.prefix = "";
-    /** Where each page after the first begins, up to the one that is shown. @type {string[]} */
+    /** Where each page after the first begins, up to the one that is shown. @type {Cursor[]} */
     this.turned = [];
+    this.hasVersions = false;
+    /** The object that is shown in place of its folder. @type {Details | null} */
+    this.details = null;
     this.list = this.#page();
     /** @type {Transfer[]} */
     this.transfers = [];
@@ -59,6 +62,19 @@ export class Objects {
     this.changed();
   }
 
+  /** @param {Summary | null} object null returns to the folder */
+  inspect(object) {
+    this.details = object && new Details(this.api, this.changed, this.bucket, object);
+    this.changed();
+  }
+
+  /** @param {boolean} isOn whether folders list all versions and delete markers */
+  showVersions(isOn) {
+    this.hasVersions = isOn;
+    this.turned = [];
+    this.turn(null);
+  }
+
   get folder() {
     return this.prefix.slice(0, this.prefix.lastIndexOf("/") + 1);
   }
@@ -68,14 +84,15 @@ export class Objects {
     const [bucket = "", ...rest] = path.split("/");
     this.bucket = bucket;
     this.shared = null;
+    this.details = null;
     this.prefix = rest.join("/");
     this.turned = [];
     this.list = this.#page();
   }
 
-  /** @param {string} after where the next page begins; empty for the page before */
-  turn(after) {
-    this.turned = after === "" ? this.turned.slice(0, -1) : [...this.turned, after];
+  /** @param {Cursor | null} next null for the page before */
+  turn(next) {
+    this.turned = next ? [...this.turned, next] : this.turned.slice(0, -1);
     this.list = this.#page();
     void this.list.load();
     this.changed();
@@ -83,8 +100,9 @@ export class Objects {
 
   /** Each page is a list of its own, so that a late answer cannot appear under another folder's name. */
   #page() {
-    const request = { bucket: this.bucket, prefix: this.prefix, after: this.turned.at(-1) ?? "", limit: PAGE };
-    return new List(() => readPage(this.api, request), this.changed);
+    const request = { bucket: this.bucket, prefix: this.prefix, after: "", limit: PAGE, ...this.turned.at(-1) };
+    const read = this.hasVersions ? readVersions : readPage;
+    return new List(() => read(this.api, request), this.changed);
   }
 
   /** @param {string} bucket @param {string} key */
@@ -92,7 +110,7 @@ export class Objects {
     await this.api.change("files/object/delete", { bucket, key });
     await this.list.load();
     const page = this.list.content;
-    if (this.turned.length > 0 && page?.next === "" && page.objects.length + page.folders.length === 0) this.turn("");
+    if (this.turned.length > 0 && page?.next === null && page.objects.length + page.folders.length === 0) this.turn(null);
   }
 
   /**
@@ -125,7 +143,7 @@ export class Objects {
    * @param {Summary} object
    * @param {(content: Blob[]) => void} save
    */
-  async download({ key, size }, save) {
+  async download({ key, size, version }, save) {
     const { api, bucket } = this;
     const transfer = this.#begin(false, key, size);
     await this.#carryOut(transfer, async () => {
@@ -133,7 +151,10 @@ export class Objects {
       let etag = "";
       do {
         const signal = AbortSignal.any([transfer.stop.signal, AbortSignal.timeout(PIECE_TIMEOUT)]);
-        const { object, data } = await api.call("files/object/read", { bucket, key, offset: transfer.done, etag }, signal);
+        const read = { bucket, key, offset: transfer.done, etag };
+        const { object, data } = version
+          ? await api.call("files/object/version/read", { read, version }, signal)
+          : await api.call("files/object/read", read, signal);
         const bytes = fromBase64(data);
         etag = object.etag;
         transfer.size = Number(object.size ?? 0);
@@ -194,7 +215,5 @@ export class Objects {
  */
 async function readPage(api, request) {
   const { objects = [], folders = [], next = "" } = await api.call("files/object/list", request);
-  const summary = (/** @type {Answer} */ { key, size = 0, modified_ms: modified = 0, etag = "" }) =>
-    ({ key, size: Number(size), modified: Number(modified), etag });
-  return { objects: objects.map(summary), folders, next };
+  return { objects: objects.map(summary), folders, next: next ? { after: next } : null };
 }

@@ -120,7 +120,7 @@ export function bucketsPage(context) {
   const actions = createActions(changed, "bucket", "object");
   return {
     actions,
-    list: () => (objects.bucket ? objects.list : list),
+    list: () => (objects.bucket ? (objects.details ?? objects).list : list),
     show: (path) => objects.open(path),
     dispose: () => objects.stop(),
     view: (words) => (objects.bucket ? objectsView(words, objects, actions.object) : bucketsView(words, context, list, actions)),

@@ -1,20 +1,18 @@
 // The browser of a bucket's objects.
 
 import { Failure } from "../../api.js";
-import { fromText, spell } from "../../bytes.js";
-import { h, save } from "../../dom.js";
+import { fromText } from "../../bytes.js";
+import { h } from "../../dom.js";
 import { keyHash } from "../../route.js";
 import { checkbox, field, form, outcome, rowButton, secretBox } from "../../views/form.js";
 import { button, loaded, problem, size, table, time } from "../../views/parts.js";
 import { CANCELLED, EXISTS } from "../models/objects.js";
 import { presign } from "../presign.js";
+import { detailsView, downloadButton, pager, spelled, versionLabel } from "./versions.js";
 
 /** @typedef {import('../text.js').Words} Words */
 /** @typedef {import('../models/objects.js').Objects} Objects */
 /** @typedef {import('../../models/action.js').Action} Action */
-
-/** With invisible characters made visible. @param {string} name */
-const spelled = (name) => spell(fromText(name));
 
 /** @param {string} bucket @param {string} prefix */
 const address = (bucket, prefix) => keyHash(fromText(`${bucket}/${prefix}`), "buckets");
@@ -26,7 +24,13 @@ const address = (bucket, prefix) => keyHash(fromText(`${bucket}/${prefix}`), "bu
  */
 export function objectsView(words, objects, removal) {
   const { object: text } = words;
-  const { bucket, prefix, folder, list, turned } = objects;
+  const { bucket, prefix, folder, list, details, hasVersions } = objects;
+  if (details) {
+    const back = button(words.versions.back, () => objects.inspect(null));
+    const title = h("div.bar", {}, back, h("b.key", {}, spelled(`${bucket}/${details.key}`)));
+    return h("div.stack", {}, title, h("div.sticky", {}, transfers(words, objects)), detailsView(words, objects, details));
+  }
+  const toggle = h("input", { type: "checkbox", checked: hasVersions, onchange: () => objects.showVersions(!objects.hasVersions) });
   const parts = folder.match(/[^/]*\//gu) ?? [];
   const crumb = (/** @type {string} */ part, /** @type {number} */ at) =>
     h("a.key", { href: address(bucket, parts.slice(0, at + 1).join("")) }, spelled(part));
@@ -47,18 +51,12 @@ export function objectsView(words, objects, removal) {
       { key: "tools" },
       uploadForm(words, objects),
       h("form.create", { onsubmit: filter }, field(text.start, "start", { value: prefix.slice(folder.length) }), h("button", {}, text.find)),
+      h("label.check", {}, toggle, words.versions.show),
     ),
     h("div.sticky", { key: "progress" }, transfers(words, objects), shareForm(words, objects), outcome(words, removal)),
     loaded(words, list, (page) => [
       page.folders.length + page.objects.length === 0 ? h("p", {}, text.empty) : entries(words, objects, page, removal),
-      (turned.length > 0 || page.next !== "") &&
-        h(
-          "div.bar",
-          { key: "pages" },
-          button(text.previous, () => objects.turn(""), { disabled: turned.length === 0 }),
-          h("span.soft", {}, text.page(turned.length + 1)),
-          button(text.next, () => objects.turn(page.next), { disabled: page.next === "" }),
-        ),
+      pager(words, objects, page),
     ]),
   );
 }
@@ -100,21 +98,24 @@ function entries(words, objects, page, removal) {
   }));
   const rows = page.objects.map((object) => {
     const name = object.key.slice(folder.length);
-    const label = spelled(name || object.key);
-    const download = () => void objects.download(object, (pieces) => save(pieces, name || "object"));
+    const { version } = object;
+    const label = spelled(name || object.key) + (version ? ` ${version}` : "");
+    const inspect = rowButton(words.versions.open, label, () => objects.inspect(object));
     const share = rowButton(words.share.open, label, () => objects.share(object.key));
     const question = text.sureDelete(spelled(object.key), bucket);
     const remove = () => removal.ask(question, words.delete, () => objects.delete(bucket, object.key));
     return {
-      key: `object ${object.key}`,
+      key: `object ${version ?? ""} ${object.key}`,
       cells: [
-        name === "" ? h("span.soft", {}, text.marker) : h("span.key", {}, label),
-        ...[size(object.size), time(words, object.modified), h("code", {}, object.etag)],
-        [rowButton(text.download, label, download), " ", share, " ", rowButton(words.delete, label, remove)],
+        name === "" ? h("span.soft", {}, text.marker) : h("span.key", {}, spelled(name)),
+        ...[object.isMarker ? "–" : size(object.size), time(words, object.modified)],
+        version ? versionLabel(words, object) : h("code", {}, object.etag),
+        // Links and deletions concern the current version, so the row of a version does not offer them.
+        [downloadButton(words, objects, object, label), " ", inspect, !version && [" ", share, " ", rowButton(words.delete, label, remove)]],
       ],
     };
   });
-  return table([text.name, text.size, text.modified, "ETag", ""], [...folders, ...rows]);
+  return table([text.name, text.size, text.modified, objects.hasVersions ? words.versions.version : "ETag", ""], [...folders, ...rows]);
 }
 
 /**

@@ -11,7 +11,7 @@ use futures_util::stream::{self, Iter};
 use quorate_admin::Service;
 use quorate_api::proto::quorate as pb;
 use quorate_budget::{Client, Lease, Memory, Standing};
-use quorate_files::{Attributes, Bucket, Condition, Delete, Error, List, NewObject, Operation, Summary};
+use quorate_files::{Attributes, Bucket, Condition, Delete, Error, List, NewObject, Operation};
 use quorate_files::{MAX_KEY_BYTES, MAX_PAGE};
 
 use quorate_s3::{Download, ETagHasher, EncryptionError, MAX_PUT_BYTES, Writer};
@@ -19,6 +19,7 @@ use quorate_s3_host::S3Service;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
+use super::versions::{self, describe, parse_version};
 use super::{check_bucket_name, in_object_store, status_of};
 
 /// The maximum number of bytes that one read returns.
@@ -53,10 +54,6 @@ fn failure(error: EncryptionError) -> Status {
     }
 }
 
-fn describe(key: String, Summary { size, modified_ms, etag, .. }: Summary) -> pb::ObjectSummary {
-    pb::ObjectSummary { key, size, modified_ms, etag }
-}
-
 async fn list(
     store: Arc<S3Service>,
     request: pb::ObjectListRequest,
@@ -72,13 +69,32 @@ async fn list(
     })
 }
 
+async fn list_versions(
+    store: Arc<S3Service>,
+    request: pb::ObjectVersionListRequest,
+) -> Result<pb::ObjectVersionListResponse, Status> {
+    let bucket = open(&store, &request.bucket).await?;
+    versions::list(bucket, request).await
+}
+
+async fn head(
+    store: Arc<S3Service>,
+    pb::ObjectHeadRequest { bucket, key, version }: pb::ObjectHeadRequest,
+) -> Result<pb::ObjectHeadResponse, Status> {
+    let version = parse_version(&version)?;
+    let object = open(&store, &bucket).await?.object(&key, version).await.map_err(status_of)?;
+    Ok(versions::metadata(key, object))
+}
+
 async fn read(
     store: Arc<S3Service>,
     memory: Memory,
     pb::ObjectReadRequest { bucket, key, offset, etag }: pb::ObjectReadRequest,
+    version: String,
 ) -> Result<pb::ObjectReadResponse, Status> {
+    let version = parse_version(&version)?;
     let mut bucket = open(&store, &bucket).await?;
-    let object = bucket.object(&key, None).await.map_err(status_of)?;
+    let object = bucket.object(&key, version).await.map_err(status_of)?;
     if object.summary.is_delete_marker {
         return Err(status_of(Error::NoSuchKey));
     }
@@ -174,7 +190,35 @@ impl pb::objects_server::Objects for Objects {
     ) -> Result<Response<pb::ObjectReadResponse>, Status> {
         let (caller, request) = self.0.admit(request)?;
         let memory = caller.cluster().node.memory.clone();
-        in_object_store(&caller, |store| read(store, memory, request)).await?.map(Response::new)
+        in_object_store(&caller, |store| read(store, memory, request, String::new()))
+            .await?
+            .map(Response::new)
+    }
+
+    async fn object_head(
+        &self,
+        request: Request<pb::ObjectHeadRequest>,
+    ) -> Result<Response<pb::ObjectHeadResponse>, Status> {
+        let (caller, request) = self.0.admit(request)?;
+        in_object_store(&caller, |store| head(store, request)).await?.map(Response::new)
+    }
+
+    async fn object_version_list(
+        &self,
+        request: Request<pb::ObjectVersionListRequest>,
+    ) -> Result<Response<pb::ObjectVersionListResponse>, Status> {
+        let (caller, request) = self.0.admit(request)?;
+        in_object_store(&caller, |store| list_versions(store, request)).await?.map(Response::new)
+    }
+
+    async fn object_version_read(
+        &self,
+        request: Request<pb::ObjectVersionReadRequest>,
+    ) -> Result<Response<pb::ObjectReadResponse>, Status> {
+        let (caller, pb::ObjectVersionReadRequest { read: request, version }) = self.0.admit(request)?;
+        let request = request.unwrap_or_default();
+        let memory = caller.cluster().node.memory.clone();
+        in_object_store(&caller, |store| read(store, memory, request, version)).await?.map(Response::new)
     }
 
     type ObjectPutStream = Iter<std::array::IntoIter<Result<pb::ObjectPutResponse, Status>, 1>>;

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_api::levels;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_api::levels;
 use quorate_api::proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::member_health::State;

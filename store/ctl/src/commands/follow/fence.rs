@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use quorate_api::levels;
 use futures_util::future::{select_ok, try_join_all};
+use quorate_api::levels;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_api::proto::quorate::KeyspaceListRequest;
 use quorate_client::{Client, ClientError, Endpoint};

@@ -3,8 +3,8 @@
 
 use std::io::Read;
 
-use quorate_api::levels;
 use bytes::Bytes;
+use quorate_api::levels;
 use quorate_api::proto::etcdserverpb::StatusRequest;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::saved_group::Kind as Saved;
