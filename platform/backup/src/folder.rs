@@ -45,7 +45,7 @@ const RUN_PATTERN: &str = "00000000T000000.000Z";
 pub struct Folder {
     pub path: Location,
     _lock: Option<File>,
-    _lease: Option<Lease>,
+    lease: Option<Lease>,
 }
 
 fn run_name(ms: u64) -> String {
@@ -99,7 +99,21 @@ impl Folder {
             Some(local) => prepare(local)?,
             None => path.join(LOCK).create()?.finish()?,
         }
-        Folder::lock(path, Access::Add)
+        let folder = Folder::lock(path, Access::Add)?;
+        if folder.is_in_cluster(session) {
+            return Err(ClientError::Input(format!(
+                "{} is in the cluster that is saved: set the AWS variables to another store",
+                folder.path
+            )));
+        }
+        Ok(folder)
+    }
+
+    /// Returns false if the cluster does not answer, because a failing one needs its backup most.
+    fn is_in_cluster(&self, session: &Session) -> bool {
+        let Some((bucket, key)) = self.lease.as_ref().map(Lease::object) else { return false };
+        let request = pb::ObjectHeadRequest { bucket, key, version: String::new() };
+        session.runtime.block_on(session.client.read(&request)).is_ok()
     }
 
     /// Opens a folder, which may be read-only, with a shared lock. Waits until a running prune has ended.
@@ -121,7 +135,7 @@ impl Folder {
         let lock = path.local().map(|local| lock_file(local, access == Access::Delete));
         Ok(Folder {
             _lock: lock.transpose().map_err(failed(&name))?,
-            _lease: path.join("locks").lease(access)?,
+            lease: path.join("locks").lease(access)?,
             path,
         })
     }

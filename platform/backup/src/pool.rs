@@ -109,7 +109,9 @@ impl Pool {
         shards: impl Iterator<Item = u8>,
         mut visit: impl FnMut(Name) -> Result<()>,
     ) -> Result<()> {
-        for shard in shards {
+        // In an object store, even the listing of an absent folder takes a request.
+        let present: Vec<String> = self.0.names()?.collect::<Result<_>>()?;
+        for shard in shards.filter(|shard| present.contains(&format!("{shard:02x}"))) {
             for text in self.shard_dir(shard).names()? {
                 let text = text?;
                 let name = u128::from_str_radix(&text, 16).ok().map(Name);

@@ -163,8 +163,11 @@ fn with_remedy(error: ClientError, group: Group<'_>) -> ClientError {
     if !has_code(&error, Code::AlreadyExists) || group.is_internal() {
         return error;
     }
-    let remedy =
-        format!("it is left as it is; `--only {} --as NAME` restores it under a new name", group.name);
+    let remedy = format!(
+        "it is left as it is; `--only {}/{} --as NAME` restores it under a new name",
+        group.noun(),
+        group.name
+    );
     ClientError::Explained(Box::new(error), remedy)
 }
 

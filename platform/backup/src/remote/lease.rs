@@ -115,6 +115,11 @@ impl Lease {
         }
     }
 
+    /// Returns the bucket and the key of the lease's object. The key is random, so no other store has it.
+    pub fn object(&self) -> (String, String) {
+        (self.bucket.name.clone(), self.key.clone())
+    }
+
     fn keep_alive(mut self) -> io::Result<Lease> {
         let (running, ended) = mpsc::sync_channel(0);
         let bucket = self.bucket.clone();

@@ -34,9 +34,18 @@ fn call(
     Ok(session.call(&pb::ApplicationRestoreRequest { saved: Some(saved.clone()), parts, dry_run })?.existed)
 }
 
-/// Fails if the cluster would refuse an application, before any of its data is restored.
+/// Fails if an application exists or would be refused, before any of its data is restored.
 pub fn check(session: &Session, manifest: &pb::BackupManifest, entries: &Entries<'_>) -> Result<()> {
-    manifest.applications.iter().try_for_each(|saved| call(session, saved, entries, true).map(drop))
+    for saved in &manifest.applications {
+        if call(session, saved, entries, true)? {
+            let name = application_name(saved);
+            return Err(ClientError::Input(format!(
+                "the application {name} exists, so nothing is restored: move it to the trash with `quorate \
+                 app delete {name}`, or name single parts with --only"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the applications that are restored, and adds the others to `failed`, which has the failed groups.
@@ -52,7 +61,7 @@ pub fn restore(
         let result = match entries.iter().find(|(it, _)| owns(saved, *it) && failed.contains(&it.to_string()))
         {
             Some((group, _)) => Err(ClientError::Input(format!(
-                "it waits for {group}; `quorate app create --adopt` goes on without, with a new login"
+                "it waits for {group}; if it is missing, `quorate app create --adopt` makes it anew"
             ))),
             None => call(session, saved, entries, false),
         };

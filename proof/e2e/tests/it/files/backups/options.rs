@@ -136,6 +136,7 @@ mod long {
         let other = &single();
         let mut objects = small_blobs("object", 20);
         objects.insert("large".into(), 17 << 20);
+        assert_refused(&mut remote(other, other, "backup"), "in the cluster that is saved");
         store.fill(BUCKET, &objects);
         succeeds(remote(store, other, "backup"));
         store.cluster.s3(0).delete(BUCKET, &objects.pop_last().expect("an object").0).expect("deleted");
