@@ -136,7 +136,8 @@ impl Guard {
                  recover`"
             ),
             Guard::Drain => format!(
-                "no other member that runs can take this member's replica of {names}: add or start one first"
+                "no other member that runs can take this member's replica of {names}: add or start one first, \
+                 or remove this member without draining it"
             ),
             Guard::DrainWithoutRoom => format!(
                 "the other members lack the disk space for this member's replicas of {names}: free some, or \

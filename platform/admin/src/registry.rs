@@ -25,14 +25,24 @@ pub struct Registration {
     /// another protocol over the same groups.
     pub kind: GroupKind,
     pub build: fn(&Config, &'static Registry) -> BuildResult,
-    /// The flag of each listener, and the port that `quorate init` gives it.
-    pub ports: &'static [(&'static str, u16)],
+    pub ports: &'static [Port],
     pub apis: &'static [Api],
     pub readiness: &'static [ReadinessCheck],
     pub console: &'static [File],
     /// Describes a group for a backup; `None` if the service's data is not saved group by group.
     pub backup: Option<fn(&Directory, &DirectoryEntry) -> pb::saved_group::Kind>,
     pub resources: Option<&'static dyn Resources>,
+}
+
+/// A port for the clients of a protocol. Its flag, its validation, and its URLs under `quorate init` and
+/// `quorate dev` follow from this. The service reads the URLs with [`Config::listen_urls`].
+pub struct Port {
+    pub flag: &'static str,
+    pub help: &'static str,
+    /// The port that the protocol's clients use by default.
+    pub usual: u16,
+    /// The distance from the client port under `quorate dev --client-port`. It is below 10.
+    pub dev_offset: u16,
 }
 
 /// A gRPC service.
@@ -67,6 +77,10 @@ impl Registry {
 
     pub fn apis(&self) -> impl Iterator<Item = &'static Api> + use<> {
         self.services.iter().flat_map(|service| service.apis)
+    }
+
+    pub fn ports(&self) -> impl Iterator<Item = &'static Port> + use<> {
+        self.services.iter().flat_map(|service| service.ports)
     }
 
     pub fn readiness(&self) -> Vec<&'static ReadinessCheck> {

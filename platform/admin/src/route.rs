@@ -27,6 +27,8 @@ pub struct Route {
     pub is_write: bool,
     /// True if a learner, and a member that has dropped out, serve the method.
     pub is_for_learners: bool,
+    /// True if only the end of the stream of responses shows whether a call has succeeded.
+    pub has_late_outcome: bool,
     /// The action and the detail of the event that a call leaves.
     pub event: Option<(&'static str, Describe)>,
 }
@@ -34,7 +36,15 @@ pub struct Route {
 impl Route {
     /// Returns a route that needs the role `root`, and leaves no event.
     pub const fn new(method: &'static str, path: &'static str) -> Route {
-        Route { method, path, need: Need::Root, is_write: false, is_for_learners: false, event: None }
+        Route {
+            method,
+            path,
+            need: Need::Root,
+            is_write: false,
+            is_for_learners: false,
+            has_late_outcome: false,
+            event: None,
+        }
     }
 
     pub const fn need(self, need: Need) -> Route {
@@ -47,6 +57,10 @@ impl Route {
 
     pub const fn for_learners(self) -> Route {
         Route { is_for_learners: true, ..self }
+    }
+
+    pub const fn late_outcome(self) -> Route {
+        Route { has_late_outcome: true, ..self }
     }
 
     /// Makes each call leave an event. Write `describe` with [`detail!`](crate::detail).

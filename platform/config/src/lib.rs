@@ -33,6 +33,7 @@ mod authority;
 mod error;
 mod files;
 mod kafka;
+mod listeners;
 mod parse;
 mod protocol;
 #[cfg(test)]
@@ -49,6 +50,7 @@ pub use kafka::KafkaSettings;
 pub use parse::{parse_cluster, parse_compaction};
 pub use protocol::Protocol;
 pub use quorate_budget::MemoryLimit;
+pub use quorate_tls::authority::Folder as AuthorityFolder;
 pub use quorate_tls::{Allowed, Policy as TlsPolicy, Version as TlsVersion};
 pub use tls::Tls;
 pub use url::{Scheme, Url, UrlError, lead_to_same_places, same_urls};
@@ -123,6 +125,8 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     pub files: FileSettings,
     pub kafka: KafkaSettings,
+    /// The URLs of the registered ports that have no field of their own, by flag.
+    pub other_listeners: BTreeMap<&'static str, Vec<Url>>,
     /// The bytes of memory that the member divides among its services. `None` derives them from the machine.
     pub memory_limit: Option<u64>,
     /// The bytes of memory that all caches on this member may use together. `None` selects a third of the
@@ -261,6 +265,7 @@ static DEFAULTS: LazyLock<Config> = LazyLock::new(|| Config {
     wal_dir: None,
     files: FileSettings::default(),
     kafka: KafkaSettings::default(),
+    other_listeners: BTreeMap::new(),
     memory_limit: None,
     cache_memory: None,
     index_memory: None,
@@ -370,17 +375,6 @@ impl Config {
             0 => Some(DEFAULT_QUOTA_BYTES),
             bytes => u64::try_from(bytes).ok(),
         }
-    }
-
-    /// Returns the listening URLs that use the TLS settings for clients, grouped by the name of their flag.
-    pub fn client_listeners(&self) -> [(&'static str, &[Url]); 5] {
-        [
-            ("listen-client-urls", &self.listen_client_urls),
-            ("listen-client-http-urls", &self.listen_client_http_urls),
-            ("listen-metrics-urls", &self.listen_metrics_urls),
-            ("listen-s3-urls", &self.files.listen_s3_urls),
-            ("listen-kafka-urls", &self.kafka.listen_urls),
-        ]
     }
 
     /// Returns the directory of the object store's blocks.

@@ -67,7 +67,7 @@ impl Config {
             }
         }
         check_given("listen-client-urls", &self.listen_client_urls)?;
-        for (flag, urls) in self.client_listeners() {
+        for (flag, urls) in self.listeners() {
             let mut own = BTreeSet::new();
             for url in urls.iter().filter(|url| url.socket_path().is_none()) {
                 let address = bind_address(flag, url)?;
@@ -90,7 +90,7 @@ impl Config {
     }
 
     fn validate_tls(&self) -> Result<(), ConfigError> {
-        self.client_tls.validate(&tls::Prefix(""), &self.client_listeners())?;
+        self.client_tls.validate(&tls::Prefix(""), &self.listeners())?;
         self.peer_tls.validate(&tls::Prefix("peer-"), &[("listen-peer-urls", &self.listen_peer_urls)])?;
         if (self.client_tls.auto || self.peer_tls.auto) && self.self_signed_cert_validity == 0 {
             return Err(ConfigError::Zero { flag: "self-signed-cert-validity", usual: 1 });

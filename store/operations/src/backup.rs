@@ -124,7 +124,7 @@ impl pb::backups_server::Backups for Backups {
     ) -> Result<Response<LoadStream>, Status> {
         let (caller, parts) = self.admit(request).await?;
         let (caller, keyspace) = resume(&caller);
-        Ok(Response::new(keyspaces::restore(&caller, keyspace, parts).await?))
+        Ok(Response::new(keyspaces::restore_with_bump(&caller, keyspace, parts).await?))
     }
 
     async fn bucket_hold(

@@ -67,7 +67,7 @@ const BACKUPS: &[Route] = &[
     Route::new("SettingsRestore", "").event("restore settings", detail!()),
     Route::new("BackupRecord", "").event("backup", detail!(|it: pb::BackupRecordRequest| run(it))),
     Route::new("KeyspaceSave", ""),
-    Route::new("KeyspaceRestore", "").event("restore keyspace", detail!()),
+    Route::new("KeyspaceRestore", "").late_outcome().event("restore keyspace", detail!()),
     Route::new("BucketHold", ""),
     Route::new("BucketSave", ""),
     Route::new("BlobSave", ""),
@@ -142,7 +142,8 @@ const BUCKET_BEGINS: pb::bucket_restore_request::Step = pb::bucket_restore_reque
 const TOPIC_BEGINS: pb::topic_restore_request::Step = pb::topic_restore_request::Step::Begin;
 
 fn run(request: &pb::BackupRecordRequest) -> String {
-    format!("{} in {} complete={}", request.run, request.destination, request.complete)
+    let extent = if request.complete { "the whole cluster" } else { "a part of the cluster" };
+    format!("{} in {}: {extent}", request.run, request.destination)
 }
 
 fn quota(request: &pb::ApplicationSetRequest) -> String {

@@ -29,6 +29,7 @@ mod cluster;
 mod command;
 mod home;
 mod kafka;
+mod ports;
 mod redis;
 mod s3;
 mod tls;
@@ -116,7 +117,10 @@ fn run(dev: &Dev, home: &Home) -> Result<u8, String> {
     let endings = ExitReasons::listen().map_err(|error| format!("cannot listen to signals: {error}"))?;
     let found = home.nodes(dev.nodes)?;
     let mut configs = dev.configs(home.path(), &found);
-    dev.add_kafka_port(&mut configs)?;
+    if let Some(first) = configs.first_mut() {
+        dev.apply_kafka_flags(first);
+        dev.add_registered_ports(first)?;
+    }
     let certificates = dev.tls.then(|| Certificates::make(&home.path().join("tls"))).transpose();
     let certificates = certificates.map_err(|error| error.to_string())?;
     if let Some(certificates) = &certificates {

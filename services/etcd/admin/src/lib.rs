@@ -5,19 +5,12 @@
 
 mod console;
 mod resources;
-mod routes;
 
 use quorate_admin::Registration;
 use quorate_api::proto::quorate as pb;
-use quorate_etcd_host::EtcdBuilder;
-use quorate_kv::{GroupKind, GroupSettings};
+use quorate_kv::GroupSettings;
 
 pub static REGISTRATION: Registration = Registration {
-    kind: GroupKind::Keyspace,
-    build: |config, registry| Ok(Box::new(EtcdBuilder::new(config, registry)?)),
-    ports: &[("listen-client-urls", 2379)],
-    apis: routes::APIS,
-    readiness: &[],
     console: console::FILES,
     backup: Some(|_, entry| {
         let GroupSettings { port, quota_bytes, replicas, writes_per_second } = entry.settings;
@@ -29,4 +22,5 @@ pub static REGISTRATION: Registration = Registration {
         })
     }),
     resources: Some(&resources::Keyspaces),
+    ..quorate_etcd_host::REGISTRATION
 };

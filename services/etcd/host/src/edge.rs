@@ -13,7 +13,6 @@ mod access;
 pub mod batch;
 pub mod closing;
 pub mod connection;
-
 mod content_type;
 mod counting;
 mod forward;

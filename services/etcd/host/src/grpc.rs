@@ -28,6 +28,7 @@ pub mod metering;
 mod needs;
 pub mod operation;
 mod operations;
+mod pacing;
 mod queue;
 mod reflection;
 mod snapshot;
@@ -81,8 +82,8 @@ pub fn routes(group: &Arc<KeyspaceReplica>) -> Router {
     let accept = Accept { max_bytes: max_receive_bytes(group.node.config.max_request_bytes), gzip: true };
     let wait = axum::middleware::from_fn_with_state(Arc::clone(group), credentials::wait_for_entry);
     let apis = group.shared.registry.apis();
-    apis.fold(Router::new(), |router, api| route(router, api.name, accept, dispatcher(group, api)))
-        .layer(wait)
+    let unregistered = router(Arc::clone(group), group.shared.admin, accept);
+    apis.fold(unregistered, |router, api| route(router, api.name, accept, dispatcher(group, api))).layer(wait)
 }
 
 /// Returns the function that passes the calls of a registered API to their handlers.
@@ -112,6 +113,7 @@ pub fn common_routes(group: &KeyspaceReplica) -> Router {
     // These are gRPC's default settings.
     let accept = Accept { max_bytes: 4 << 20, gzip: false };
     let names = group.shared.registry.apis().map(|api| api.name);
+    let names = names.chain(group.shared.admin.iter().map(|(name, _)| *name));
     let names = names.chain([health_server::NAME, reflection_server::NAME]);
     let health = health::Health { node: Arc::clone(&group.node) };
     router(Arc::new(health), &[(health_server::NAME, health_server::dispatch)], accept).merge(router(

@@ -18,6 +18,7 @@
 //! | watch, one for each keyspace | the watch hub, which sends events to watchers | [`keyspace::watches`] |
 #![forbid(unsafe_code)]
 
+mod apis;
 pub mod edge;
 pub mod grpc;
 pub mod keyspace;
@@ -25,7 +26,7 @@ pub mod metrics;
 mod service;
 
 pub use quorate_jwt as jwt;
-pub use service::EtcdBuilder;
+pub use service::{EtcdBuilder, REGISTRATION};
 
 const _: () =
     assert!(quorate_config::DEFAULT_MAX_REQUEST_BYTES == quorate_api::limits::DEFAULT_MAX_REQUEST_BYTES);

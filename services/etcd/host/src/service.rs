@@ -9,7 +9,7 @@ mod replicas;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate_admin::Registry;
+use quorate_admin::{Registration, Registry};
 
 use quorate_config::{AuthToken, Config};
 use quorate_keyspace::Executor;
@@ -28,7 +28,7 @@ use crate::edge::frontend::EtcdFrontend;
 use crate::edge::routing::KeyspaceRouter;
 use crate::edge::{PortKind, metrics};
 use crate::keyspace::routes::{Keyspaces, RemoteKeyspace};
-use crate::keyspace::shared::Shared;
+use crate::keyspace::shared::{AdminService, Shared};
 use crate::keyspace::{KeyspaceReplica, corruption};
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
@@ -37,22 +37,36 @@ use quorate_jwt::{Jwt, KeyError};
 /// The kinds of ports, in the same order as the service's listeners.
 const PORT_KINDS: [PortKind; 3] = [PortKind::Clients, PortKind::Http, PortKind::Metrics];
 
+/// etcd's API alone. `quorate-etcd-admin` adds the console, backups and applications.
+pub const REGISTRATION: Registration = Registration {
+    kind: GroupKind::Keyspace,
+    build: |config, registry| Ok(Box::new(EtcdBuilder { registry, ..EtcdBuilder::new(config, &[])? })),
+    ports: &[],
+    apis: crate::apis::APIS,
+    readiness: &[],
+    console: &[],
+    backup: None,
+    resources: None,
+};
+
 pub struct EtcdBuilder {
+    admin: &'static [AdminService],
     signer: Option<Arc<Jwt>>,
     registry: &'static Registry,
 }
 
 impl EtcdBuilder {
-    /// Creates the builder. The APIs of all services in `registry` share etcd's client ports and users.
+    /// Creates a builder for use without a registry. The services in `admin` share etcd's client ports.
     ///
     /// # Errors
     /// Fails if JWTs are configured and their keys cannot be loaded.
-    pub fn new(config: &Config, registry: &'static Registry) -> Result<Self, KeyError> {
+    pub fn new(config: &Config, admin: &'static [AdminService]) -> Result<Self, KeyError> {
+        static ALONE: Registry = Registry::new(&[&REGISTRATION]);
         let signer = match &config.auth_token {
             AuthToken::Simple => None,
             AuthToken::Jwt(options) => Some(Arc::new(Jwt::load(options)?)),
         };
-        Ok(EtcdBuilder { signer, registry })
+        Ok(EtcdBuilder { admin, signer, registry: &ALONE })
     }
 }
 
@@ -89,6 +103,7 @@ impl ServiceBuilder for EtcdBuilder {
             memory,
             signer: self.signer,
             registry: self.registry,
+            admin: self.admin,
         };
         Arc::new(EtcdService {
             cluster: Arc::clone(cluster),

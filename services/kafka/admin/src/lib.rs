@@ -7,7 +7,7 @@ mod resources;
 mod routes;
 mod topics;
 
-use quorate_admin::Registration;
+use quorate_admin::{Port, Registration};
 use quorate_kafka_host::KafkaBuilder;
 use quorate_kv::GroupKind;
 
@@ -16,7 +16,12 @@ pub use topics::transact;
 pub static REGISTRATION: Registration = Registration {
     kind: GroupKind::Shard,
     build: |_, _| Ok(Box::new(KafkaBuilder)),
-    ports: &[("listen-kafka-urls", 9092)],
+    ports: &[Port {
+        flag: "listen-kafka-urls",
+        help: "where Kafka's protocol is served; https:// means TLS",
+        usual: 9092,
+        dev_offset: 8,
+    }],
     apis: routes::APIS,
     readiness: &[],
     console: console::FILES,

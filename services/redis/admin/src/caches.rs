@@ -103,7 +103,7 @@ fn place(cluster: &Cluster, settings: &GroupSettings, current: &[u64]) -> Result
 
 fn validate(cluster: &Cluster, settings: &GroupSettings) -> Result<(), Status> {
     let config = &cluster.node.config;
-    let listeners = config.client_listeners();
+    let listeners = config.listeners();
     let mut urls = listeners.iter().flat_map(|(_, urls)| *urls).chain(&config.listen_peer_urls);
     let why = match settings.port {
         0 => "a cache needs a port from 1 to 65535".to_owned(),

@@ -8,7 +8,7 @@ mod readiness;
 mod resources;
 mod routes;
 
-use quorate_admin::Registration;
+use quorate_admin::{Port, Registration};
 use quorate_api::proto::quorate as pb;
 use quorate_kv::GroupKind;
 use quorate_s3_host::S3Builder;
@@ -23,7 +23,12 @@ pub struct BadSetting(String);
 pub static REGISTRATION: Registration = Registration {
     kind: GroupKind::Bucket,
     build: |config, _| Ok(Box::new(S3Builder::new(config).map_err(BadSetting)?)),
-    ports: &[("listen-s3-urls", 9000)],
+    ports: &[Port {
+        flag: "listen-s3-urls",
+        help: "where S3 is served; https:// with the certificates for clients",
+        usual: 9000,
+        dev_offset: 7,
+    }],
     apis: routes::APIS,
     readiness: &[readiness::BLOCKS],
     console: console::FILES,

@@ -10,7 +10,7 @@ use quorate_files::bucket::{self, Applied, BucketKind};
 use quorate_files::{
     Answer, Command, Delete, Error, Info, MAX_COMMAND_BYTES, Outcome, Proposal, Query, Versioning,
 };
-use quorate_kv::{levels, GroupKind, State};
+use quorate_kv::{GroupKind, State, levels};
 use quorate_protocol::codec::{Reader, Writer};
 use quorate_protocol::layout;
 use quorate_storage::Store;

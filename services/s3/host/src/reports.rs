@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_kv::levels;
 use quorate_files::Error;
+use quorate_kv::levels;
 use quorate_node::Cluster;
 use quorate_node::groups::GroupId;
 use quorate_node::rpc::Interface;

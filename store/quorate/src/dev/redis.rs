@@ -24,7 +24,7 @@ impl Dev {
     /// members must not be running yet.
     pub(super) fn cache_port(&self, configs: &[Config]) -> Result<u16, String> {
         let is_planned = |port: u16| {
-            let listeners = configs.iter().flat_map(Config::client_listeners);
+            let listeners = configs.iter().flat_map(Config::listeners);
             let peers = configs.iter().flat_map(|config| &config.listen_peer_urls);
             listeners.flat_map(|(_, urls)| urls).chain(peers).any(|url| url.port() == port)
         };

@@ -54,7 +54,7 @@ impl Certificates {
         Ok(made)
     }
 
-    /// Configures a member to use these certificates, and changes its client, S3 and peer URLs to `https`.
+    /// Configures a member to use these certificates, and changes all its URLs to `https`.
     pub(super) fn secure(&self, config: &mut Config) {
         let tls = Tls {
             cert_file: Some(self.member.cert_file.clone()),
@@ -67,8 +67,7 @@ impl Certificates {
             |urls: &mut Vec<Url>| urls.iter_mut().for_each(|url| *url = Url::https(url.host(), url.port()));
         secure(&mut config.listen_client_urls);
         secure(&mut config.advertise_client_urls);
-        secure(&mut config.files.listen_s3_urls);
-        secure(&mut config.kafka.listen_urls);
+        quorate_server::REGISTRY.ports().for_each(|port| secure(config.listen_urls_mut(port.flag)));
         secure(&mut config.listen_peer_urls);
         secure(&mut config.initial_advertise_peer_urls);
         config.initial_cluster.iter_mut().for_each(|(_, urls)| secure(urls));

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use quorate_server::REGISTRY;
+
 use super::table::{ALIASES, Effect, FLAGS, Flag, Kind};
 
 /// The names of all flags that have an effect, grouped by subject.
@@ -71,7 +73,6 @@ const SECTIONS: [(&str, &[&str]); 14] = [
     (
         "Object store",
         &[
-            "listen-s3-urls",
             "s3-domains",
             "s3-master-key-file",
             "s3-trusted-proxies",
@@ -82,7 +83,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "files-dir",
         ],
     ),
-    ("Topics", &["listen-kafka-urls", "advertise-kafka-urls", "kafka-auto-create"]),
+    ("Topics", &["advertise-kafka-urls", "kafka-auto-create"]),
     ("Caches", &["cache-memory"]),
     (
         "Repair",
@@ -154,8 +155,10 @@ const SECTIONS: [(&str, &[&str]); 14] = [
 ];
 
 fn sections() -> impl Iterator<Item = (&'static str, impl Iterator<Item = &'static Flag>)> {
-    SECTIONS.into_iter().map(|(title, names)| {
-        (title, names.iter().filter_map(|name| FLAGS.iter().find(|flag| flag.name == *name)))
+    let mut sections = Vec::from(SECTIONS.map(|(title, names)| (title, names.to_vec())));
+    sections.insert(2, ("Ports of other protocols", REGISTRY.ports().map(|port| port.flag).collect()));
+    sections.into_iter().map(|(title, names)| {
+        (title, names.into_iter().filter_map(|name| FLAGS.iter().find(|flag| flag.name == name)))
     })
 }
 
@@ -262,7 +265,7 @@ pub(crate) fn markdown() -> String {
         "\n## Refused\n\nA member does not start with these, unless they are set to their default.\n",
     );
     let mut reasons: Vec<&str> = Vec::new();
-    for flag in FLAGS {
+    for flag in &*FLAGS {
         match flag.effect {
             Effect::Refused(why) if !reasons.contains(&why) => reasons.push(why),
             _ => {}
@@ -312,6 +315,7 @@ mod tests {
     #[test]
     fn every_flag_with_an_effect_is_in_one_section() {
         let mut listed: Vec<&str> = SECTIONS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        listed.extend(REGISTRY.ports().map(|port| port.flag));
         let mut flags: Vec<&str> =
             FLAGS.iter().filter(|flag| flag.effect == Effect::Honoured).map(|flag| flag.name).collect();
         listed.sort_unstable();

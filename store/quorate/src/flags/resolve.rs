@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_api::duration::parse_duration;
+use quorate_server::REGISTRY;
 use quorate_server::config::{
-    AuthoritySettings, ClusterState, Config, ConfigError, FileSettings, KafkaSettings, LogFormat, LogLevel,
-    LogSettings, MAX_REQUEST_BYTES, MemoryLimit, RequestLimits, Url, parse_cluster, parse_compaction,
+    AuthorityFolder, AuthoritySettings, ClusterState, Config, ConfigError, FileSettings, KafkaSettings,
+    LogFormat, LogLevel, LogSettings, MAX_REQUEST_BYTES, MemoryLimit, RequestLimits, Url, parse_cluster,
+    parse_compaction,
 };
 
 use super::table::boolean;
@@ -54,7 +56,10 @@ impl Values {
     pub(crate) fn resolve(mut self) -> Result<Serve, FlagError> {
         self.check_gates()?;
         let mut config = self.config()?;
-        if let Some(folder) = self.path("authority-dir").map(quorate_tls::authority::Folder) {
+        for port in REGISTRY.ports() {
+            *config.listen_urls_mut(port.flag) = self.optional_urls(port.flag)?;
+        }
+        if let Some(folder) = self.path("authority-dir").map(AuthorityFolder) {
             let lifetime = self.duration("certificate-lifetime")?;
             config.use_authority(AuthoritySettings {
                 folder,
@@ -184,7 +189,7 @@ impl Values {
 
     fn kafka(&self) -> Result<KafkaSettings, FlagError> {
         Ok(KafkaSettings {
-            listen_urls: self.optional_urls("listen-kafka-urls")?,
+            listen_urls: Vec::new(),
             advertise_urls: self.optional_urls("advertise-kafka-urls")?,
             creates_topics: self.truth("kafka-auto-create"),
         })
@@ -193,7 +198,7 @@ impl Values {
     fn files(&self) -> Result<FileSettings, FlagError> {
         let normal = |domain: &String| domain.trim_matches('.').to_ascii_lowercase();
         Ok(FileSettings {
-            listen_s3_urls: self.optional_urls("listen-s3-urls")?,
+            listen_s3_urls: Vec::new(),
             s3_domains: self.list("s3-domains").iter().map(normal).collect(),
             directory: self.path("files-dir"),
             replace_lost: self.truth("replace-lost-files"),

@@ -1,6 +1,8 @@
 //! The table of flags: name, kind of value, default, and effect.
 
-use quorate_server::Protocol;
+use std::sync::LazyLock;
+
+use quorate_server::{Protocol, REGISTRY};
 
 pub(super) use super::kind::{Kind, boolean};
 
@@ -14,7 +16,7 @@ pub(super) enum Effect {
     Refused(&'static str),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Flag {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
@@ -40,8 +42,14 @@ const DISCOVERY: &str = "list the members in --initial-cluster";
 
 use Kind::{Bool, Duration, Number, OneOf, Signed, Text, Urls};
 
-/// All flags: the honoured ones first, and each category in etcd's order.
-pub(super) const FLAGS: &[Flag] = &[
+/// All flags: those of the table, and one for each port that a service registers.
+pub(super) static FLAGS: LazyLock<Vec<Flag>> = LazyLock::new(|| {
+    let ports = REGISTRY.ports().map(|port| honoured(port.flag, Urls, "", port.help));
+    TABLE.iter().copied().chain(ports).collect()
+});
+
+/// The honoured flags come first, and each category is in etcd's order.
+const TABLE: &[Flag] = &[
     honoured("name", Text, "default", "name of this member, as in --initial-cluster"),
     honoured(
         "config-file",
@@ -77,7 +85,6 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "where HTTP without gRPC is served [default: --listen-client-urls]",
     ),
-    honoured("listen-kafka-urls", Urls, "", "where Kafka's protocol is served; https:// means TLS"),
     honoured(
         "advertise-kafka-urls",
         Urls,
@@ -110,7 +117,6 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "for members on one host: ports of keyspaces and caches are raised by the client port minus this",
     ),
-    honoured("listen-s3-urls", Urls, "", "where S3 is served; https:// with the certificates for clients"),
     honoured("s3-domains", Text, "", "an S3 client that asks for the host BUCKET.DOMAIN means that bucket"),
     honoured(
         "s3-master-key-file",

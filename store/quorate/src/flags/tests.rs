@@ -269,7 +269,7 @@ fn help_and_version_win_over_what_follows() {
 fn the_table_is_sound() {
     let mut names = std::collections::BTreeSet::new();
     let text = help();
-    for flag in FLAGS {
+    for flag in &*FLAGS {
         assert!(names.insert(flag.name), "{} is there twice", flag.name);
         assert!(flag.default.is_empty() || flag.kind.check(flag.default).is_ok(), "{}", flag.name);
         assert_eq!(flag.help.is_empty(), flag.effect != Effect::Honoured, "{}", flag.name);

@@ -49,6 +49,7 @@ impl Init {
                     .into(),
             );
         }
+        self.check_token_file()?;
         let authority = machine.own_authority()?.map_or_else(ClusterAuthority::generate, Ok)?;
         authority.save(&folder)?;
         self.provide_master_key()?;
@@ -69,6 +70,21 @@ impl Init {
             writeln!(std::io::stdout(), "quorate join {token} --data-dir DIR --address HOST")?;
         }
         Ok(())
+    }
+
+    /// Refuses to found a second cluster after the loss of the first disk, as a container's restart would.
+    fn check_token_file(&self) -> Result<()> {
+        let was_interrupted = self.machine.folder().authority().key_file.exists();
+        let has_token = |path: &&PathBuf| path.metadata().is_ok_and(|file| file.len() > 0);
+        match self.token_file.as_ref().filter(has_token) {
+            Some(path) if !was_interrupted => Err(format!(
+                "{} exists, so a cluster was made before: if this member has lost its data, run `quorate \
+                 join --replace-lost-disk`; for a new cluster, delete that file",
+                path.display()
+            )
+            .into()),
+            _ => Ok(()),
+        }
     }
 
     fn provide_master_key(&self) -> Result<()> {

@@ -153,8 +153,9 @@ impl Machine {
         settings.set("", "advertise-client-urls", Url::https(&self.address, CLIENT_PORT));
         settings.set("", "initial-advertise-peer-urls", Url::https(&self.address, PEER_PORT));
         settings.set("Its ports.", "listen-peer-urls", Url::https(listen.to_string(), PEER_PORT));
-        for (flag, port) in REGISTRY.services.iter().flat_map(|service| service.ports) {
-            settings.set("", flag, Url::https(listen.to_string(), *port));
+        settings.set("", "listen-client-urls", Url::https(listen.to_string(), CLIENT_PORT));
+        for port in REGISTRY.ports() {
+            settings.set("", port.flag, Url::https(listen.to_string(), port.usual));
         }
         settings.set(
             "Metrics need no credentials on this port, and name what all applications own.",
@@ -201,7 +202,7 @@ impl Machine {
 
 /// Checks that the member could listen, before the cluster or the disk records a wrong address.
 pub fn check_ports(config: &Config) -> Result<()> {
-    let listeners = config.client_listeners();
+    let listeners = config.listeners();
     let urls = listeners.iter().flat_map(|(_, urls)| *urls).chain(&config.listen_peer_urls);
     for address in urls.filter_map(Url::bind_address) {
         TcpListener::bind(address)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_config::{Config, Url};
 use quorate_group::cluster::guards::names;
 use quorate_group::cluster::report::{Progress, ReplicaReport};
-use quorate_kv::{levels, GroupKind, Member, Meta};
+use quorate_kv::{GroupKind, Member, Meta, levels};
 use quorate_node::groups::GroupId;
 use quorate_node::identity::Identity;
 use quorate_node::peers::question;

@@ -43,7 +43,16 @@ pub fn admit<B>(default: &KeyspaceReplica, client: &Client, request: &Request<B>
         client.end();
         return Err(ApiError::ApplicationConnections);
     };
-    let is_within_rate = tenant.try_charge(quota.rate, Instant::now());
+    // Other requests must not keep a client from renewing its leases. etcd's Go client logs in again before
+    // it opens a stream, and logins have a limit of their own.
+    let tenant = match request.uri().path() {
+        "/etcdserverpb.Auth/Authenticate" => None,
+        path if path == "/etcdserverpb.Lease/LeaseKeepAlive" || path.ends_with("/lease/keepalive") => {
+            Client::default().join(&default.node.tenants, (application.id, "keep-alive streams"), 0)
+        }
+        _ => Some(tenant),
+    };
+    let is_within_rate = tenant.is_none_or(|tenant| tenant.try_charge(quota.rate, Instant::now()));
     is_within_rate.then_some(()).ok_or(ApiError::TooManyRequests)
 }
 

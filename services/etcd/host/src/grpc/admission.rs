@@ -19,7 +19,6 @@ use quorate_api::convert::Answering;
 use quorate_api::limits::check_write_size;
 use quorate_api::proto::{self, etcdserverpb as pb};
 use quorate_kv::{Applied, Command, Members, Principal};
-
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -243,6 +242,15 @@ impl Service {
 }
 
 impl<'s> Caller<'s> {
+    /// See [`Admission::run_in`].
+    pub async fn run_in<T: Send + 'static>(
+        &self,
+        runtime: &tokio::runtime::Handle,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.admission.run_in(runtime, work).await
+    }
+
     /// Returns a caller with the member's own rights.
     pub fn member(group: &'s Arc<KeyspaceReplica>) -> Self {
         let principal = Ok(group.authenticator.own_principal());

@@ -55,7 +55,17 @@ pub async fn save(caller: &Caller<'_>, keyspace: &Arc<KeyspaceReplica>) -> Resul
 ///
 /// # Errors
 /// Fails if the caller is not the cluster's `root`.
-pub async fn restore(
+pub fn restore(
+    caller: &Caller<'_>,
+    keyspace: &Arc<KeyspaceReplica>,
+    parts: Streaming<pb::KeyspaceRestoreRequest>,
+) -> Result<LoadStream, ApiError> {
+    check_root(caller)?;
+    Ok(load::spawn(keyspace, Principal::Node, parts.map_ok(|part| part.blob).boxed(), IfWritten::Compare, 0))
+}
+
+/// Like [`restore`], but raises the revisions by the number in the first message.
+pub async fn restore_with_bump(
     caller: &Caller<'_>,
     keyspace: &Arc<KeyspaceReplica>,
     mut parts: Streaming<pb::KeyspaceRestoreRequest>,

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::admission::{Caller, Service};
 use super::credentials::StreamCredentials;
+use super::pacing::paced;
 use crate::keyspace::users::Users;
 use crate::keyspace::{KeyspaceReplica, StateMachine};
 
@@ -127,9 +128,10 @@ impl pb::lease_server::Lease for Service {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let credentials = StreamCredentials::of(&request);
-        let (caller, mut requests) = self.admit_stream(request)?;
+        let (caller, requests) = self.admit_stream(request)?;
         let (renewals, stream) = mpsc::channel(MAX_RENEWALS);
         let group = Arc::clone(caller.as_node());
+        let mut requests = paced(&group, &credentials, "renewals", requests);
         tokio::spawn(async move {
             let mut draining = std::pin::pin!(group.replica.shutdown.draining());
             loop {

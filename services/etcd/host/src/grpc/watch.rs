@@ -25,6 +25,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::admission::Service;
 use super::credentials::StreamCredentials;
+use super::pacing::paced;
 use crate::keyspace::KeyspaceReplica;
 use crate::keyspace::inputs::WatchInput;
 use crate::keyspace::users::Users;
@@ -146,6 +147,7 @@ async fn watch(service: Arc<Service>, request: Request<Streaming<pb::WatchReques
     let requests = tokio_stream::iter(first_request).chain(requests);
     let (ender, end) = tokio::sync::oneshot::channel();
     let group = Arc::clone(caller.as_node());
+    let requests = paced(&group, &credentials, "watch requests", requests);
     let stream = WatchStream::open(&group);
     let memory = memory.unwrap_or_else(|| CallMemory::alone(&group.memory));
     group.watches.send(WatchInput::Owner(stream.id, memory.client));

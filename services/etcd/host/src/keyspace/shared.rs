@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use quorate_admin::Registry;
+use quorate_api::rpc::{Call, ResponseFuture};
 
+use super::KeyspaceReplica;
 use super::routes::Keyspaces;
 use crate::metrics::Metrics;
 use quorate_etcd_memory::{KeyspaceMemory, MemberMemory};
@@ -18,4 +20,9 @@ pub struct Shared {
     /// Signs and verifies the tokens of clients. `None` if the member uses simple tokens instead of JWTs.
     pub signer: Option<Arc<Jwt>>,
     pub registry: &'static Registry,
+    pub admin: &'static [AdminService],
 }
+
+/// The name and the dispatch function of a gRPC service that is not in the registry, and so admits its calls
+/// itself. The function receives the keyspace to which the call is addressed.
+pub type AdminService = (&'static str, fn(Arc<KeyspaceReplica>, Call) -> ResponseFuture);

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use quorate_kv::levels;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_api::convert::response;
@@ -14,6 +13,7 @@ use quorate_api::proto::etcdserverpb as pb;
 use quorate_commit::{Age, Body, Message, Protocol, Retirement, SiteId, TxnId, Work, answer_for_retired};
 use quorate_keyspace::transactions::{Begin, Outgoing, TxnMessage, TxnResult, epoch, group_of};
 use quorate_keyspace::{Input, decode_result};
+use quorate_kv::levels;
 use quorate_protocol::NodeId;
 use quorate_protocol::codec::Writer;
 use quorate_wire::{PeerRequest, PeerResponse};

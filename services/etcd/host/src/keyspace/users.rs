@@ -37,6 +37,14 @@ pub struct ClusterUsers<'k> {
     keyspace: &'k str,
 }
 
+impl std::ops::Deref for ClusterUsers<'_> {
+    type Target = Arc<Auth>;
+
+    fn deref(&self) -> &Arc<Auth> {
+        &self.auth
+    }
+}
+
 impl ClusterUsers<'_> {
     /// Returns the principal whose rights in `auth` are those of a caller in the keyspace.
     pub fn resolve(&self, principal: &Principal) -> Result<Principal, ApiError> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_config::Config;
 use quorate_group::applied_id;
 use quorate_group::cluster::{DELETED, Stored};
-use quorate_kv::{levels, GroupKind, State};
+use quorate_kv::{GroupKind, State, levels};
 use quorate_node::groups::{FIRST_GROUP, GroupId};
 use quorate_node::identity::Identity;
 use quorate_node::peers::registry::{PeerAddresses, roster_addresses};
@@ -181,7 +181,8 @@ impl DataDir<'_> {
     /// Returns the states of the groups, and the groups whose states would take too long to read now.
     fn load_states(&mut self) -> Result<(States, BTreeSet<GroupId>), StartError> {
         let first = self.try_load(FIRST_GROUP)?;
-        let may_have_older_peers = first.as_ref().is_ok_and(|state| state.meta().level < levels::POSTPONED_STATES);
+        let may_have_older_peers =
+            first.as_ref().is_ok_and(|state| state.meta().level < levels::POSTPONED_STATES);
         let needs_all =
             self.config.force_new_cluster || self.config.replace_lost_disk || may_have_older_peers;
         let listed = first.iter().flat_map(|state| &state.meta().directory).flat_map(|it| it.iter());

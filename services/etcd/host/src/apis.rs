@@ -147,7 +147,7 @@ const KEYSPACES: &[Route] = &[
             names(cluster, &it.members)
         )),
     ),
-    Route::new("KeyspaceLoad", "keyspace/load").event("keyspace load", detail!()),
+    Route::new("KeyspaceLoad", "keyspace/load").late_outcome().event("keyspace load", detail!()),
     Route::new("NodeList", "node/list"),
     Route::new("NodeSet", "node/set")
         .event("node set", detail!(|it: pb::NodeSetRequest, cluster| node(cluster, it))),
