@@ -2,6 +2,8 @@
 //! `production.md`, `applications.md`, `trash.md` and `events.md` in `docs/operate`.
 
 mod application;
+mod browser;
+mod caches;
 mod calls;
 mod certificates;
 mod creation;
@@ -11,8 +13,11 @@ mod grants;
 mod isolation;
 mod machine;
 mod migration;
+mod obstacles;
+mod pacing;
 mod quotas;
 mod routes;
+mod topics;
 mod trash;
 
 use std::fmt::Debug;

@@ -55,6 +55,18 @@ fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
     }
 }
 
+#[test]
+fn init_founds_no_second_cluster_after_the_loss_of_its_disk() {
+    let first = Machine::new();
+    let shared = tempfile::tempdir().expect("a directory");
+    let init = format!("init --token-file {}/token", shared.path().display());
+    first.set_up(&init).expect("set up");
+    std::fs::remove_file(first.path("quorate.yaml")).expect("removed");
+    first.set_up(&init).expect("an interrupted run is completed");
+    std::fs::remove_dir_all(first.path("")).expect("removed");
+    (0..2).for_each(|_| assert_fails(first.set_up(&init), "--replace-lost-disk"));
+}
+
 mod long {
     use super::*;
 

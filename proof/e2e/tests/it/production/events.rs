@@ -5,7 +5,7 @@ use serde_json::json;
 use super::application::{App, command};
 use super::calls::SOURCE;
 use super::machine::{cluster, restart, token_of};
-use super::{items, retry};
+use super::{assert_fails, items, retry};
 use crate::common::Process;
 
 #[test]
@@ -55,6 +55,9 @@ fn changes_by_all_protocols_are_recorded_without_secrets() {
         );
     }
     follower.prints("FLUSHALL");
+    // This call is aborted after it has recorded the application.
+    assert_fails(machine.run("app create huge --cache-memory 100GB"), "is not complete");
+    assert_eq!(machine.await_event("app create", "huge")["uncertain"], true);
     assert_eq!(items(&machine.json("events --limit 2")["events"]).len(), 2);
     let events = machine.ok("events --limit 0");
     assert!(!events.contains("refused"), "{events}");

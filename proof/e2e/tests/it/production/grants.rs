@@ -46,6 +46,27 @@ fn a_grant_gives_one_right_until_it_is_revoked() {
         machine.ok(&format!("app grant billing admin {}/sho*", kind.noun()));
         assert_eq!(administer(&guest, kind), Ok(()), "{kind:?}");
     }
+    a_policy_names_an_application_across_rotations(&machine, &shop);
+}
+
+fn a_policy_names_an_application_across_rotations(machine: &Machine, shop: &App) {
+    machine.ok("app revoke billing bucket/sho*");
+    let allow = |principal: &str| {
+        let statement = json!({
+            "Effect": "Allow",
+            "Principal": { "AWS": principal },
+            "Action": "s3:PutObject",
+            "Resource": "arn:aws:s3:::shop/*",
+        });
+        let policy = json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string();
+        let request = quorate_harness::s3::Request::new("PUT", "/shop").query("policy", "");
+        shop.s3().send(&request.body(policy.as_bytes())).expect("a policy");
+    };
+    let write_after = |line: &str| App::parse(&machine.ok(line)).visiting(shop).write(Kind::Bucket, "third");
+    allow("app.shop");
+    assert_fails(write_after("app env billing"), "AccessDenied");
+    allow("app.billing");
+    assert_eq!(["app env billing", "app rotate billing"].map(write_after), [Ok(()), Ok(())]);
 }
 
 /// Sends a request that needs the privilege `admin`.

@@ -1,14 +1,17 @@
-//! Sends the requests of Kafka, S3 and Redis for an application's data: without credentials, as another
-//! application, and then as the owner, which shows that only the right was missing.
+//! Sends transactions and the requests of Kafka, S3 and Redis for an application's data: without credentials,
+//! as another application, and then as the owner, which shows that only the right was missing.
 
 use quorate_harness::kafka::Connection;
 use quorate_harness::redis::Redis;
 use quorate_harness::s3::{Failure, Request, Response};
 use quorate_kafka::Code;
 use quorate_kafka::messages::{self as m, Request as _};
+use serde_json::json;
 
 use super::application::{App, KINDS, Kind, command};
-use super::machine::{Machine, cluster};
+use super::browser::post_form;
+use super::calls::encode;
+use super::machine::{CLIENT_PORT, Machine, cluster};
 use super::{assert_fails, describe, retry};
 use crate::topics::samples::{self, GROUP, Need, TOPIC};
 
@@ -69,6 +72,8 @@ fn no_protocol_reaches_the_data_of_another_application() {
     check_kafka_names(&owner, &other);
     check_redis(&owner, &other);
     check_s3_sources(&owner, &other);
+    check_s3_forms(&owner, &other);
+    check_transactions(&machine, &owner, &other);
     owner.assert_has(&KINDS, &["private"]);
     other.assert_has(&KINDS, &[]);
     check_s3_operations(&owner, &other);
@@ -171,6 +176,44 @@ fn check_s3_sources(owner: &App, other: &App) {
     assert_fails(other.s3().rename(TOPIC, "private", "moved").map_err(describe), "AccessDenied");
     let rename = Request::new("PUT", "/sam/moved").query("renameObject", "");
     assert!(other.s3().send(&rename.header("x-amz-rename-source", "/sample/private")).is_err());
+}
+
+fn check_s3_forms(owner: &App, other: &App) {
+    for signer in [None, Some(other), Some(&other.visiting(owner))] {
+        let (status, answer) = post_form(owner, signer, "foreign");
+        assert!(status == 403 && answer.contains("AccessDenied"), "{answer}");
+    }
+    assert_eq!(post_form(owner, Some(owner), "private").0, 204);
+}
+
+/// Each transaction has one part for the owner's data, after a write that its sender may make.
+fn check_transactions(machine: &Machine, owner: &App, other: &App) {
+    let key = json!({ "key": encode("private") });
+    let record = json!({ "value": encode("private") });
+    let put = |app: &App| json!({ "keyspace": app.name, "success": [{ "request_put": key }] });
+    let append = |app: &App| json!({ "keyspace": app.resource(Kind::Topic), "success_records": [record] });
+    let parts = [
+        put(owner),
+        json!({ "keyspace": owner.name, "compare": [key] }),
+        json!({ "keyspace": owner.name, "success": [{ "request_range": key }] }),
+        json!({ "keyspace": owner.name, "failure": [{ "request_delete_range": key }] }),
+        append(owner),
+        json!({ "keyspace": owner.resource(Kind::Topic), "failure_records": [record] }),
+    ];
+    for port in [machine.port(CLIENT_PORT), owner.port(Kind::Keyspace), other.port(Kind::Keyspace)] {
+        let stranger = port.grpc().expect("a connection");
+        let [foreign, own] =
+            [other, owner].map(|app| stranger.clone().log_in(&app.login, &app.secret).expect("a login"));
+        for part in &parts {
+            let request = |sender: &App| {
+                let first = if part["keyspace"] == owner.name { append(sender) } else { put(sender) };
+                json!({ "parts": [first, part] })
+            };
+            assert_fails(stranger.call("TransactionCommit", request(owner)), "user name is empty");
+            assert_fails(foreign.call("TransactionCommit", request(other)), "PermissionDenied");
+            own.call("TransactionCommit", request(owner)).expect("committed");
+        }
+    }
 }
 
 fn check_s3_operations(owner: &App, other: &App) {

@@ -65,6 +65,11 @@ mod long {
         }
         let etcd = shop.etcd().expect("a login");
         assert_fails(commit(&etcd, "shop", "shop.orders", "refused"), "quota");
+        let alone = |part: serde_json::Value| etcd.call("TransactionCommit", json!({ "parts": [part] }));
+        let key = json!({ "key": encode("refused") });
+        assert_fails(alone(json!({ "keyspace": "shop", "success": [{ "request_put": key }] })), "quota");
+        assert_fails(alone(json!({ "keyspace": "topic/shop.orders", "success_records": [key] })), "quota");
+        alone(json!({ "keyspace": "shop", "success": [{ "request_delete_range": key }] })).expect("deleted");
         assert_unaffected(&other);
         etcd.call("DeleteRange", json!({ "key": encode("first") })).expect("deleted");
         shop.s3().delete("shop", "large").expect("deleted");

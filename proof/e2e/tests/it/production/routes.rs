@@ -11,9 +11,10 @@ use quorate_server::REGISTRY;
 use serde_json::{Value, json};
 
 use super::application::{App, KINDS, Kind};
+use super::browser::WebSocket;
 use super::calls::{Grpc, Port, encode, method};
 use super::machine::{CLIENT_PORT, cluster};
-use super::{describe, retry};
+use super::{assert_fails, describe, retry};
 
 /// `Watch` of gRPC's health service is public, too.
 const PUBLIC: &str = "Authenticate AuthStatus AuthorityGet Join Check ServerReflectionInfo";
@@ -25,6 +26,8 @@ const FOR_KEYS: &str = "Range RangeStream Put Txn Watch Compact LeaseGrant Lease
     TransactionCommit";
 const FOR_TOPICS: &str = "TopicCreate TopicGet TopicSet TopicRead TopicWrite TopicTrim ConsumerGroupReset \
     ConsumerGroupDelete TransactionCommit TopicDelete";
+/// What is also called over a WebSocket: the streams of keys, and a sample of the other methods.
+const OVER_WEBSOCKETS: &str = "Watch LeaseKeepAlive Observe Range Put TransactionCommit ApplicationList";
 const PUBLIC_PAGES: &str = "/health /health/cluster /livez /readyz /readyz?verbose /version /console/";
 const OWNER: &str = "shop";
 const ENTRY: &str = "private";
@@ -76,6 +79,9 @@ fn answers(port: &Port, caller: &Grpc, method: &'static Method) -> Vec<String> {
     let routes = REGISTRY.apis().filter(|api| api.name == method.service).flat_map(|api| api.routes);
     for route in routes.filter(|route| route.method == method.name && !route.path.is_empty()) {
         answers.push(port.http(&format!("POST /v3/{}", route.path), &caller.headers, &request.to_string()).1);
+        if OVER_WEBSOCKETS.split(' ').any(|name| name == method.name) {
+            answers.push(WebSocket::open(port, caller, route.path).expect("an upgrade").ask(&request));
+        }
     }
     answers
 }
@@ -157,5 +163,6 @@ fn other_origins_are_refused(ports: &[Port]) {
         }
         let page = port.grpc().expect("a connection").with("origin", &uploaded_page);
         assert!(page.call("AuthStatus", json!({})).is_err());
+        assert_fails(WebSocket::open(port, &page, "watch").map(drop), "403 Forbidden");
     }
 }
