@@ -36,7 +36,8 @@ fn every_method_has_a_path_of_its_own() {
 #[test]
 fn every_administrative_change_leaves_an_event() {
     let for_data = ["KV", "Watch", "Lease", "Lock", "Election", "Transactions"];
-    let reads = ["List", "Get", "Status", "Read", "Save", "Plan", "Losses", "Missing", "Hash", "HashKV"];
+    let reads =
+        ["List", "Get", "Head", "Status", "Read", "Save", "Plan", "Losses", "Missing", "Hash", "HashKV"];
     let silent = routes().filter(|(service, route)| {
         route.event.is_none()
             && !for_data.iter().any(|name| service.ends_with(name))
