@@ -4,6 +4,7 @@
 //! user. A cache's own users share one name in the field `user`, and are told apart in the detail. Events are
 //! evicted by that field, so a client that creates users could otherwise push out the events of others.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use quorate_commands::Origin;
@@ -18,11 +19,31 @@ use crate::meter::application_of;
 /// A longer name of a user is truncated, so that the command fits into the event.
 const MAX_USER_BYTES: usize = 64;
 
+const FLUSH_PERIOD_US: u64 = 10_000_000;
+
+/// The flushes of the current period. They need no administrative right, so a loop of them would fill the
+/// log.
+#[derive(Default)]
+pub struct RecentFlushes {
+    period: u64,
+    /// The user and the command of each.
+    seen: BTreeSet<(Vec<u8>, Vec<u8>)>,
+}
+
+impl RecentFlushes {
+    /// Returns false for a flush that the user has already run in this period.
+    pub fn admit(&mut self, user: &[u8], words: &[Vec<u8>], now_us: u64) -> bool {
+        let period = now_us / FLUSH_PERIOD_US;
+        if std::mem::replace(&mut self.period, period) != period {
+            self.seen.clear();
+        }
+        let command = words.first().map(|word| word.to_ascii_uppercase()).unwrap_or_default();
+        !command.starts_with(b"FLUSH") || self.seen.insert((user.to_vec(), command))
+    }
+}
+
 /// Records a client's command. Those of an operator are recorded by the route that has authorized them.
 pub fn record(cluster: &Cluster, group: GroupId, origin: &Origin, user: &[u8], words: &[Vec<u8>]) {
-    if origin.is_operator {
-        return;
-    }
     let Some(command) = describe(&Vec::from_iter(words.iter().map(Vec::as_slice))) else { return };
     let directory = cluster.directory();
     let Some((cache, _)) = directory.of_kind(GroupKind::Cache).find(|(_, it)| it.id == group) else { return };

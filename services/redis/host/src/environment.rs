@@ -1,5 +1,6 @@
 //! What a cache's commands can ask of the member.
 
+use std::cell::RefCell;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -13,12 +14,14 @@ use quorate_scripts::{Lua, compiler_time};
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::audit::RecentFlushes;
 use crate::shared::Shared;
 use crate::time::monotonic_us;
 
 pub struct MemberEnvironment {
     pub shared: Weak<Shared>,
     pub group: GroupId,
+    pub flushes: RefCell<RecentFlushes>,
 }
 
 impl MemberEnvironment {
@@ -73,7 +76,10 @@ impl Environment for MemberEnvironment {
     }
 
     fn audit(&self, origin: &Origin, user: &[u8], words: &[Vec<u8>]) {
-        if let Some(shared) = self.shared.upgrade() {
+        if !origin.is_operator
+            && self.flushes.borrow_mut().admit(user, words, monotonic_us())
+            && let Some(shared) = self.shared.upgrade()
+        {
             crate::audit::record(&shared.cluster, self.group, origin, user, words);
         }
     }

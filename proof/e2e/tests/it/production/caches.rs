@@ -84,11 +84,15 @@ fn events_name_the_user_of_each_executed_command(machine: &Machine, shop: &App) 
     );
     let replies = pipeline(&mut cache, &Vec::from_iter(lines.split(';')));
     assert_eq!(replies.iter().filter(|it| it.starts_with('-')).count(), 2, "{replies:?}");
-    pipeline(&mut shop.redis().expect("a login"), &["PING", "FLUSHALL"]);
+    pipeline(
+        &mut shop.redis().expect("a login"),
+        &[&["PING"], &["FLUSHDB"; 100][..], &["FLUSHALL"]].concat(),
+    );
     let event = machine.await_event("cache command", "shop: FLUSHALL");
     assert!(event["user"] == shop.login.as_str() && event["address"] == "127.0.0.1", "{event}");
 
     let list = machine.json("events --limit 0");
+    assert!((1..=2).contains(&list.to_string().matches("shop: FLUSHDB").count()), "{list}");
     let events = items(&list["events"]).iter().filter(|it| it["user"] == "a user of cache audited");
     let expected = [
         "audited as default: ACL SETUSER bob",

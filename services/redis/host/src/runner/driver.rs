@@ -83,7 +83,8 @@ pub struct Driver {
 }
 
 fn new_cache(shared: &Arc<Shared>, route: &Route) -> Box<Cache> {
-    let environment = MemberEnvironment { shared: Arc::downgrade(shared), group: route.group };
+    let environment =
+        MemberEnvironment { shared: Arc::downgrade(shared), group: route.group, flushes: Default::default() };
     Box::new(Cache::new(Limits::default(), Box::new(environment), std::array::from_fn(|_| secret_number())))
 }
 
