@@ -104,10 +104,16 @@ test("a version's metadata are shown as text, without its key", async () => {
 });
 
 test("the trash marks an interrupted command", async () => {
-  const items = [{ kind: "app", name: "shop", id: "1", deleted_ms: "1", expires_ms: "2", state: "restoring" }];
+  const items = [{ kind: "app", name: "shop", id: "1", state: "restoring" }];
   await page.route("**/trash/list", (route) => route.fulfill({ json: { items } }));
   await page.goto(`${api.origin}/console/#trash`);
   await page.getByRole("row", { name: /app\/shop restoring.*repeat/u }).waitFor();
+  await page.getByRole("button", { name: /Restore.*app\/shop/u }).click();
+  await page.getByLabel("Adopt what has its names").check();
+  await page.route("**/trash/restore", (route) => route.fulfill({ json: {} }));
+  const sent = page.waitForRequest("**/trash/restore");
+  await page.getByRole("button", { name: "Restore", exact: true }).click();
+  assert.equal((await sent).postDataJSON().adopt, true);
 });
 
 test("wrong version ids and users other than root are refused", async () => {

@@ -64,9 +64,9 @@ function trashCard(words, trash, { items = [], retention_ms: retention }) {
     return {
       key: `${label}/${id}`,
       cells: [
-        ...[h("div", {}, h("code", {}, label), unfinished), parts.join(", ") || "–", time(words, Number(deleted))],
-        expires ? time(words, Number(expires)) : h("span.badge.warn", {}, text.purging),
-        [expires && rowButton(text.restore, label, () => trash.choose(item)), " ", rowButton(text.purge, label, purge)],
+        ...[h("div", {}, h("code", {}, label), unfinished), parts.join(", ") || "–", deleted ? time(words, Number(deleted)) : "–"],
+        expires ? time(words, Number(expires)) : !state && h("span.badge.warn", {}, text.purging),
+        [(expires || state) && rowButton(text.restore, label, () => trash.choose(item)), " ", rowButton(text.purge, label, purge)],
       ],
     };
   };
@@ -86,9 +86,10 @@ function restoreForm(words, trash) {
   const { bin: text } = words;
   const { kind, name, id } = trash.chosen;
   const port = field(text.port, "port", { type: "number", min: 1, max: 65_535, placeholder: words.optional });
-  const fields = [["keyspace", "cache"].includes(kind) && port, kind !== "app" && checkbox(text.replace, "replace")];
+  const option = kind === "app" ? "adopt" : "replace";
+  const fields = [["keyspace", "cache"].includes(kind) && port, checkbox(kind === "app" ? words.app.adopt : text.replace, option)];
   const restore = (/** @type {Values} */ value) =>
-    trash.change("restore", { kind, name, id, port: Number(value("port")), replace: value("replace") !== "" });
+    trash.change("restore", { kind, name, id, port: Number(value("port")), [option]: value(option) !== "" });
   const cancel = button(words.cancel, () => trash.choose(null), { class: "small push" });
   return h(
     "div.panel.sticky",
