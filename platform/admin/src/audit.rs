@@ -102,7 +102,7 @@ pub fn on_admitted(
         detail = format!("{detail:.300}"),
         user = actor.user,
         address,
-        "a change is requested"
+        "a call begins"
     );
     *audit.admitted.lock() = Some((actor, detail));
 }

@@ -131,7 +131,7 @@ const APPLICATIONS: &[Route] = &[
         detail!(|it: pb::ApplicationRotateRequest| format!("{} finish={}", it.name, it.finish)),
     ),
     Route::new("ApplicationDelete", "app/delete")
-        .event("app delete", detail!(|it: pb::ApplicationDeleteRequest| it.name.clone())),
+        .event("app delete", detail!(|it: pb::ApplicationDeleteRequest, cluster| deleted(&it.name, cluster))),
     Route::new("ApplicationSave", ""),
     Route::new("ApplicationRestore", "")
         .write()
@@ -144,6 +144,13 @@ const TOPIC_BEGINS: pb::topic_restore_request::Step = pb::topic_restore_request:
 fn run(request: &pb::BackupRecordRequest) -> String {
     let extent = if request.complete { "the whole cluster" } else { "a part of the cluster" };
     format!("{} in {}: {extent}", request.run, request.destination)
+}
+
+fn deleted(name: &str, cluster: &quorate_node::Cluster) -> String {
+    let auth = cluster.users().unwrap_or_default();
+    let applications = auth.applications();
+    let is_repeated = applications.named(name).is_none() && applications.all().any(|it| it.name == name);
+    if is_repeated { format!("{name}, which is in the trash already") } else { name.into() }
 }
 
 fn quota(request: &pb::ApplicationSetRequest) -> String {

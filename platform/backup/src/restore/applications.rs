@@ -40,8 +40,8 @@ pub fn check(session: &Session, manifest: &pb::BackupManifest, entries: &Entries
         if call(session, saved, entries, true)? {
             let name = application_name(saved);
             return Err(ClientError::Input(format!(
-                "the application {name} exists, so nothing is restored: move it to the trash with `quorate \
-                 app delete {name}`, or name single parts with --only"
+                "the application {name} exists, so nothing is restored: leave it out of --only, name single \
+                 parts of it, or move it to the trash with `quorate app delete {name}`"
             )));
         }
     }

@@ -61,7 +61,7 @@ enum Action {
         reset: Vec<String>,
     },
     Trim(Trim),
-    /// Delete a topic with all its records
+    /// Delete a topic with all its records; permanently, unless the trash is on
     Delete {
         name: String,
     },

@@ -92,6 +92,9 @@ async fn append_admitted(
 ) -> Result<Outcome, Error> {
     let mut remaining = errors.iter();
     appends.retain(|_| remaining.next() == Some(&None));
+    if appends.is_empty() {
+        return Ok(Outcome::Appended(errors.into_iter().flatten().map(Err).collect()));
+    }
     let Outcome::Appended(results) = shard.execute(Command::Append(appends), time_ms).await? else {
         return Err(Error::OutcomeUnknown);
     };

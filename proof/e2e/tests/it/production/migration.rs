@@ -25,7 +25,12 @@ mod long {
         old.ok("app set shop --buckets 7");
         old.ok("keyspace create deleted");
         old.ok("keyspace delete deleted");
+        let status =
+            || crate::production::describe(quorate_harness::process::output(&mut old.command("status")));
+        assert!(status().contains("No backup"));
         old.ok(&format!("backup {backup}"));
+        let said = status();
+        assert!(said.contains("The last complete backup began") && !said.contains("No backup"), "{said}");
         old.kill();
 
         let [keys, cert, key] = ["master.key", "tls/ca.pem", "tls/ca-key.pem"].map(|name| old.path(name));

@@ -23,6 +23,7 @@ mod long {
         shop.write_all("old");
         machine.ok(&format!("backup {} --only app/shop", path("shop")));
         (0..2).for_each(|_| _ = machine.ok("app delete shop"));
+        machine.await_event("app delete", "in the trash already");
         assert_fails(machine.run("app delete never"), "application");
         for port in [Kind::Keyspace, Kind::Cache].map(|kind| shop.ports[kind as usize]) {
             retry(|| machine.run(&format!("keyspace create other{port} --port {port}")));
@@ -56,7 +57,7 @@ mod long {
         let output = plain.run(&[0], &["restore", backup, "--only=keyspace/default"]);
         assert!(!output.status.success() && describe(&output).contains("root has no password"), "{output:?}");
         assert!(plain.ok(0, &["auth", "status"]).contains("false"));
-        let is_logged = || plain.member(0).said().contains(r#"requested call="restore keyspace""#);
+        let is_logged = || plain.member(0).said().contains(r#"begins call="restore keyspace""#);
         wait_until!(is_logged(), TIMEOUT, "the call is not in the log");
         assert!(!plain.member(0).said().contains(r#"action="restore keyspace""#), "it has left an event");
         let [new] = cluster("");

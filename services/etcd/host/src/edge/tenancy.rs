@@ -46,6 +46,7 @@ pub fn admit<B>(default: &KeyspaceReplica, client: &Client, request: &Request<B>
     // Other requests must not keep a client from renewing its leases. etcd's Go client logs in again before
     // it opens a stream, and logins have a limit of their own.
     let tenant = match request.uri().path() {
+        _ if quota.rate == 0 => None,
         "/etcdserverpb.Auth/Authenticate" => None,
         path if path == "/etcdserverpb.Lease/LeaseKeepAlive" || path.ends_with("/lease/keepalive") => {
             Client::default().join(&default.node.tenants, (application.id, "keep-alive streams"), 0)
