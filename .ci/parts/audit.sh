@@ -3,7 +3,7 @@
 # shellcheck source=.ci/lib/all.sh
 source "$(dirname "$0")/../lib/all.sh"
 
-step from_conda clients/audit cargo-deny cargo-machete
+step from_conda clients/audit cargo-deny=0.19 cargo-machete=0.9
 PATH=$PWD/target/clients/audit/bin:$PATH
 
 for workspace in . compute; do

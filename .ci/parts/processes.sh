@@ -18,6 +18,7 @@ finish build
 
 others=()
 for filter in "${simulated_crates[@]}" compute/ web/; do others+=(--skip "$filter"); done
-QUORATE_TEST_PROGRAM=$PWD/target/release/quorate step with_programs cargo xtask test --only-long "${others[@]}"
+QUORATE_TEST_FULL_RENEWAL=1 QUORATE_TEST_PROGRAM=$PWD/target/release/quorate \
+    step with_programs cargo xtask test --only-long "${others[@]}"
 # Only the debug build has assertions and overflow checks, so the tests with the most varied faults and requests run on it, too.
 step with_programs cargo xtask test --only-long through_a_storm raft::no_money_appears 'proof/e2e differential::'

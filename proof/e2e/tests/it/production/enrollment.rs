@@ -14,7 +14,7 @@ fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
     let mut first = Machine::new();
     let foreign = token_of(&first.set_up("init").expect("set up"));
     std::fs::remove_dir_all(first.path("")).expect("removed");
-    let token = token_of(&first.set_up("init --zone a").expect("set up"));
+    let token = token_of(&first.set_up("init --zone north").expect("set up"));
     assert!(first.port(CLIENT_PORT).grpc().is_err(), "it serves despite --no-start");
     let files = ["quorate.yaml", "admin.env", "master.key", "tls/ca-key.pem"];
     let before = files.map(|name| first.read(name));
@@ -22,6 +22,8 @@ fn a_machine_is_set_up_once_and_bad_tokens_are_refused_with_their_cause() {
     assert_eq!(files.map(|name| first.read(name)), before);
     assert_eq!(first.process().output(), "", "a second run prints no token");
     first.ok("put greeting hello");
+    assert!(before[0].starts_with('#') && before[0].lines().count() < 50, "{}", before[0]);
+    retry(|| first.run("node list").and_then(|it| it.contains("north").then_some(()).ok_or(it)));
 
     let mut second = Machine::new();
     let expired = token_of(&first.ok("token --ttl 1s"));
@@ -85,6 +87,7 @@ mod long {
     #[test]
     fn an_application_of_the_first_member_is_replicated_to_later_ones() {
         let [mut first] = cluster("");
+        ["apart from the backups", "master.key", "ca-key.pem"].iter().for_each(|it| first.process().says(it));
         let shop = first.create_app("shop");
         shop.write_all("first");
         let mut others = [Machine::new(), Machine::new()];

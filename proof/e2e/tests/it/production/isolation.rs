@@ -2,10 +2,11 @@
 //! as another application, and then as the owner, which shows that only the right was missing.
 
 use quorate_harness::kafka::Connection;
-use quorate_harness::redis::Redis;
+use quorate_harness::redis::{self, Redis};
 use quorate_harness::s3::{Failure, Request, Response};
 use quorate_kafka::Code;
 use quorate_kafka::messages::{self as m, Request as _};
+use quorate_resp::Frame;
 use serde_json::json;
 
 use super::application::{App, KINDS, Kind, command};
@@ -68,6 +69,11 @@ fn no_protocol_reaches_the_data_of_another_application() {
     // Its name is a prefix of the owner's.
     let other = machine.create_app("sam");
     owner.write_all("private");
+    let registry = &quorate_server::REGISTRY;
+    let nouns = Vec::from_iter(registry.resources().iter().map(|it| it.resource().noun()));
+    assert_eq!(nouns, KINDS.map(Kind::noun), "a new service needs checks here");
+    assert!(registry.ports().all(|port| owner.ports.contains(&port.usual)), "so does a new protocol");
+    check_every_redis_command(&owner);
     check_kafka_calls(&machine, &owner, &other);
     check_kafka_names(&owner, &other);
     check_redis(&owner, &other);
@@ -128,6 +134,32 @@ fn check_kafka_names(owner: &App, other: &App) {
             let list = list.expect("an answer");
             assert_eq!(list.contains(TOPIC), app == owner, "{}: {list}", app.name);
         }
+    }
+}
+
+fn check_every_redis_command(owner: &App) {
+    const PUBLIC: [&str; 4] = ["auth", "hello", "quit", "reset"];
+    let listed = command(&mut owner.redis().expect("a login"), "COMMAND");
+    let Ok(Frame::Array(mut pending)) = listed else { panic!("{listed:?}") };
+    assert!(pending.len() > 200, "{pending:?}");
+    let mut stranger = Redis::dial(&owner.port(Kind::Cache).dialer()).expect("a connection");
+    let mut sent = Vec::new();
+    while let Some(entry) = pending.pop() {
+        let Frame::Array(fields) = entry else { panic!("{entry:?}") };
+        let [name, Frame::Integer(arity), .., Frame::Array(subcommands)] = &fields[..] else {
+            panic!("{fields:?}")
+        };
+        pending.extend_from_slice(subcommands);
+        let name = redis::text(name);
+        if subcommands.is_empty() && !PUBLIC.contains(&&*name) {
+            let words = name.split('|').chain(std::iter::repeat("1")).take(arity.unsigned_abs() as usize);
+            stranger.send(&Vec::from_iter(words).join(" ")).expect("sent");
+            sent.push(name);
+        }
+    }
+    for name in sent {
+        let answer = stranger.receive().expect(&name);
+        assert!(answer.contains("NOAUTH"), "{name}: {answer}");
     }
 }
 

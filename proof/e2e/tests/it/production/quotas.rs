@@ -89,7 +89,14 @@ mod long {
         };
         for kind in KINDS {
             let limited = burst(&shop, kind);
-            let free = burst(&other, kind).expect("the other application has no limit");
+            let free = std::thread::scope(|scope| {
+                let mut excessive = retry(|| shop.open(kind));
+                let free = scope.spawn(|| burst(&other, kind));
+                while !free.is_finished() {
+                    _ = excessive.write("more");
+                }
+                free.join().expect("no panic").expect("the other application has no limit")
+            });
             match kind {
                 Kind::Keyspace => assert_fails(limited, "too many requests"),
                 Kind::Bucket => assert_fails(limited, "SlowDown"),
