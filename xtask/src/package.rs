@@ -27,7 +27,7 @@ const OUTPUT: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The files to install from `packaging/`, each as source, destination, and whether it is executable.
-const FILES: [(&str, &str, bool); 16] = [
+const FILES: [(&str, &str, bool); 23] = [
     ("packaging/backup", "lib/quorate/backup", true),
     ("packaging/serve", "lib/quorate/serve", true),
     ("packaging/quorate.service", "lib/systemd/system/quorate.service", false),
@@ -37,6 +37,25 @@ const FILES: [(&str, &str, bool); 16] = [
     ("packaging/debian/default", "share/doc/quorate/examples/default", false),
     ("packaging/Dockerfile", "share/doc/quorate/examples/Dockerfile", false),
     ("packaging/compose.yaml", "share/doc/quorate/examples/compose.yaml", false),
+    ("packaging/helm/Chart.yaml", "share/doc/quorate/examples/helm/Chart.yaml", false),
+    ("packaging/helm/templates/NOTES.txt", "share/doc/quorate/examples/helm/templates/NOTES.txt", false),
+    (
+        "packaging/helm/templates/_helpers.tpl",
+        "share/doc/quorate/examples/helm/templates/_helpers.tpl",
+        false,
+    ),
+    ("packaging/helm/templates/init.yaml", "share/doc/quorate/examples/helm/templates/init.yaml", false),
+    (
+        "packaging/helm/templates/members.yaml",
+        "share/doc/quorate/examples/helm/templates/members.yaml",
+        false,
+    ),
+    (
+        "packaging/helm/templates/network.yaml",
+        "share/doc/quorate/examples/helm/templates/network.yaml",
+        false,
+    ),
+    ("packaging/helm/values.yaml", "share/doc/quorate/examples/helm/values.yaml", false),
     ("packaging/kubernetes/quorate.yaml", "share/doc/quorate/examples/kubernetes.yaml", false),
     ("packaging/kubernetes/mirror.yaml", "share/doc/quorate/examples/kubernetes-mirror.yaml", false),
     ("packaging/monitoring/alerts.yaml", "share/doc/quorate/examples/prometheus-alerts.yaml", false),
