@@ -51,7 +51,8 @@ export function objectsView(words, objects, removal) {
       { key: "tools" },
       uploadForm(words, objects),
       h("form.create", { onsubmit: filter }, field(text.start, "start", { value: prefix.slice(folder.length) }), h("button", {}, text.find)),
-      h("label.check", {}, toggle, words.versions.show),
+      h("form.create", { onsubmit: (/** @type {Event} */ event) => event.preventDefault() },
+        h("label.check", {}, toggle, words.versions.show)),
     ),
     h("div.sticky", { key: "progress" }, transfers(words, objects), shareForm(words, objects), outcome(words, removal)),
     loaded(words, list, (page) => [
