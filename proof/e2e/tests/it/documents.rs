@@ -299,7 +299,7 @@ fn recovery() {
             done
         }
         five() {
-            start a 2379; start b 2389; start c 2399; start d 2409; start e 2419; wait
+            start a 2379 "$@"; start b 2389; start c 2399; start d 2409; start e 2419; wait
             until quorate replicas 3; do sleep 0.1; done
             quorate keyspace create orders
             quorate keyspace move orders b d e
@@ -315,9 +315,12 @@ fn recovery() {
         [ "$(quorate get --keyspace orders apples --print-value-only)" = 5 ]
         lose a b c
         rm -r data
-        five
-        lose c d e a
+        # A leader logs events when it loses members, so the page's `a` must lead to have the latest log.
+        five --election-priority 1
+        until curl --silent 127.0.0.1:2379/metrics | grep -x 'etcd_server_is_leader 1'; do sleep 0.1; done
+        lose c d e
         until curl --silent 127.0.0.1:2389/metrics | grep -x 'etcd_server_has_leader 0'; do sleep 0.1; done
+        lose a
     "#;
     let meanwhile = [("recover d e\n", lose_two), ("--surviving-members", lose_three)];
     run_page("docs/operate/recovery.md", &meanwhile);
