@@ -20,7 +20,8 @@ use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 use quorate_protocol::Random;
 use tonic::Status;
 
-use crate::common::{ok, setup};
+use crate::common::{ok, program_a_year_ahead, setup};
+use crate::deletions::puts;
 
 /// The number of members. It is one more than the number of replicas of a keyspace, so that each member lacks
 /// a replica of some keyspace.
@@ -320,6 +321,21 @@ async fn no_money_appears_or_vanishes_while_members_are_killed(protocol: &str) {
         bank.agree(at).await;
     }
     bank.check_history();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_clock_is_a_year_ahead_stops_no_transactions() {
+    let mut cluster = Cluster::prepare(setup(3));
+    let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+    cluster.set_binary(0, &ahead);
+    cluster.start_all();
+    cluster.await_level();
+    cluster.retry(&[1], &["keyspace", "create", "alone", "--replicas=1"], TIMEOUT);
+    cluster.retry(&[1], &["keyspace", "move", "alone", "m0"], TIMEOUT);
+    for at in [0, 1, 2] {
+        let commit = async || cluster.raw(at).call(puts(&["alone", "default"], "key", 0)).await;
+        wait_until!(commit().await.is_ok(), TIMEOUT, "no transaction commits at member {at}");
+    }
 }
 
 mod long {

@@ -53,10 +53,11 @@ impl KeyspaceReplica {
         is_outcome_enough: bool,
         deadline: Instant,
     ) -> Option<TxnResult> {
+        let now_us = timeout_at(deadline, self.majority_time_us()).await.ok()?.unwrap_or_else(wall_us);
         let Some(waiter) = self.transactions.register(0) else {
             return Some(TxnResult::Aborted(quorate_commit::Reason::Overloaded));
         };
-        let txn = TxnId { epoch: epoch(wall_us()), coordinator, number: waiter.number() };
+        let txn = TxnId { epoch: epoch(now_us), coordinator, number: waiter.number() };
         let begin =
             Begin { txn, age, protocol, works, client: NodeId(self.replica.member()), is_outcome_enough };
         let mut outcome = std::pin::pin!(waiter.wait());
@@ -71,6 +72,15 @@ impl KeyspaceReplica {
                 Err(_) => is_repeated = true,
             }
         }
+    }
+
+    /// Returns a time that the clocks of a majority have reached, if it is known. A group refuses all that is
+    /// a minute older than the latest transaction. So a leader that dated one by its own fast clock would
+    /// stop the group's transactions until the other clocks had caught up.
+    async fn majority_time_us(&self) -> Option<u64> {
+        let volumes = self.cluster.volumes()?.volumes;
+        volumes.stamp_ms().await.ok()?;
+        Some(volumes.time()?.reached_us)
     }
 
     /// Delivers an outgoing message of a transaction across keyspaces. A message to a group without a leader
