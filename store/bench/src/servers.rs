@@ -132,7 +132,8 @@ mod tests {
         let server = Server::begin(std::process::id()).expect("this process");
         let begun = std::time::Instant::now();
         let mut sum = 0u64;
-        while begun.elapsed().as_millis() < 60 {
+        // On a busy machine, no fixed span is sure to include a tick of processor time.
+        while server.usage().cpu_seconds == Some(0.0) && begun.elapsed().as_secs() < 10 {
             sum = std::hint::black_box(sum.wrapping_add(1));
         }
         let usage = server.usage();
