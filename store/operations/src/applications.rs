@@ -308,12 +308,12 @@ impl pb::applications_server::Applications for Applications {
             remedy,
         )
         .await?;
-        // An interrupted restore leaves the application in the phase `Creating`.
+        // An interrupted restore leaves the application in the phase `Creating`, with the saved logins.
         let existed = existed
             && users(caller.cluster())?
                 .applications()
                 .named(&saved.name)
-                .is_some_and(|it| it.phase != Phase::Creating);
+                .is_some_and(|it| it.phase != Phase::Creating || it.credentials != saved.credentials);
         if request.dry_run {
             return Ok(Response::new(pb::ApplicationRestoreResponse { existed }));
         }

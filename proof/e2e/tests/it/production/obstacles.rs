@@ -48,6 +48,9 @@ mod long {
         assert_eq!(KINDS.map(is_moved), [true, false, false, true]);
         assert_fails(machine.run(&from_backup), "the application shop exists");
         shop.visiting(&moved).assert_has(&KINDS, &["old"]);
+        machine.ok("app delete shop");
+        assert_fails(machine.run("app create shop --cache-memory 100GB"), "memory");
+        assert_fails(machine.run(&from_backup), "the application shop exists");
     }
 
     fn a_root_without_a_password_needs_a_cluster_of_init(machine: &Machine, backup: &str) {
