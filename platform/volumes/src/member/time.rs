@@ -12,7 +12,6 @@ use core::task::Poll;
 
 use quorate_directory::levels;
 
-use super::owners::owners_in;
 use super::volumes::Volumes;
 use crate::clocks::{self, Bases, ClusterTime, Finding};
 use crate::error::Error;
@@ -39,7 +38,7 @@ enum Wait {
 impl Volumes {
     /// Returns how far this member's clock is ahead of the cluster's time; negative if it is behind. Returns
     /// `None` until the member has read the clocks of a majority of the cluster's voting members. It starts
-    /// to read them once a group that owns blobs exists and the cluster is at level 6.
+    /// to read them once the directory lists a group and the cluster is at level 6.
     pub fn clock_offset_ms(&self) -> Option<i64> {
         let now = self.host.now();
         self.state(|state| state.clocks.offset_ms(now))
@@ -89,8 +88,9 @@ impl Volumes {
     pub(super) async fn watch_clocks(self) {
         loop {
             let mut interval_ms = INTERVAL_MS;
+            // Transactions across keyspaces need the time too, also after this member has been cut off.
             let is_wanted = self.state(|state| core::mem::take(&mut state.clocks.is_wanted))
-                || owners_in(&self.host.directory()).next().is_some();
+                || !self.host.directory().is_empty();
             if self.host.level() >= levels::MAJORITY_CLOCK && is_wanted {
                 self.read_clocks(Wait::ForAll).await;
                 if !self.state(|state| state.clocks.is_calm()) {

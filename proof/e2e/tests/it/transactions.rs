@@ -341,5 +341,20 @@ async fn a_leader_whose_clock_is_a_year_ahead_stops_no_transactions() {
 mod long {
     use super::*;
 
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_clocks_are_read_before_the_first_transaction() {
+        let mut cluster = Cluster::prepare(setup(3));
+        let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+        cluster.set_binary(0, &ahead);
+        cluster.start_all();
+        cluster.await_level();
+        cluster.retry(&[1], &["keyspace", "create", "other"], TIMEOUT);
+        wait_until!(
+            cluster.log(0).contains("the clock of member m0 is"),
+            TIMEOUT,
+            "m0 has not read the clocks"
+        );
+    }
+
     quorate_harness::under_each_protocol!(async no_money_appears_or_vanishes_while_members_are_killed);
 }
