@@ -60,6 +60,10 @@ pub(crate) enum FlagError {
     Syntax(String),
     #[error("\"{0}\" is not a flag: values follow their flag, and booleans are written --flag=false")]
     Positional(String),
+    #[error(
+        "etcd's command \"{0}\" does not exist here: give clients the members' addresses, or a load balancer's"
+    )]
+    EtcdCommand(String),
     #[error("invalid value \"{value}\" for {flag}: {why}")]
     Value {
         /// The flag or variable as it was written.
@@ -147,6 +151,9 @@ pub(crate) fn from_file(path: &str, overrides: &[(String, String)]) -> Result<Va
 
 /// Splits an argument into name and inline value.
 fn split(word: &str) -> Result<(&str, Option<&str>), FlagError> {
+    if ["gateway", "grpc-proxy"].contains(&word) {
+        return Err(FlagError::EtcdCommand(word.into()));
+    }
     let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
     // As in Go, `-` and `--` are not flags. Both are refused as positional arguments.
     let body = body.filter(|body| !body.is_empty()).ok_or_else(|| FlagError::Positional(word.into()))?;

@@ -15,8 +15,8 @@ const SYSTEM: [&str; 10] = ["bin", "dev", "etc", "opt", "proc", "run", "srv", "s
 /// Other allowed first segments of absolute paths: our HTTP routes, and the keys and mount points in
 /// examples.
 const OURS: &[&str] = &[
-    "v3", "v3alpha", "v3beta", "console", "health", "livez", "readyz", "compute", "app", "backups", "bucket",
-    "BUCKET", "data", "demo", "stats",
+    "v2", "debug", "config", "v3", "v3alpha", "v3beta", "console", "health", "livez", "readyz", "compute",
+    "app", "backups", "bucket", "BUCKET", "data", "demo", "stats",
 ];
 
 /// Hosts that may be linked to.
