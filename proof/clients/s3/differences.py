@@ -89,7 +89,7 @@ DOCUMENTED = {
     ],
     "API/RESTCommonResponseHeaders: an answer names the version, which is null while versioning is suspended": [
         # Contrary to the page, LocalStack's test_put_object_on_suspended_bucket records no version for a PUT.
-        only_ours("#versioning-suspended", "x-amz-version-id", "null", ""),
+        only_ours("^(?!PutObject |Complete).*#versioning-suspended", "x-amz-version-id", "null", ""),
         only_ours("#versioning-enabled.*#(null|marker)", "x-amz-version-id", "null", ""),
         Case("^Complete.*#versioning-changed", "x-amz-version-id", VERSION, ".*", "200", diverges=True),
     ],

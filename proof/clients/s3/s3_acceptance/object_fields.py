@@ -4,6 +4,7 @@ import hashlib
 import re
 from typing import Any
 
+from .policy_conditions import upload_one_part
 from .setting import MIB, Answer, Check, Setting, refused, same
 
 
@@ -233,6 +234,23 @@ def a_read_names_the_null_version(it: Setting) -> None:
         same({read(**it.at("a")).get("VersionId") for read in reads}, {"null"})
 
 
+def an_upload_never_names_the_null_version(it: Setting) -> None:
+    def versions() -> list[str | None]:
+        answers = [
+            it.s3.put_object(**it.at("a")),
+            it.s3.complete_multipart_upload(**upload_one_part(it.s3, it.at("b"))),
+            it.s3.copy_object(**it.at("c"), CopySource=it.at("a")),
+            it.s3.delete_object(**it.at("a")),
+        ]
+        return [answer.get("VersionId") for answer in answers]
+
+    same(versions(), [None] * 4)
+    it.enable_versioning()
+    same({None, "null"} & set(versions()), set())
+    it.s3.put_bucket_versioning(Bucket=it.bucket, VersioningConfiguration={"Status": "Suspended"})
+    same(versions(), [None, None, "null", "null"])
+
+
 def listings_name_class_and_checksum(it: Setting) -> None:
     def fields(entries: list[Any]) -> list[Any]:
         return [(entry["StorageClass"], entry.get("ChecksumAlgorithm"), entry.get("ChecksumType")) for entry in entries]
@@ -283,6 +301,7 @@ def ranges_beyond_a_source(it: Setting) -> None:
 
 CHECKS: list[Check] = [
     a_read_names_the_null_version,
+    an_upload_never_names_the_null_version,
     location_of_a_completion,
     etag_among_attributes,
     checksums_by_part_number,

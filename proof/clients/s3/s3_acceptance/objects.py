@@ -99,6 +99,11 @@ def headers_and_tags(it: Setting) -> None:
     acl = it.s3.get_object_acl(**it.at("a"))
     same([grant["Permission"] for grant in acl["Grants"]], ["FULL_CONTROL"])
     it.s3.put_object_acl(**it.at("a"), AccessControlPolicy={"Owner": acl["Owner"], "Grants": acl["Grants"]})
+    only_reading = {"Owner": acl["Owner"], "Grants": [acl["Grants"][0] | {"Permission": "READ"}]}
+    with refused("NotImplemented"):
+        it.s3.put_object_acl(**it.at("a"), AccessControlPolicy=only_reading)
+    with refused("NotImplemented"):
+        it.put("a", GrantRead=f"id={acl['Owner']['ID']}")
     acl["Grants"][0]["Grantee"]["ID"] = "other"
     with refused("NotImplemented"):
         it.s3.put_object_acl(**it.at("a"), AccessControlPolicy={"Owner": acl["Owner"], "Grants": acl["Grants"]})

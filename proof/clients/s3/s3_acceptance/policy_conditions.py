@@ -36,6 +36,16 @@ def upload_one_part(s3: Any, at: dict[str, str], **more: Any) -> dict[str, Any]:
     return upload | {"MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": etag}]}}
 
 
+def the_right_to_list_shows_that_a_key_is_missing(it: Setting) -> None:
+    it.enable_versioning()
+    it.put("public/there")
+    it.s3.delete_object(**it.at("public/deleted"))
+    set_rules(it, rule("Allow", "ListBucket", "", StringLike={"s3:prefix": "public/*"}), rule("Deny", "GetObject", "/public/not"))
+    same(public(it, "/public/a", "/public/deleted"), [404, 404])
+    same(public(it, "/public/there", "/public/not", "/private/a", "/public/a?versionId=null"), [403] * 4)
+    assert "x-amz-version-id" not in it.unsigned("HEAD", f"/{it.bucket}/public/deleted").headers
+
+
 def each_key_has_its_own_folder(it: Setting) -> None:
     # The two keys have the same name.
     ann, bob = (it.create_key("--read", f"{it.bucket}-other") for _ in range(2))
@@ -218,6 +228,7 @@ def an_account_number_is_no_key(it: Setting) -> None:
 CHECKS: list[Check] = [
     an_account_may_be_a_variable,
     an_account_number_is_no_key,
+    the_right_to_list_shows_that_a_key_is_missing,
     each_key_has_its_own_folder,
     conditions_see_the_circumstances,
     what_an_operation_ignores_allows_nothing,

@@ -71,8 +71,8 @@ pub fn stored_headers(headers: &HeaderMap) -> S3Result<Pairs> {
         let mut value = values.map_err(|_| s3_error!(InvalidArgument, "{name} is not UTF-8"))?.join(",");
         if name == "content-encoding" && value.contains("aws-chunked") {
             // Drop `aws-chunked`: it describes the framing of the request, not the encoding of the object.
-            let others: Vec<_> = value.split(',').map(str::trim).filter(|it| *it != "aws-chunked").collect();
-            value = others.join(",");
+            let others: Vec<_> = value.split(',').filter(|it| it.trim() != "aws-chunked").collect();
+            value = others.join(",").trim().into();
         }
         metadata_bytes += own_name.map_or(0, |own_name| own_name.len() + value.len());
         bytes += name.len() + value.len();
@@ -146,6 +146,9 @@ mod tests {
     fn the_framing_of_a_request_is_not_stored() {
         let stored = |value| stored_headers(&headers(&[("content-encoding", value), ("host", "a")])).unwrap();
         assert_eq!(stored("aws-chunked"), []);
+        for sent in ["deflate, gzip,aws-chunked", "aws-chunked, deflate, gzip"] {
+            assert_eq!(stored(sent), [("content-encoding".into(), "deflate, gzip".into())]);
+        }
         assert_eq!(stored("gzip, aws-chunked"), [("content-encoding".into(), "gzip".into())]);
     }
 

@@ -61,6 +61,11 @@ pub fn parse_id(text: &str) -> Option<u64> {
     Some(u64::from_be_bytes(from_hex(text)?.try_into().ok()?))
 }
 
+/// Returns the version for the answer to an upload. Unlike a copy or a delete, it never names `null`.
+pub fn uploaded_version(version: Option<VersionId>) -> Option<String> {
+    version.filter(|it| *it != VersionId::Null).map(version_text)
+}
+
 pub fn version_text(version: VersionId) -> String {
     match version {
         VersionId::Null => "null".into(),

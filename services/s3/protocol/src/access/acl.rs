@@ -35,6 +35,14 @@ fn not_served(what: &str) -> S3Error {
     )
 }
 
+/// Refuses grants that would restrict the owner. Each item says whether one grant is `FULL_CONTROL`.
+fn check_owner_grants(are_full: &[bool]) -> S3Result {
+    match are_full.is_empty() || are_full.contains(&true) {
+        true => Ok(()),
+        false => Err(not_served("less than FULL_CONTROL for the owner")),
+    }
+}
+
 impl Acl {
     pub fn name(self) -> &'static str {
         match self {
@@ -67,15 +75,20 @@ impl Acl {
             return Acl::canned(name).map(Some);
         }
         let mut acl = None;
+        let mut of_owner = Vec::new();
         for (name, grantees) in grants {
             for grantee in grantees.to_str().unwrap_or_default().split(',') {
                 match grantee.trim().split_once('=').map(|(kind, who)| (kind, who.trim_matches('"'))) {
-                    Some(("id", OWNER)) => acl = acl.or(Some(Acl::Private)),
+                    Some(("id", OWNER)) => {
+                        of_owner.push(name == "x-amz-grant-full-control");
+                        acl = acl.or(Some(Acl::Private));
+                    }
                     Some(("uri", ALL_USERS)) if name == "x-amz-grant-read" => acl = Some(Acl::PublicRead),
                     _ => return Err(not_served(&format!("{name} for {grantee:.100}"))),
                 }
             }
         }
+        check_owner_grants(&of_owner)?;
         Ok(acl)
     }
 
@@ -94,6 +107,7 @@ impl Acl {
             return Err(not_served("another owner"));
         }
         let mut is_public = false;
+        let mut of_owner = Vec::new();
         for grant in list.grants.into_iter().flatten() {
             let permission = grant.permission.as_ref().map_or("", Permission::as_str);
             let is_known = ["FULL_CONTROL", "READ", "WRITE", "READ_ACP", "WRITE_ACP"].contains(&permission);
@@ -104,11 +118,12 @@ impl Acl {
                 ));
             };
             match (grantee.id.as_deref(), grantee.uri.as_deref(), grantee.email_address) {
-                (Some(OWNER), None, None) => {}
+                (Some(OWNER), None, None) => of_owner.push(permission == Permission::FULL_CONTROL),
                 (None, Some(ALL_USERS), None) if permission == Permission::READ => is_public = true,
                 _ => return Err(not_served(&format!("{permission} for this grantee"))),
             }
         }
+        check_owner_grants(&of_owner)?;
         Ok(Acl::public_if(is_public))
     }
 }

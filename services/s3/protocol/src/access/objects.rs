@@ -86,7 +86,11 @@ impl Rights<'_> {
         version: Option<VersionId>,
     ) -> S3Result<(Bucket, Object)> {
         let named = action.of_version(version.is_some());
-        let mut bucket = self.open_if_may(named, Resource::Object(key)).await?;
+        if let Err(refusal) = self.preliminary().check(named, Resource::Object(key)) {
+            let is_missing = named == Action::GetObject && Box::pin(self.is_visibly_missing(key)).await;
+            return Err(if is_missing { from_files(Error::NoSuchKey) } else { refusal });
+        }
+        let mut bucket = self.gate.files.bucket(self.bucket).await.or_s3()?;
         let error = match bucket.object(key, version).await {
             Ok(object) if object.summary.is_delete_marker => {
                 at_delete_marker(&object.summary, version.is_some())
@@ -98,14 +102,30 @@ impl Rights<'_> {
         self.preliminary().check_current(action, key, version).await?;
         // As in S3, only a caller who may list a key learns that it does not exist. Other callers get the
         // same error as for an object that they may not read.
+        match self.can_list(key) {
+            true => Err(error),
+            false => Err(self.refusal(named, Resource::Object(key))),
+        }
+    }
+
+    fn can_list(&self, key: &str) -> bool {
         let listing = self.with(|facts| {
             facts.set(Key::Prefix, Fact::one(key));
             facts.set(Key::Delimiter, Fact::CheckedElsewhere);
             facts.set(Key::MaxKeys, Fact::CheckedElsewhere);
         });
-        match listing.can(Action::ListBucket, Resource::Bucket) {
-            true => Err(error),
-            false => Err(self.refusal(named, Resource::Object(key))),
+        listing.can(Action::ListBucket, Resource::Bucket)
+    }
+
+    /// Returns true if a listing would show the caller that the key is missing, and no `Deny` covers a read.
+    async fn is_visibly_missing(&self, key: &str) -> bool {
+        if !self.can_list(key) || self.check_side_effect(Action::GetObject, Resource::Object(key)).is_err() {
+            return false;
+        }
+        let Ok(mut bucket) = self.gate.files.bucket(self.bucket).await else { return false };
+        match bucket.object(key, None).await {
+            Ok(object) => object.summary.is_delete_marker,
+            Err(error) => error == Error::NoSuchKey,
         }
     }
 

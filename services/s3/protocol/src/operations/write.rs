@@ -18,7 +18,7 @@ use crate::conditions::of_write_headers;
 use crate::encryption::{self, Wanted, is_by_customer};
 use crate::error::{Detailed, OrS3, from_files};
 use crate::request::{Target, sha256_mismatch};
-use crate::text::{header, version_text};
+use crate::text::{header, uploaded_version};
 
 /// The maximum size of one PUT, of one part, or of a copy that has to transfer the object's bytes.
 pub const MAX_PUT_BYTES: u64 = 5 << 30;
@@ -276,7 +276,7 @@ impl Call<'_> {
         set_checksum_headers(&mut headers, object.attributes.checksum.as_ref());
         let etag = object.etag.clone();
         let changed = bucket.change(Operation::Put { key: key.into(), object, condition }).await.or_s3()?;
-        set_version_headers(&mut headers, &etag, changed.version.map(version_text));
+        set_version_headers(&mut headers, &etag, uploaded_version(changed.version));
         Ok(Stored { etag, headers })
     }
 

@@ -16,7 +16,7 @@ use crate::error::{Detailed, OrS3, from_files};
 use crate::operations::Call;
 use crate::operations::answer::{answer, with_header};
 use crate::request::Target;
-use crate::text::version_text;
+use crate::text::uploaded_version;
 
 /// S3's minimum size of every part but the last.
 const MIN_PART_BYTES: u64 = 5 << 20;
@@ -100,7 +100,7 @@ impl Call<'_> {
         for name in OF_OBJECT {
             response.headers.remove(name);
         }
-        Ok(with_header(response, "x-amz-version-id", version.map(version_text)))
+        Ok(with_header(response, "x-amz-version-id", uploaded_version(version)))
     }
 
     fn describe_completion(
