@@ -91,17 +91,38 @@ pub const RECALLS: u32 = 7;
 /// The alarm `CORRUPT` refuses writes when they are applied.
 pub const READ_ONLY_ALARM: u32 = 7;
 
+/// Passwords have SCRAM verifiers, and Kafka's calls change users and roles.
+pub const KAFKA_SECURITY: u32 = 7;
+
 /// A restore can raise a keyspace's revision.
 pub const REVISION_BUMP: u32 = 7;
 
 /// A bucket refuses writes with an error of its own when the memory for indexes is full.
 pub const INDEX_FULL: u32 = 7;
 
+/// Caches store settings for idle clients and for diagnostics, and their links carry notices of idleness.
+pub const CACHE_SETTINGS: u32 = 7;
+
 /// Shards store their limits.
 pub const SHARD_LIMITS: u32 = 7;
 
+/// Consumer groups can use the consumer protocol (KIP-848), and have settings.
+pub const CONSUMER_PROTOCOL: u32 = 7;
+
+/// Topics can follow those of another cluster.
+pub const TOPIC_FOLLOWING: u32 = 7;
+
+/// Shards count the records of segments whose offsets have gaps.
+pub const RECORD_COUNTS: u32 = 7;
+
+/// The catalog and the shards store Kafka's broker settings, and offsets of unsubscribed topics expire.
+pub const BROKER_SETTINGS: u32 = 7;
+
 /// Topics can be in the trash, and count towards the quotas of applications.
 pub const TOPIC_TRASH: u32 = 7;
+
+/// The fields of hashes can expire.
+pub const FIELD_EXPIRY: u32 = 7;
 
 /// The links of caches carry acknowledgements and reports of congestion.
 pub const CACHE_FLOW_CONTROL: u32 = 7;

@@ -41,6 +41,12 @@ pub fn resident_bytes_and_cpu_ms() -> (u64, u64) {
     (field(24) as u64 * rustix::param::page_size() as u64, cpu_ms)
 }
 
+/// Returns the processor time in user mode and in the kernel. Only Linux reports them.
+pub fn user_and_system_ms() -> Option<[u64; 2]> {
+    let to_ms = |ticks: i64| ticks as u64 * 1000 / rustix::param::clock_ticks_per_second().max(1);
+    cfg!(target_os = "linux").then(|| [14, 15].map(stat()).map(to_ms))
+}
+
 pub fn thread_count() -> usize {
     usize::try_from(stat()(20)).unwrap_or(0)
 }

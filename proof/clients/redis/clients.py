@@ -21,25 +21,17 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
 from xml.etree import ElementTree
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
-from proof.clients.processes import Command, Failure, free_ports, progress, require, run
-from proof.clients.redis.kits import INSTALLED, KIT_OF, Link, install, new_prefix, started
+from proof.clients.processes import Command, Failure, progress, require, run
+from proof.clients.redis.exporter import check_exporter
+from proof.clients.redis.kits import INSTALLED, KIT_OF, install, new_prefix, started
 
 CHECK_SECONDS = 120
 SUITE_SECONDS = 3600
 LEAST_SHARE = 0.97
-
-METRICS = [
-    "redis_commands_processed_total", "redis_config_maxmemory", "redis_connected_clients", "redis_db_keys",
-    "redis_evicted_keys_total", "redis_expired_keys_total", "redis_instance_info", "redis_keyspace_hits_total",
-    "redis_keyspace_misses_total", "redis_memory_max_bytes", "redis_memory_used_bytes", "redis_slowlog_length",
-    "redis_uptime_in_seconds",
-]
 
 
 def address(url: str) -> tuple[str, int]:
@@ -57,30 +49,6 @@ def execute(name: str, words: Command, url: str, seconds: int, codes: tuple[int,
             outcome = f"no result in {seconds} s"
         log.seek(0)
         require(process.returncode in codes, f"{outcome}\n{log.read().decode(errors='replace')[-6000:]}")
-
-
-def scrape(listen: str) -> str:
-    for _ in range(10 * CHECK_SECONDS):
-        try:
-            with urllib.request.urlopen(f"http://{listen}/metrics", timeout=CHECK_SECONDS) as answer:
-                return answer.read().decode()
-        except urllib.error.URLError:
-            time.sleep(0.1)
-    raise Failure("the exporter does not answer")
-
-
-def check_exporter(url: str) -> None:
-    host, port = address(url)
-    key = new_prefix()
-    with Link(port, host) as link:
-        link.call("RPUSH", key, "a", "b", "c")
-    listen = f"127.0.0.1:{free_ports(1)[0]}"
-    flags = [f"-redis.addr={url}", f"-web.listen-address={listen}", f"-check-single-keys=db0={key}"]
-    with started("redis_exporter", flags, url, key, stderr=subprocess.DEVNULL):
-        lines = scrape(listen).splitlines()
-    exact = ["redis_up 1", 'redis_exporter_last_scrape_error{err=""} 0', f'redis_key_size{{db="db0",key="{key}"}} 3']
-    missing = {*exact, *METRICS} - {*lines, *(re.split("[ {]", line)[0] for line in lines)}
-    require(not missing, f"the metrics lack {', '.join(sorted(missing))}")
 
 
 def unpack_tests(folder: pathlib.Path, url: str) -> list[pathlib.Path]:
@@ -136,7 +104,7 @@ def passes(name: str, url: str, peer_url: str | None) -> bool:
         else:
             for server in filter(None, [peer_url, url]):
                 if name == "redis_exporter":
-                    check_exporter(server)
+                    check_exporter(*address(server))
                 else:
                     execute(name, [name], server, CHECK_SECONDS)
     except (Failure, OSError) as failure:

@@ -1,4 +1,4 @@
-"""Installs and starts the programs of clients.py and jobs.py, and has a minimal client of its own."""
+"""Installs and starts the programs of clients.py, jobs.py and sentinel.py, and has a minimal client of its own."""
 
 import contextlib
 import os
@@ -32,12 +32,16 @@ KITS = {
 }
 KIT_OF = {name: kit for kit, names in KITS.items() for name in names}
 
-DEBIAN = {"ruby": ["ruby-sidekiq"], "php": ["php-cli", "php-redis"], "exporter": ["prometheus-redis-exporter"]}
+DEBIAN = {
+    "ruby": ["ruby-sidekiq"],
+    "php": ["php-cli", "php-predis", "php-redis"],
+    "exporter": ["prometheus-redis-exporter"],
+}
 GO = {"go-redis": "client.go", "go": "."}
 NPM = ["redis@6.4.0", "bullmq@6.7.6", "ioredis@6.1.0"]
 PYPI = {
     "rq": ["rq"],
-    "python": KITS["python"],
+    "python": [*KITS["python"], "valkey-glide-sync"],
     "fakeredis": ["fakeredis[lua]", "valkey", "pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout"],
 }
 
@@ -73,7 +77,7 @@ def install(kit: str) -> None:
     elif kit == "java":
         goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
         run(["mvn", "--quiet", "--batch-mode", f"--file={SOURCES}/pom.xml", goal, f"-DoutputDirectory={folder}"])
-        run(["javac", "-proc:none", "-cp", f"{folder}/*", "-d", str(folder), f"{SOURCES}/Client.java"])
+        run(["javac", "-proc:none", "-cp", f"{folder}/*", "-d", str(folder), *map(str, SOURCES.glob("*.java"))])
     if kit == "fakeredis":
         pip("download", "--no-deps", "--no-binary=fakeredis", f"--dest={folder}", "fakeredis")
 

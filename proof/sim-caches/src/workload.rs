@@ -156,6 +156,7 @@ impl Workload {
                 self.append(session, txn, keys[0], Expected::Append(txn));
             }
             4..6 => self.transact(session, &keys[..2], vec![keys[2]], env),
+            6 => self.use_scratch_hash(session, env),
             _ => self.use_scratch_key(session, env),
         }
     }
@@ -210,6 +211,25 @@ impl Workload {
         }
     }
 
+    /// Like the value of a scratch key, that of a field begins with its time of expiry.
+    fn use_scratch_hash(&self, session: &mut Session, env: &mut Env) {
+        let random = &mut env.random.clients;
+        let [key, other, field] = [2, 2, 4].map(|count| format!("hash{}", random.below(count)).into_bytes());
+        match random.below(8) {
+            0..4 => {
+                let ms = env.now / 1000 + random.between(1, 400);
+                let value = ms.to_be_bytes().repeat(random.between(1, 10) as usize);
+                let time = ms.to_string().into_bytes();
+                session.send(
+                    &[b"HSETEX", &key, b"PXAT", &time, b"FIELDS", b"1", &field, &value],
+                    Expected::Success,
+                );
+            }
+            4 => session.send(&[b"RENAME", &key, &other], Expected::Renamed),
+            _ => session.send(&[b"HGET", &key, &field], Expected::Scratch { sent_at: env.now }),
+        }
+    }
+
     pub fn on_reply(&mut self, session: &mut Session, reply: &Frame, round: u64, env: &mut Env) {
         let done = Outcome::Done { at: env.now, round };
         match (session.expected.pop_front().expect("each reply has a request"), reply) {
@@ -220,7 +240,7 @@ impl Workload {
             (Expected::Scratch { sent_at }, Frame::Bulk(value)) => {
                 let expiry_ms = value.first_chunk().copied().map_or(0, u64::from_be_bytes);
                 if expiry_ms < sent_at / 1000 {
-                    env.checks.fail("Expires", format!("a key was read that expired at {expiry_ms} ms"));
+                    env.checks.fail("Expires", format!("a value was read that expired at {expiry_ms} ms"));
                 }
             }
             (Expected::Append(txn), Frame::Integer(_)) => self.history[txn].outcome = done,

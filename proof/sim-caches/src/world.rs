@@ -66,6 +66,7 @@ impl World {
         let entry_bytes = (100 + scale * one_of(random, &[1, 2, 30])) as usize;
         let mut world = World {
             limits: Limits {
+                has_field_expiry: true,
                 entry_bytes,
                 window_bytes: entry_bytes * one_of(random, &[1, 3, 50]),
                 min_rewrite_bytes: 1_000 + scale * one_of(random, &[0, 30, 100]),

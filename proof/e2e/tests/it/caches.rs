@@ -9,6 +9,8 @@ mod monitoring;
 mod moving;
 mod outages;
 mod reads;
+mod sentinel;
+mod server;
 mod witnesses;
 
 pub use quorate_harness::redis as client;

@@ -11,6 +11,9 @@ use tonic::Status;
 
 use crate::caches::execute;
 
+/// What a client of Sentinel needs. `ROLE` belongs to `@admin`, but changes nothing.
+const SENTINEL_RULES: &[&str] = &["+sentinel", "+role"];
+
 /// No application gets `@admin`: with `ACL SETUSER` it could outlast the revocation of its login.
 fn rules(privilege: Privilege) -> &'static [&'static str] {
     match privilege {
@@ -81,7 +84,7 @@ async fn apply(cluster: &Cluster, id: u32, wanted: &[(Credential, Privilege)]) -
     for (Credential { login, secret }, privilege) in wanted {
         let password = format!(">{}", String::from_utf8_lossy(&secret.0));
         let user = ["ACL", "SETUSER", login, "reset", "on", &password, "~*", "&*"];
-        command(cluster, id, &[&user[..], rules(*privilege)].concat()).await?;
+        command(cluster, id, &[&user[..], rules(*privilege), SENTINEL_RULES].concat()).await?;
     }
     Ok(())
 }

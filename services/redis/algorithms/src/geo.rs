@@ -3,12 +3,15 @@
 //! A score is a geohash: it interleaves 26 bits of longitude with 26 bits of latitude. So each cell of a
 //! coarser grid is a range of scores, and a search reads the cell of its centre and up to eight around it.
 
+mod polygon;
+
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use libm::{asin, cos, sin, sqrt};
+pub use polygon::Polygon;
 
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 const HALF_EQUATOR_M: f64 = 20_037_726.37;

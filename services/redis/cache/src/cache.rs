@@ -161,6 +161,7 @@ impl<R: Rules> Cache<R> {
             Input::Request(address, Request::Call(call)) => return self.on_call(address, call, out),
             Input::Request(address, Request::Detach) => self.detach(address),
             Input::Request(address, Request::Cancel) => self.cancel(address, out),
+            Input::Attached(address) => self.on_attached(address),
             Input::LinkClosed(link) => {
                 self.queues.forget(&|address| address.link == link);
                 self.clients.behind(link).into_iter().for_each(|address| self.detach(address));
@@ -313,6 +314,8 @@ impl<R: Rules> Cache<R> {
     fn propose_batches(&mut self, out: &mut Vec<Output>) {
         let is_due = self.seal_ms().is_some_and(|seal_ms| self.now_ms >= seal_ms);
         let Role::Leader(leader) = &mut self.role else { return };
+        let is_rewriting = !matches!(leader.rewrite, Rewrite::Idle);
+        self.engine.observe_journal(self.replay.journal_bytes(), is_rewriting, self.now_ms);
         let table = self.engine.table_mut();
         leader.rewrite.step::<R>(table, &mut self.pipeline, &self.replay, &self.limits, self.now_ms);
         if is_due {

@@ -74,6 +74,8 @@ pub struct Connection {
     is_attachment_outdated: bool,
     is_calling: bool,
     called_ms: u64,
+    /// When the connection was first seen to be quiet after its last answered request.
+    quiet_since_ms: Option<u64>,
     is_closed: bool,
     /// The connection closes as soon as the call in progress, if any, has ended.
     is_cancelled: bool,
@@ -221,6 +223,11 @@ impl Connection {
                 self.is_calling = false;
             }
             Response::Closed => self.close(),
+            Response::Idle { timeout_ms } => {
+                let is_quiet = self.is_idle() && self.output.is_empty() && self.framer.buffered() == 0;
+                let is_due = now_ms.saturating_sub(*self.quiet_since_ms.get_or_insert(now_ms)) > timeout_ms;
+                self.is_closed = is_quiet && is_due;
+            }
         }
     }
 
@@ -256,6 +263,7 @@ impl Connection {
 
     /// Returns the next step. `leader` is the member that leads the cache, if it is known and can be reached.
     pub fn poll(&mut self, leader: Option<u64>, now_ms: u64) -> Step {
+        self.quiet_since_ms.get_or_insert(now_ms);
         self.is_closed |= self.is_cancelled && !self.is_calling;
         self.take_requests();
         let attachment = self.attachment;
@@ -365,6 +373,7 @@ impl Connection {
     }
 
     fn on_answer(&mut self, mut answer: Answer) {
+        self.quiet_since_ms.take_if(|_| answer.consumed > 0);
         if self.output_bytes + answer.replies.len() >= LARGE_BYTES && !answer.is_large_read {
             self.note_removals(answer.consumed as usize, answer.replies.len());
         }

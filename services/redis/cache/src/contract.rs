@@ -68,6 +68,8 @@ pub struct Limits {
     pub is_disk_full: bool,
     /// See [`Conditions::is_congested`](quorate_commands::Conditions::is_congested).
     pub is_congested: bool,
+    /// See [`Conditions::has_field_expiry`](quorate_commands::Conditions::has_field_expiry).
+    pub has_field_expiry: bool,
     /// A batch of mutations larger than this is cut into pieces.
     pub entry_bytes: usize,
     /// A journal smaller than this is not rewritten.
@@ -85,6 +87,7 @@ impl Default for Limits {
             quick_response_bytes: 0,
             is_disk_full: false,
             is_congested: false,
+            has_field_expiry: false,
             entry_bytes: 256 << 10,
             min_rewrite_bytes: 16 << 20,
             rewrite_bytes_per_ms: 10_000,
@@ -103,6 +106,8 @@ pub struct Mark {
 #[derive(Debug)]
 pub enum Input {
     Request(Address, Request),
+    /// The call that attaches this connection was [answered during a script](quorate_commands::WaitingCalls).
+    Attached(Address),
     /// The connections behind this link are gone.
     LinkClosed(u64),
     Journal(Event),

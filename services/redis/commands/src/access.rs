@@ -234,6 +234,8 @@ impl Engine {
         let incident = Incident { reason: denied.0, context, object: cut(denied.1), user: cut(user) };
         let client = describe(self, client)?.trim_end().into();
         self.users.log.add(incident, client, self.db.now_ms());
+        self.users.log.entries.truncate(self.settings.diagnostics.acl_log_entries);
+        *self.statistics.denials.entry(denied.0).or_default() += 1;
         Ok(())
     }
 }

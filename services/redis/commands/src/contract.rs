@@ -4,37 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+pub use quorate_data::conditions::{ClientId, Conditions, UnixTime};
 use quorate_protocol::layout;
-
-/// The id of a connection, as `CLIENT ID` returns it. It is unique in the cluster, positive, and below 2^53.
-pub type ClientId = u64;
-
-/// The cluster's time. The two values differ only while the members' clocks disagree and no majority settles
-/// which is right. Keys then expire late.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct UnixTime {
-    /// The time that clients see, and from which new TTLs are counted.
-    pub now_us: u64,
-    /// A key has expired if its time of expiry is before this.
-    pub expiry_ms: u64,
-}
-
-/// The circumstances under which requests are executed.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Conditions {
-    pub monotonic_ms: u64,
-    pub time: UnixTime,
-    /// The memory that the operator has given the cache. `maxmemory` can only lower it.
-    pub memory_limit: u64,
-    /// Too much is uncommitted, so writes must wait.
-    pub is_throttled: bool,
-    /// Writes that add data are refused.
-    pub is_disk_full: bool,
-    /// Clients have left much removed data unread, so writes with large replies are refused.
-    pub is_congested: bool,
-    /// The thread serves no other cache, so a command may take longer than about a millisecond.
-    pub may_take_long: bool,
-}
 
 /// Why requests have not been executed. They can be repeated under other [`Conditions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +24,17 @@ pub struct LocalCall<'a> {
     pub has_leader: bool,
 }
 
+/// A call that waits while a script runs.
+#[derive(Clone, Copy, Debug)]
+pub struct WaitingCall<'a> {
+    pub client: ClientId,
+    /// The number of times that the connection has presented its session to a leader.
+    pub attachment: u32,
+    /// Only the call that attaches the client has its session.
+    pub session: Option<&'a Bytes>,
+    pub requests: &'a [u8],
+}
+
 /// The result of executing the first requests of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
@@ -63,8 +45,8 @@ pub struct Answer {
     pub is_authenticated: bool,
     /// The client has subscriptions, so it must not miss a message without noticing.
     pub is_subscribed: bool,
-    /// The client takes part in client-side caching (`CLIENT TRACKING`), so it must attach to each new
-    /// leader.
+    /// The client takes part in client-side caching (`CLIENT TRACKING`), or has subscribed only to Sentinel's
+    /// events, so it must attach to each new leader.
     pub is_tracking: bool,
     /// The connection ends after these replies.
     pub closes: bool,
@@ -100,6 +82,10 @@ pub enum Response {
     Detached(Reason),
     /// The connection must be closed. The outcome of an unanswered call is unknown.
     Closed,
+    /// The connection must close if it has been idle this long. It needs level 7.
+    Idle {
+        timeout_ms: u64,
+    },
 }
 
 impl Response {
@@ -111,13 +97,15 @@ impl Response {
                 SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) => replies.len() + bytes.len(),
             },
             Response::Push(bytes) => bytes.len(),
-            Response::Detached(_) | Response::Closed => 0,
+            Response::Detached(_) | Response::Closed | Response::Idle { .. } => 0,
         };
         size_of::<Response>() + content
     }
 }
 
-layout!(enum Response "response" { 0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed });
+layout!(enum Response "response" {
+    0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed, 4 => Idle { timeout_ms }
+});
 
 /// Why a replica detaches a client, which must then look for the leader again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +128,8 @@ pub struct Outgoing {
     pub response: Response,
 }
 
+const _: () = assert!(size_of::<Outgoing>() <= crate::channels::BYTES_PER_RECEIVER);
+
 /// What only the host knows about a cache. `INFO` and similar commands report it.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -148,7 +138,7 @@ pub struct Facts {
     pub address: (String, u16),
     /// The hosts and ports at which clients reach the other replicas.
     pub replicas: Vec<(String, u16)>,
-    /// Those of `replicas` that do not answer this member.
+    /// Those of `replicas` that do not answer this member, or do not listen on the cache's port.
     pub unreachable: Vec<(String, u16)>,
     /// The names of the running members that do not listen on the cache's port.
     pub not_listening: Vec<String>,
@@ -156,4 +146,12 @@ pub struct Facts {
     pub max_clients: usize,
     pub process_id: u32,
     pub resident_bytes: u64,
+    /// The operating system and the processor's architecture.
+    pub system: String,
+    /// The member's processor time in user mode and in the kernel, if the system reports them.
+    pub processor_ms: Option<[u64; 2]>,
+    /// The connections to any cache that this member has refused.
+    pub rejected_connections: u64,
+    /// A member of release 0.4 may be present, which would ignore the newer settings.
+    pub has_old_members: bool,
 }

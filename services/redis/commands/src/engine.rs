@@ -1,10 +1,13 @@
 //! Executes the calls of clients, and says what each response must wait for.
 
 mod blocking;
+mod busy;
 mod commits;
+mod counting;
 mod dispatch;
 mod effects;
 mod following;
+mod idleness;
 mod prefetch;
 mod upkeep;
 
@@ -22,10 +25,12 @@ use crate::channels::Channels;
 use crate::contract::{Answer, ClientId, Conditions, Outgoing, Postponed, Response};
 use crate::database::{Backlog, Class, Counters, Database, IS_OPEN, LARGE_REPLY_BYTES};
 use crate::environment::Environment;
-use crate::interpreter::Scripting;
+use crate::interpreter::{Busy, Scripting};
 use crate::session::Client;
 use crate::settings::{Durability, Reads, Settings};
-use crate::slow_log::SlowLog;
+use crate::slow_log::CommandLog;
+use crate::statistics::Statistics;
+use crate::topology::Topology;
 use crate::tracking::Trackers;
 use crate::users::Users;
 use crate::waits::Waits;
@@ -50,8 +55,13 @@ pub struct Engine {
     /// A client's entry is `None` while its call is being executed.
     pub(crate) clients: BTreeMap<ClientId, Option<Box<Client>>>,
     pub(crate) settings: Settings,
-    pub(crate) slow_log: SlowLog,
+    /// The logs, in the order of `LOG_NAMES`.
+    pub(crate) logs: Box<[CommandLog; 3]>,
+    pub(crate) statistics: Box<Statistics>,
+    /// When idle clients were last looked for.
+    idle_check_ms: u64,
     pub(crate) users: Users,
+    pub(crate) topology: Topology,
     pub(crate) scripting: Scripting,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) leading_since_ms: u64,
@@ -78,8 +88,11 @@ impl Engine {
             db: Database::new(table, random),
             clients: BTreeMap::new(),
             settings: Settings::default(),
-            slow_log: SlowLog::default(),
+            logs: Box::default(),
+            statistics: Box::default(),
+            idle_check_ms: 0,
             users: Users::default(),
+            topology: Topology::default(),
             scripting: Scripting::default(),
             environment,
             leading_since_ms: 0,
@@ -151,10 +164,12 @@ impl Engine {
 
     /// Begins to execute calls. All that the table contains must be committed.
     pub fn lead(&mut self, epoch: u64, now_ms: u64) {
+        self.begin_sentinel_epoch(epoch, now_ms);
         self.epoch = epoch;
         self.committed = self.db.table.position();
         self.db.has_published = false;
         self.leading_since_ms = now_ms;
+        self.reset_statistics();
         self.db.system_changed_at = 0;
         self.read_system();
         self.backlog = Backlog::default();
@@ -167,7 +182,9 @@ impl Engine {
     pub fn follow(&mut self) {
         self.clients.clear();
         self.commit_waits.clear();
+        self.topology.subscribers.clear();
         self.scripting = Scripting::default();
+        self.statistics.journal = Default::default();
         self.pinned_bytes = 0;
         self.db.watches = Watches::default();
         self.db.waits = Waits::default();
@@ -208,7 +225,7 @@ impl Engine {
         client.written_at = self.db.table.position();
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
         self.db.begin_call(Conditions { may_take_long: false, ..self.db.conditions });
-        let has_gap = client.is_subscribed() && (self.db.has_published || has_skipped_epoch);
+        let has_gap = client.can_miss_messages() && (self.db.has_published || has_skipped_epoch);
         let missed = if has_gap || self.is_revoked(&client) { None } else { self.missed_events(&client) };
         if missed.is_none() {
             client.tracking = None;
@@ -217,6 +234,7 @@ impl Engine {
         }
         client.all_subscriptions().for_each(|(topic, name)| self.db.channels.add(topic, name, id));
         self.db.trackers.set(id, client.tracking.clone());
+        self.resume_sentinel_events(&client, now_ms);
         self.put_client(Box::new(client));
         self.catch_up(id, missed.unwrap_or_default());
         self.db.counters.connections += 1;
@@ -228,6 +246,7 @@ impl Engine {
             self.pinned_bytes -= client.pinned_bytes();
             self.unwatch(&mut client);
             self.db.trackers.set(id, None);
+            self.topology.subscribers.remove(&id);
             self.unsubscribe_all(&mut client);
             client.wait.inspect(|wait| self.db.waits.remove(id, wait));
         }
@@ -248,6 +267,10 @@ impl Engine {
         let Some(mut client) = self.take_client(id) else { return Ok(()) };
         let position = self.db.table.position();
         self.db.begin_call(conditions);
+        self.statistics.begin_call(&self.db.counters, conditions.monotonic_ms);
+        if conditions.may_take_long {
+            self.scripting.busy = Busy::default();
+        }
         client.active_ms = conditions.monotonic_ms;
         self.is_caller_resp3 = client.profile.is_resp3;
         let answered = if client.wait.is_some() && !requests.is_empty() {
@@ -345,15 +368,18 @@ impl Engine {
         if client.is_subscribed() {
             client.bookmark.epoch = self.epoch;
         }
+        self.statistics.add_answer([consumed, reply.mark()], self.db.conditions.monotonic_ms);
         self.db.counters.input_bytes += consumed as u64;
         self.db.counters.output_bytes += reply.mark() as u64;
+        let is_subscribed = client.can_miss_messages();
+        let is_tracking = client.tracking.is_some() || self.db.trackers.is_target(client.id);
         Response::Answer(Answer {
             consumed: consumed as u32,
             replies: reply.into_bytes().into(),
             session: client.take_update(),
             is_authenticated: self.users.is_logged_in(&client.profile),
-            is_subscribed: client.is_subscribed(),
-            is_tracking: client.tracking.is_some() || self.db.trackers.is_target(client.id),
+            is_subscribed,
+            is_tracking: is_tracking || client.is_subscribed() && !is_subscribed,
             closes: client.closes,
             reads_locally: self.reads_of(client) != Reads::Linearizable,
             is_large_read: false,
@@ -367,6 +393,9 @@ impl Engine {
     fn end_call(&mut self, began_at: u64) {
         let position = self.db.table.position();
         let has_written = position != began_at;
+        if has_written {
+            self.statistics.peak_bytes = self.statistics.peak_bytes.max(self.db.table.memory());
+        }
         let needs = match self.settings.durability {
             _ if self.db.system_changed_at > began_at => position,
             _ if has_written && self.db.table.log_len() > MAX_UNAWAITED_BYTES => position,

@@ -1,17 +1,35 @@
 //! What an engine asks of its host.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::contract::Facts;
+use crate::contract::{ClientId, Facts, Response, WaitingCall};
 use crate::interpreter::Interpreter;
 use crate::session::Origin;
+
+/// The calls that have reached the host since the running script began.
+pub trait WaitingCalls {
+    /// Offers calls that have not been offered yet; with `is_repeated`, it starts again from the first. The
+    /// host sends each response at once, and drops its call. If that had a session, the client is attached.
+    fn offer(&self, is_repeated: bool, answer: &mut dyn FnMut(WaitingCall) -> Option<Response>);
+}
 
 /// The host's services to an engine. `()` is an environment in which no time passes.
 pub trait Environment: Send {
     /// Reads a monotonic clock. It only measures how long commands take.
     fn stopwatch_us(&self) -> u64 {
         0
+    }
+
+    /// Reads a finer monotonic clock for statistics. No decision depends on it.
+    fn timer_ns(&self) -> u64 {
+        0
+    }
+
+    /// Without access to the waiting calls, no script can be killed.
+    fn waiting_calls(&self) -> Option<Box<dyn WaitingCalls>> {
+        None
     }
 
     /// Reads the processor time of the calling thread. It is compared only within one call.
@@ -21,6 +39,21 @@ pub trait Environment: Send {
 
     fn facts(&self) -> Facts {
         Facts::default()
+    }
+
+    /// Returns at least the name and the addresses among the facts. It is called several times a second.
+    fn addresses(&self) -> Facts {
+        self.facts()
+    }
+
+    /// Returns the host and port of the last leader on another member.
+    fn previous_leader(&self) -> Option<(String, u16)> {
+        None
+    }
+
+    /// Returns true if this member has the client's socket.
+    fn is_connected_here(&self, _client: ClientId) -> bool {
+        true
     }
 
     /// Returns a lower bound of the number of replicas that vote.

@@ -7,6 +7,7 @@ use core::cell::Cell;
 
 use quorate_resp::Reply;
 
+use crate::contract::ClientId;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::session::Client;
@@ -17,6 +18,11 @@ pub type ScriptId = [u8; 40];
 /// Compiles and runs scripts. It may forget compiled scripts whenever it compiles or has run one.
 pub trait Interpreter: Send {
     fn identify(&self, text: &[u8]) -> ScriptId;
+
+    /// Returns the bytes that the interpreter keeps for scripts, and for functions.
+    fn memory(&self) -> [usize; 2] {
+        [0, 0]
+    }
 
     fn is_compiled(&self, id: &ScriptId) -> bool;
 
@@ -109,13 +115,31 @@ pub struct Caller {
     pub(crate) exceeded: Option<Error>,
     /// The script cannot be late before this time of the stopwatch.
     pub(crate) deadline_us: Cell<u64>,
+    /// The last reading of the stopwatch.
+    pub(crate) now_us: Cell<u64>,
+    /// The last error reply that a command has given to the script.
+    pub(crate) last_error: Vec<u8>,
     /// Once this is set, the script's reply and writes are discarded.
     pub abort: Option<Abort>,
+}
+
+/// How the scripts of the current slow call treat the calls that wait. Times are those of the stopwatch.
+#[derive(Default)]
+pub(crate) struct Busy {
+    pub began_us: Option<u64>,
+    pub poll_us: u64,
+    pub is_function: bool,
+    /// Requests get the error `BUSY`.
+    pub refuses: bool,
+    pub is_killed: bool,
+    /// The clients that have attached meanwhile, with the numbers of their attachments.
+    pub newcomers: BTreeSet<(ClientId, u32)>,
 }
 
 /// What an engine keeps between scripts. None of it is replicated.
 #[derive(Default)]
 pub(crate) struct Scripting {
+    pub busy: Busy,
     pub interpreter: Option<Box<dyn Interpreter>>,
     /// An empty engine, which takes the place of the real one while a script owns that.
     pub stand_in: Option<Box<Engine>>,

@@ -2,8 +2,8 @@
 //!
 //! An [`Engine`] is a whole Redis without input and output. It knows nothing of consensus: it only says which
 //! of the table's mutations each response depends on. One table of [commands](Command) serves dispatch,
-//! `COMMAND` and access control. The commands in `data` see only a database; those in `server` also see the
-//! clients.
+//! `COMMAND` and access control. The commands of `quorate_data` see only a database; those in `server` also
+//! see the clients.
 //!
 //! Settings and users are keys of a hidden database, so they are replicated like all other data.
 //!
@@ -14,28 +14,23 @@
 //! | behaviour | `registry`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
 //! | description of a command | `command` |
 //! | engine | `engine`, `environment`, `interpreter` |
-//! | state of the server | `session`, `settings`, `slow_log`, `users` |
-//! | state that all commands see | `database`, `channels`, `tracking`, `waits`, `watches` |
-//! | vocabulary | `contract`, `error`, `args` |
+//! | state of the server | `session`, `settings`, `slow_log`, `statistics`, `topology`, `users` |
+//! | vocabulary | `contract`, and the modules of `quorate_data` |
 //!
 //! So a feature has two parts. Its state names neither `Command` nor the registry: users' rules belong in
 //! `users`, loaded code in `interpreter`, and whatever observes keys beside `watches`. Its behaviour may use
-//! both, and adds methods to that state, as `access` does. Its commands go in a file in `server/` or `data/`.
+//! both, and adds methods to that state, as `access` does. Its commands go in a file in `server/`.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
 mod access;
-mod args;
-mod channels;
 mod command;
 mod contract;
 mod data;
-mod database;
 mod engine;
 mod environment;
-mod error;
 mod interpreter;
 mod registry;
 mod scripting;
@@ -43,22 +38,23 @@ mod server;
 mod session;
 mod settings;
 mod slow_log;
-mod tracking;
+mod statistics;
+mod topology;
 mod users;
-mod waits;
-mod watches;
+
+use quorate_data::{args, channels, database, error, tracking, waits, watches};
 
 pub use command::Command;
 pub use contract::{
     Answer, ClientId, Conditions, Facts, LocalCall, Outgoing, Postponed, Reason, Response, SessionUpdate,
-    UnixTime,
+    UnixTime, WaitingCall,
 };
-pub use database::Counters;
 pub use engine::Engine;
-pub use environment::Environment;
+pub use environment::{Environment, WaitingCalls};
 pub use interpreter::{
     Abort, Caller, FUNCTION_FLAGS, Function, Interpreter, Loaded, ScriptId, is_function_name,
 };
+pub use quorate_data::database::Counters;
 pub use registry::{commands, is_repeatable, may_block, may_remove};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session, updated_user};

@@ -1,10 +1,10 @@
 //! `EVAL` and `SCRIPT`. The host's [`Interpreter`] runs the scripts; only their mutations are replicated.
 
 mod caller;
-mod catalog;
+pub(crate) mod catalog;
 mod functions;
 mod shebang;
-mod texts;
+pub(crate) mod texts;
 
 use quorate_resp::Reply;
 
@@ -98,6 +98,7 @@ fn eval(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     let has_text = is(args[0], "eval") || is(args[0], "eval_ro");
     let given_id = if has_text { None } else { Some(parse_id(args[1]).ok_or(UNKNOWN_SCRIPT)?) };
     let (keys, rest) = split_keys(args)?;
+    engine.scripting.busy.is_function = false;
     with_interpreter(engine, &mut |engine, lua| {
         let id = given_id.unwrap_or_else(|| lua.identify(args[1]));
         if !engine.db.conditions.may_take_long && engine.scripting.slow.contains(&id) {
@@ -126,7 +127,7 @@ fn note_speed(engine: &mut Engine, id: ScriptId) {
     }
 }
 
-/// There is never a script to kill, because a cache executes nothing else while a script runs.
+/// A kill that finds a running script is served from within that script, by `Engine::serve_waiting`.
 fn kill(_: &mut Database, _: Args, _: &mut Reply) -> Result {
     Err("NOTBUSY No scripts in execution right now.".into())
 }

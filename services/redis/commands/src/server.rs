@@ -8,8 +8,10 @@ mod consistency;
 mod diagnostics;
 mod info;
 mod introspection;
+mod latency;
 mod pubsub;
 mod refusals;
+mod roles;
 mod sentinel;
 mod sort;
 mod tracking;
@@ -34,6 +36,8 @@ pub(crate) static GROUPS: &[Group] = &[
     ("", config::COMMANDS),
     ("", diagnostics::COMMANDS),
     ("", info::COMMANDS),
+    ("", latency::COMMANDS),
+    ("", roles::COMMANDS),
     ("", sentinel::COMMANDS),
     ("", transfer::COMMANDS),
     ("", refusals::COMMANDS),

@@ -99,7 +99,6 @@ layout!(struct Profile {
     is_read_only
 });
 layout!(struct Bookmark { epoch, request, unconfirmed_epoch; flags is_doubt_reported });
-layout!(enum Topic "topic" { 0 => Channel, 1 => Pattern, 2 => ShardChannel, 3 => Monitor });
 layout!(enum Change "session" {
     0 => Profile(profile), 1 => Queued(kept, requests), 2 => Subscribed(topic, name, is_subscribed),
     3 => Bookmark(bookmark), 4 => Tracking(tracking)

@@ -2,6 +2,8 @@
 //!
 //! A hash in the hidden database maps the name of each parameter that has been set to its canonical text.
 
+mod diagnostics;
+
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -36,6 +38,21 @@ pub enum Reads {
     Any,
 }
 
+/// Which clients are told that a follower is a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Roles {
+    /// Those that have asked Sentinel for the replicas.
+    #[default]
+    Auto,
+    /// All clients.
+    Actual,
+    /// No client.
+    Master,
+}
+
+const ROLES: &[(&str, Roles)] =
+    &[("auto", Roles::Auto), ("actual", Roles::Actual), ("master", Roles::Master)];
+
 const DURABILITIES: &[(&str, Durability)] =
     &[("sync", Durability::Sync), ("async", Durability::Async), ("none", Durability::None)];
 
@@ -54,10 +71,15 @@ const POLICIES: &[(&str, Eviction)] = &[
 pub struct Settings {
     pub durability: Durability,
     pub reads: Reads,
+    pub(crate) roles: Roles,
     pub eviction: Eviction,
     /// A limit below the memory that the operator has given the cache.
     pub max_memory: Option<u64>,
-    pub(crate) slow_log: SlowLogSettings,
+    pub(crate) diagnostics: diagnostics::Diagnostics,
+    /// With 0, idle clients stay connected.
+    pub(crate) idle_timeout_ms: u64,
+    /// Describes the stored values that do not hold. It is empty if there are none.
+    pub unmet: String,
     pub(crate) events: Events,
     pub(crate) scripts: ScriptLimits,
     pub(crate) stream_nodes: StreamNodes,
@@ -66,7 +88,7 @@ pub struct Settings {
 /// A low threshold never makes a script fail in Redis, so here it does not shorten the limit.
 const MIN_SCRIPT_MS: u64 = 5_000;
 
-/// A script cannot be killed, and all clients of its cache wait for it, so its time always has a limit.
+/// All clients of a cache wait for a script, so its time always has a limit.
 const MAX_SCRIPT_MS: i64 = 300_000;
 
 /// Every cache allows a script this much memory, unless its setting is lower.
@@ -75,13 +97,15 @@ const BASE_SCRIPT_BYTES: u64 = 64 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ScriptLimits {
     pub time_ms: u64,
+    /// The time after which other clients get `BUSY`, if the threshold is below `time_ms`.
+    pub busy_ms: Option<u64>,
     /// With 0, the limit follows the cache's memory.
     pub bytes: u64,
 }
 
 impl Default for ScriptLimits {
     fn default() -> Self {
-        ScriptLimits { time_ms: MIN_SCRIPT_MS, bytes: 0 }
+        ScriptLimits { time_ms: MIN_SCRIPT_MS, busy_ms: None, bytes: 0 }
     }
 }
 
@@ -96,29 +120,19 @@ impl ScriptLimits {
     }
 }
 
-/// Keeps the slow log within a few megabytes, because it does not count towards the cache's memory.
-const MAX_SLOW_LOG_ENTRIES: i64 = 1024;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SlowLogSettings {
-    /// Nothing is logged if this is negative.
-    pub threshold_us: i64,
-    pub max_entries: usize,
-}
-
-impl Default for SlowLogSettings {
-    fn default() -> Self {
-        SlowLogSettings { threshold_us: 10_000, max_entries: 128 }
-    }
-}
-
 impl Settings {
     pub fn read(table: &Table) -> Self {
         let mut settings = Settings::default();
         for (name, value) in system_hash(table, SETTINGS_KEY).into_iter().flat_map(Hash::iter) {
-            if let Some(Parameter { kind: Kind::Stored(set), .. }) = parameter(name) {
+            match parameter(name) {
                 // A value that only a later release knows leaves the default in place.
-                _ = set(&mut settings, value);
+                Some(Parameter { kind: Kind::Stored(set), .. }) => _ = set(&mut settings, value),
+                Some(Parameter { kind: Kind::Threshold, name, default }) if value != default.as_bytes() => {
+                    let separator = if settings.unmet.is_empty() { "" } else { "; " };
+                    settings.unmet +=
+                        &format!("{separator}{name} is {default}, not {}", value.escape_ascii());
+                }
+                _ => {}
             }
         }
         settings
@@ -147,6 +161,8 @@ type Setter = fn(&mut Settings, &[u8]) -> Result<String, String>;
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Stored(Setter),
+    /// Any integer is accepted, as in release 0.4, but only the default holds. The status names other values.
+    Threshold,
     /// The parameter can only be set to the value that it has.
     ReadOnly,
     /// The value is kept with the users, as a hash.
@@ -162,7 +178,19 @@ pub(crate) struct Parameter {
 impl Parameter {
     /// Returns the name under which the value is stored, which differs for an alias.
     pub fn field(&self) -> &'static str {
-        if self.name == "lua-time-limit" { "busy-reply-threshold" } else { self.name }
+        match self.name {
+            "lua-time-limit" => "busy-reply-threshold",
+            "commandlog-execution-slower-than" => "slowlog-log-slower-than",
+            "commandlog-slow-execution-max-len" => "slowlog-max-len",
+            name => name,
+        }
+    }
+
+    /// Returns true if a leader of release 0.4 would ignore this canonical value.
+    pub fn needs_level_7(&self, value: &str) -> bool {
+        let is_new =
+            ["timeout", "acllog-", "commandlog-", "latency-"].iter().any(|it| self.field().starts_with(it));
+        is_new && value != if self.name == "latency-tracking" { "no" } else { self.default }
     }
 }
 
@@ -170,12 +198,9 @@ const fn stored(name: &'static str, default: &'static str, set: Setter) -> Param
     Parameter { name, default, kind: Kind::Stored(set) }
 }
 
-/// Defines a parameter at which Redis switches encodings. Its value is stored, but the table uses its own
-/// thresholds.
+/// Defines a parameter at which Redis switches encodings. Those of the table are fixed.
 const fn threshold(name: &'static str, default: &'static str) -> Parameter {
-    stored(name, default, |_, word| {
-        Ok(parse_integer(word).ok_or("argument couldn't be parsed into an integer")?.to_string())
-    })
+    Parameter { name, default, kind: Kind::Threshold }
 }
 
 const fn fixed(name: &'static str, default: &'static str) -> Parameter {
@@ -187,9 +212,10 @@ const fn derived(name: &'static str) -> Parameter {
     fixed(name, "")
 }
 
-pub(crate) static PARAMETERS: &[Parameter] = &[
+static PARAMETERS: &[Parameter] = &[
     stored("durability", "sync", |settings, word| choose(&mut settings.durability, DURABILITIES, word)),
     stored("reads", "linearizable", set_reads),
+    stored("roles", "auto", |settings, word| choose(&mut settings.roles, ROLES, word)),
     stored("maxmemory-policy", "noeviction", |settings, word| choose(&mut settings.eviction, POLICIES, word)),
     stored("maxmemory", "0", set_max_memory),
     stored("notify-keyspace-events", "", |settings, word| {
@@ -197,13 +223,10 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
             Events::parse(word).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
         Ok(settings.events.letters())
     }),
-    stored("slowlog-log-slower-than", "10000", |settings, word| {
-        settings.slow_log.threshold_us = parse_between(word, -1, i64::MAX)?;
-        Ok(settings.slow_log.threshold_us.to_string())
-    }),
-    stored("slowlog-max-len", "128", |settings, word| {
-        settings.slow_log.max_entries = parse_between(word, 0, MAX_SLOW_LOG_ENTRIES)? as usize;
-        Ok(settings.slow_log.max_entries.to_string())
+    stored("timeout", "0", |settings, word| {
+        let seconds = parse_between(word, 0, i32::MAX.into())? as u64;
+        settings.idle_timeout_ms = seconds * 1000;
+        Ok(seconds.to_string())
     }),
     stored("busy-reply-threshold", "5000", set_script_time),
     stored("lua-time-limit", "5000", set_script_time),
@@ -243,17 +266,29 @@ pub(crate) static PARAMETERS: &[Parameter] = &[
     derived("appendfsync"),
     derived("port"),
     derived("maxclients"),
-    fixed("latency-monitor-threshold", "0"),
-    fixed("latency-tracking", "no"),
+    fixed("acl-pubsub-default", "resetchannels"),
+    fixed("aclfile", ""),
+    fixed("activedefrag", "no"),
+    fixed("enable-debug-command", "no"),
+    fixed("enable-module-command", "no"),
+    fixed("import-mode", "no"),
+    fixed("locale-collate", "C"),
+    fixed("replica-read-only", "no"),
+    fixed("slave-read-only", "no"),
+    fixed("sanitize-dump-payload", "yes"),
     fixed("cluster-enabled", "no"),
     fixed("databases", "16"),
     fixed("proto-max-bulk-len", "536870912"),
     fixed("save", ""),
-    fixed("timeout", "0"),
+    fixed("tcp-keepalive", "15"),
 ];
 
+pub(crate) fn parameters() -> impl Iterator<Item = &'static Parameter> {
+    PARAMETERS.iter().chain(diagnostics::PARAMETERS)
+}
+
 pub(crate) fn parameter(name: &[u8]) -> Option<&'static Parameter> {
-    PARAMETERS.iter().find(|parameter| is(name, parameter.name))
+    parameters().find(|parameter| is(name, parameter.name))
 }
 
 fn choose<T: Copy>(setting: &mut T, choices: &[(&str, T)], word: &[u8]) -> Result<String, String> {
@@ -284,10 +319,11 @@ fn set_max_memory(settings: &mut Settings, word: &[u8]) -> Result<String, String
 fn set_script_time(settings: &mut Settings, word: &[u8]) -> Result<String, String> {
     let ms = parse_between(word, 0, MAX_SCRIPT_MS)? as u64;
     settings.scripts.time_ms = ms.max(MIN_SCRIPT_MS);
+    settings.scripts.busy_ms = (1..MIN_SCRIPT_MS).contains(&ms).then_some(ms);
     Ok(ms.to_string())
 }
 
-fn parse_between(word: &[u8], min: i64, max: i64) -> Result<i64, String> {
+pub(crate) fn parse_between(word: &[u8], min: i64, max: i64) -> Result<i64, String> {
     match parse_integer(word).ok_or("argument couldn't be parsed into an integer")? {
         number if (min..=max).contains(&number) => Ok(number),
         _ => Err(format!("argument must be between {min} and {max} inclusive")),

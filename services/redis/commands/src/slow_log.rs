@@ -1,4 +1,4 @@
-//! The slowest recent commands of a leader, and the form in which operators see a request.
+//! The slowest and the largest recent commands of a leader, and the form in which operators see a request.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -10,19 +10,26 @@ use crate::args::{is, keyword};
 const MAX_WORDS: usize = 32;
 const MAX_WORD_BYTES: usize = 128;
 
-pub(crate) struct SlowCommand {
+/// The types of `COMMANDLOG`. The first is also `SLOWLOG`.
+pub(crate) const LOG_NAMES: [&str; 3] = ["slow", "large-request", "large-reply"];
+pub(crate) const SLOW: usize = 0;
+pub(crate) const LARGE_REQUEST: usize = 1;
+pub(crate) const LARGE_REPLY: usize = 2;
+
+pub(crate) struct LoggedCommand {
     pub id: i64,
     pub unix_seconds: u64,
-    pub duration_us: u64,
+    /// Microseconds or bytes.
+    pub amount: u64,
     pub words: Vec<Vec<u8>>,
     pub address: String,
     pub client_name: Vec<u8>,
 }
 
 #[derive(Default)]
-pub(crate) struct SlowLog {
+pub(crate) struct CommandLog {
     /// The newest comes first.
-    pub entries: VecDeque<SlowCommand>,
+    pub entries: VecDeque<LoggedCommand>,
     pub next_id: i64,
 }
 

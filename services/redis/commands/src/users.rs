@@ -151,6 +151,8 @@ fn equal_in_constant_time(first: &str, second: &str) -> bool {
 pub(crate) struct Users {
     by_name: BTreeMap<Vec<u8>, User>,
     pub log: Log,
+    /// The position of the last change in this epoch, or 0.
+    pub changed_at: u64,
 }
 
 impl Users {
@@ -158,7 +160,7 @@ impl Users {
     pub fn read(table: &Table) -> Self {
         let stored = system_hash(table, KEY).into_iter().flat_map(Hash::iter);
         let users = stored.map(|(name, text)| (name.into(), User::decode(text).unwrap_or_default()));
-        Users { by_name: users.collect(), log: Log::default() }
+        Users { by_name: users.collect(), ..Users::default() }
     }
 
     pub fn all(&self) -> &BTreeMap<Vec<u8>, User> {
@@ -171,12 +173,19 @@ impl Users {
 
     pub fn store(&mut self, db: &mut Database, name: &[u8], user: User) {
         db.set_system_field(KEY, name, &user.encode());
+        self.changed_at = db.table.position();
         self.by_name.insert(name.into(), user);
     }
 
     /// Returns true if there was such a user.
     pub fn delete(&mut self, db: &mut Database, name: &[u8]) -> bool {
-        self.by_name.remove(name).inspect(|_| db.write_in(SYSTEM, KEY, Edit::RemoveField(name))).is_some()
+        let existed = self
+            .by_name
+            .remove(name)
+            .inspect(|_| db.write_in(SYSTEM, KEY, Edit::RemoveField(name)))
+            .is_some();
+        self.changed_at = db.table.position();
+        existed
     }
 
     /// Replaces the passwords of the default user. An empty one lets everybody in. The first password

@@ -75,7 +75,13 @@ enum Action {
     /// Write the keys and functions of a cache to an RDB file, from which Redis and Valkey can start
     ///
     /// The command needs about as much memory as the cache uses.
-    Save { name: String, file: std::path::PathBuf },
+    Save {
+        name: String,
+        file: std::path::PathBuf,
+        /// If fields of hashes expire, write the file for Redis 7.4 or later instead of Valkey 9
+        #[arg(long)]
+        for_redis: bool,
+    },
     /// Delete a cache and all its data; permanently, unless the trash is on
     Delete { name: String },
 }
@@ -96,6 +102,10 @@ struct Settings {
     /// (works even without a majority). With bounded or any, every replica answers reads
     #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
     reads: Option<String>,
+    /// Which clients are told that a follower is a replica: those that have asked Sentinel for the replicas
+    /// (auto, the default), all (actual), or none (master)
+    #[arg(long, value_parser = ["auto", "actual", "master"])]
+    roles: Option<String>,
     /// Which keys a full cache removes. By default it removes none, and refuses writes
     #[arg(long, value_name = "POLICY", value_parser = EVICTIONS)]
     eviction: Option<String>,
@@ -193,6 +203,7 @@ impl Settings {
         let values = [
             ("durability", self.durability.as_deref()),
             ("reads", self.reads.as_deref()),
+            ("roles", self.roles.as_deref()),
             ("maxmemory-policy", self.eviction.as_deref()),
             // Reset `maxmemory`: a lower limit that a client has set would override the new `--memory`.
             ("maxmemory", self.memory.map(|_| "0")),
@@ -214,7 +225,9 @@ impl Caches {
             Action::Set { name, settings, new_password, unlock, force } => {
                 set(context, &name, &settings, new_password, unlock, force).await
             }
-            Action::Save { name, file } => save_cache(context, find(context, &name).await?, file).await,
+            Action::Save { name, file, for_redis } => {
+                save_cache(context, find(context, &name).await?, file, for_redis).await
+            }
             Action::Delete { name } => {
                 context.client.write(&pb::CacheDeleteRequest { id: find(context, &name).await?.id }).await?;
                 context.explain_undo("cache", &name).await;

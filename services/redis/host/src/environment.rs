@@ -1,26 +1,29 @@
 //! What a cache's commands can ask of the member.
 
 use std::cell::RefCell;
-use std::sync::Weak;
+use std::env::consts::{ARCH, OS};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quorate_commands::{Environment, Facts, Interpreter, Origin};
-use quorate_config::Url;
-use quorate_kv::GroupKind;
+use quorate_commands::{ClientId, Environment, Facts, Interpreter, Origin, WaitingCalls};
+use quorate_kv::{GroupKind, levels};
 use quorate_node::groups::GroupId;
 use quorate_node::process;
-use quorate_protocol::NodeId;
+use quorate_node::replica::ticks;
 use quorate_scripts::{Lua, compiler_time};
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::audit::RecentFlushes;
+use crate::inbox::Inbox;
 use crate::shared::Shared;
 use crate::time::monotonic_us;
+use crate::waiting::Waiting;
 
 pub struct MemberEnvironment {
     pub shared: Weak<Shared>,
     pub group: GroupId,
+    pub inbox: Arc<Inbox>,
     pub flushes: RefCell<RecentFlushes>,
 }
 
@@ -29,26 +32,17 @@ impl MemberEnvironment {
         let shared = self.shared.upgrade()?;
         let cluster = &shared.cluster;
         let directory = cluster.directory();
-        let (name, entry) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.group)?;
-        let members = cluster.members();
-        let address = |member| {
-            let mut urls = members.get(member)?.client_urls.iter().filter_map(|url| url.parse::<Url>().ok());
-            let url = urls.find(|url| url.socket_path().is_none() && entry.settings.port != 0)?;
-            Some((url.host().to_owned(), cluster.node.config.keyspace_url(entry.settings.port, &url).port()))
-        };
-        let others = || entry.serving().filter(|member| *member != cluster.member());
+        let (_, entry) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == self.group)?;
         Some(Facts {
-            name: name.to_owned(),
-            address: address(cluster.member()).unwrap_or_default(),
-            replicas: others().filter_map(address).collect(),
-            unreachable: others()
-                .filter(|it| !cluster.node.peers.is_responsive(NodeId(*it)))
-                .filter_map(address)
-                .collect(),
             not_listening: shared.not_listening(entry),
             max_clients: shared.connections.get().map_or(0, |connections| connections.usage().limit),
+            rejected_connections: shared.connections.get().map_or(0, |it| it.usage().refusals),
+            has_old_members: cluster.node.level.get() < levels::CACHE_SETTINGS,
+            system: format!("{OS} {ARCH}"),
+            processor_ms: process::user_and_system_ms(),
             process_id: std::process::id(),
             resident_bytes: process::resident_bytes_and_cpu_ms().0,
+            ..shared.addresses(self.group)?
         })
     }
 }
@@ -56,6 +50,16 @@ impl MemberEnvironment {
 impl Environment for MemberEnvironment {
     fn stopwatch_us(&self) -> u64 {
         monotonic_us()
+    }
+
+    fn timer_ns(&self) -> u64 {
+        ticks::now().as_nanos() as u64
+    }
+
+    fn waiting_calls(&self) -> Option<Box<dyn WaitingCalls>> {
+        let shared = self.shared.upgrade()?;
+        let route = Arc::clone(shared.routes.read().get(&self.group)?);
+        Some(Box::new(Waiting { shared, route, inbox: Arc::clone(&self.inbox) }))
     }
 
     fn processor_us(&self) -> u64 {
@@ -82,6 +86,19 @@ impl Environment for MemberEnvironment {
         {
             crate::audit::record(&shared.cluster, self.group, origin, user, words);
         }
+    }
+
+    fn addresses(&self) -> Facts {
+        self.shared.upgrade().and_then(|shared| shared.addresses(self.group)).unwrap_or_default()
+    }
+
+    fn previous_leader(&self) -> Option<(String, u16)> {
+        self.shared.upgrade()?.previous_leader(self.group)
+    }
+
+    fn is_connected_here(&self, client: ClientId) -> bool {
+        let route = self.shared.upgrade().and_then(|shared| shared.routes.read().get(&self.group).cloned());
+        route.is_some_and(|route| route.has_session(client))
     }
 
     fn replica_count(&self) -> usize {

@@ -21,6 +21,7 @@
 //! 3. Each call gets a response, or its session learns that it may have been lost.
 #![forbid(unsafe_code)]
 
+mod addresses;
 mod audit;
 mod buffers;
 mod client;
@@ -46,6 +47,8 @@ mod shared;
 mod threads;
 mod time;
 mod transit;
+mod waiting;
+mod warnings;
 
 pub use audit::administrative_commands;
 pub use holders::Holders;

@@ -75,6 +75,8 @@ pub struct Route {
     /// This member's replica is being moved away.
     pub is_leaving: AtomicBool,
     pub holders: Mutex<Holders>,
+    /// The last known [`unmet`](quorate_commands::Settings::unmet) of the leader.
+    pub unmet_settings: Mutex<String>,
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
@@ -132,6 +134,7 @@ impl Route {
             memory_bytes: 0.into(),
             is_leaving: false.into(),
             holders: Mutex::default(),
+            unmet_settings: Mutex::default(),
             runner: Mutex::default(),
             is_disk_full: false.into(),
             buffer_share: MIN_BUFFER_BYTES.into(),
@@ -166,6 +169,10 @@ impl Route {
         mailbox.post(if state.is_closed { Mail::Abort } else { state.leader() });
         state.sessions.insert(client, Arc::clone(&mailbox));
         mailbox
+    }
+
+    pub fn has_session(&self, client: ClientId) -> bool {
+        self.state.lock().sessions.contains_key(&client)
     }
 
     pub fn leave(&self, client: ClientId) {

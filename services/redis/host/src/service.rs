@@ -303,6 +303,10 @@ impl Service for RedisService {
         }
     }
 
+    fn warnings(&self) -> Vec<String> {
+        self.shared.warnings()
+    }
+
     fn metrics(&self) -> Vec<Family> {
         crate::metrics::families(&self.shared)
     }

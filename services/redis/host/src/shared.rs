@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use quorate_budget::{Connections, Share};
-use quorate_commands::ClientId;
+use quorate_cache::Address;
+use quorate_commands::{ClientId, Response};
 use quorate_kv::levels;
 use quorate_node::Cluster;
 use quorate_node::disk_limits::Capacity;
@@ -78,6 +79,7 @@ impl Shared {
                 let follow = Arc::clone(&self.time).follow(access.volumes);
                 node.spawn_when_ready(&access.runtime, ("cache-time", Box::pin(follow)));
             }
+            spawn(("cache-settings", Box::pin(Arc::clone(self).announce_unmet_settings())));
             spawn(("cache-space", Box::pin(Arc::clone(self).watch_disks())));
             spawn(("cache-buffers", Box::pin(Arc::clone(self).watch_buffers())));
             threads
@@ -97,6 +99,19 @@ impl Shared {
 
     pub fn all_routes(&self) -> Vec<Arc<Route>> {
         self.routes.read().values().cloned().collect()
+    }
+
+    pub fn respond(&self, route: &Route, address: Address, response: Response) {
+        // A restored backup can bring the setting `timeout` into a cluster that has old members.
+        if matches!(response, Response::Idle { .. }) && self.cluster.node.level.get() < levels::CACHE_SETTINGS
+        {
+            return;
+        }
+        if address.link == link::LOCAL_LINK {
+            route.deliver(address.client, address.attachment, response);
+        } else if let Some(link) = self.links.read().get(&address.link) {
+            link.respond(route, address, response);
+        }
     }
 
     pub fn broadcast(&self, message: &Message) {

@@ -1,5 +1,6 @@
 //! Validates a payload, and turns it into edits.
 
+mod expiring;
 mod stream;
 
 use alloc::vec::Vec;
@@ -28,7 +29,7 @@ pub struct Decoded {
 }
 
 impl Decoded {
-    /// Returns the edits that replace a key by the value, without expiry.
+    /// Returns the edits that replace a key by the value, without the key's expiry.
     pub fn edits(&self) -> impl Iterator<Item = Edit<'_>> {
         let mut batch = BatchReader::new(&self.batch);
         core::iter::from_fn(move || match batch.read() {
@@ -58,7 +59,7 @@ pub fn decode(payload: &[u8], limit: usize) -> Result<Decoded> {
     }
     let edits = Edits { batch: BatchWriter::default(), count: 0, budget: Budget(limit) };
     let mut decoder = Decoder { input, decompression: Budget(limit), edits };
-    decoder.value(tag)?;
+    decoder.value(tag, version)?;
     let Decoder { input, decompression, mut edits } = decoder;
     check(input.is_empty(), "end of a value")?;
     let bytes = limit - decompression.0.min(edits.budget.0);
@@ -93,7 +94,7 @@ impl Decoder<'_> {
         self.input.string(&mut self.decompression)
     }
 
-    fn value(&mut self, tag: u8) -> Result {
+    fn value(&mut self, tag: u8, version: u16) -> Result {
         match tag {
             STRING => {
                 let value = &self.string()?;
@@ -105,6 +106,7 @@ impl Decoder<'_> {
             SORTED_SET | SORTED_SET_TEXT | SORTED_SET_ZIPLIST | SORTED_SET_LISTPACK => {
                 self.collection(tag, Type::SortedSet)
             }
+            EXPIRING_HASH_1..=EXPIRING_LISTPACK_2 => self.expiring_hash(tag, version),
             _ => self.stream(tag),
         }
     }

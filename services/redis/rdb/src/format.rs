@@ -6,6 +6,8 @@ use crate::error::{Error, Result};
 
 /// The RDB version that Redis 7.2 writes, which all later servers can load.
 pub const VERSION: u16 = 11;
+/// The RDB version of Redis 7.4, its first with expiring fields.
+pub const REDIS_EXPIRING_VERSION: u16 = 12;
 const NEWEST_REDIS_VERSION: u16 = 15;
 /// The RDB version of Valkey 9, its successor to version 11. Tags added after 11 do not mean the same as in
 /// Redis.
@@ -59,7 +61,7 @@ pub const END: u8 = 255;
 pub const DELETED: u64 = 1;
 pub const SHARED_FIELDS: u64 = 2;
 
-/// This stands for a counter or a time that a stream does not have.
+/// This stands for a counter or a time that a stream or a field does not have.
 pub const ABSENT: u64 = u64::MAX;
 
 pub const NACKED_ENTRIES: &str = "a cache has no stream entries that XNACK has released";
@@ -68,11 +70,9 @@ pub const IDEMPOTENT_PRODUCERS: &str = "a cache has no streams with idempotent p
 /// Returns why a cache cannot hold values with this type tag, or `None` if it can.
 pub fn refusal(tag: u8, version: u16) -> Option<&'static str> {
     match (tag, version == VALKEY_VERSION) {
-        (STRING..=SORTED_SET | HASH_ZIPMAP..=STREAM_3, _) | (STREAM_4 | STREAM_5, false) => None,
+        (STRING..=SORTED_SET | HASH_ZIPMAP..=EXPIRING_HASH_1, _)
+        | (EXPIRING_LISTPACK_1..=STREAM_5, false) => None,
         (MODULE_1 | MODULE_2, _) => Some("a cache has no values of modules"),
-        (EXPIRING_HASH_1, _) | (EXPIRING_LISTPACK_1..=EXPIRING_LISTPACK_2, false) => {
-            Some("a cache has no hash fields with expiry")
-        }
         _ => Some("the type of the value is unknown"),
     }
 }

@@ -3,6 +3,7 @@
 //! A payload is a tag, a value, a version and a checksum. A file holds the same tags and values with their
 //! keys, so a [`Reader`] turns it into payloads without decoding them, and only [`decode`] interprets values.
 //! Both take the encodings of Redis 2.6 to 8 and Valkey 7 to 9. [`Writer`] and [`dump`] write version 11.
+//! That has no expiring fields, for which they write Valkey 9's version, or a file's [`Dialect`].
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -21,4 +22,4 @@ pub use decoder::{Decoded, decode};
 pub use error::Error;
 pub use libraries::{decode_libraries, dump_libraries};
 pub use reader::{Item, Reader, Source};
-pub use writer::{Writer, dump};
+pub use writer::{Dialect, Writer, dump};

@@ -7,24 +7,49 @@ use quorate_table::{Db, Entry, Fields, Group, Stream, StreamId, Value};
 
 use crate::error::{Error, Result};
 use crate::format::*;
+use crate::input::{Budget, Input};
 use crate::packed::ListpackWriter;
 
 /// A stream's node ends when it reaches either of these sizes, which are the defaults of Redis.
 const NODE_ENTRIES: usize = 100;
 const NODE_BYTES: usize = 4096;
 
+/// The latest time of expiry that Redis allows for a field, in the year 4199.
+const MAX_REDIS_FIELD_MS: u64 = (1 << 46) - 1;
+
+/// Valkey 9 and Redis 7.4 each store expiring fields in a format that the other cannot read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    Valkey,
+    Redis,
+}
+
 /// Writes one file. Each method appends to `out`, which the caller may drain between calls.
 #[derive(Debug)]
 pub struct Writer {
+    version: u16,
     db: Option<Db>,
     crc: u64,
 }
 
 impl Writer {
+    /// Begins a file that Redis 7.2 and all later servers can load. It cannot hold expiring fields.
     pub fn new(out: &mut Vec<u8>) -> Self {
-        let header = format!("REDIS{VERSION:04}");
+        Writer::begin(&format!("REDIS{VERSION:04}"), VERSION, out)
+    }
+
+    pub fn with_expiring_fields(dialect: Dialect, out: &mut Vec<u8>) -> Self {
+        match dialect {
+            Dialect::Valkey => Writer::begin(&format!("VALKEY{VALKEY_VERSION:03}"), VALKEY_VERSION, out),
+            Dialect::Redis => {
+                Writer::begin(&format!("REDIS{REDIS_EXPIRING_VERSION:04}"), REDIS_EXPIRING_VERSION, out)
+            }
+        }
+    }
+
+    fn begin(header: &str, version: u16, out: &mut Vec<u8>) -> Self {
         out.extend_from_slice(header.as_bytes());
-        Writer { db: None, crc: crc64(0, header.as_bytes()) }
+        Writer { version, db: None, crc: crc64(0, header.as_bytes()) }
     }
 
     pub fn aux(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
@@ -36,7 +61,13 @@ impl Writer {
         self.record(FUNCTION, out, &|out| out.string(source));
     }
 
+    /// # Panics
+    /// Panics if the value has expiring fields that the file cannot hold.
     pub fn entry(&mut self, db: Db, entry: Entry, out: &mut Vec<u8>) {
+        if version(entry.value) > self.version {
+            let added = self.payload(db, entry.key, entry.expires_ms, &dump(entry.value), out);
+            return added.expect("the file can hold expiring fields");
+        }
         self.begin_key(db, entry.expires_ms, out);
         self.record(tag(entry.value), out, &|out| {
             out.string(entry.key);
@@ -53,8 +84,13 @@ impl Writer {
         payload: &[u8],
         out: &mut Vec<u8>,
     ) -> Result {
-        let (tag, value, version) = unseal(payload)?;
-        if version > VERSION {
+        let (mut tag, mut value, version) = unseal(payload)?;
+        let converted;
+        if (tag, version, self.version) == (EXPIRING_HASH_1, VALKEY_VERSION, REDIS_EXPIRING_VERSION) {
+            converted = for_redis(value)?;
+            tag = EXPIRING_HASH_2;
+            value = &converted;
+        } else if version > VERSION && version != self.version {
             return Err(Error::Version(version));
         }
         self.begin_key(db, expires_ms, out);
@@ -91,13 +127,37 @@ impl Writer {
 pub fn dump(value: Value) -> Vec<u8> {
     let mut payload = vec![tag(value)];
     Output(&mut payload).value(value);
-    seal(payload, VERSION)
+    seal(payload, version(value))
+}
+
+/// Converts a hash with expiring fields from Valkey's format. `decoder/expiring.rs` describes both.
+fn for_redis(mut input: &[u8]) -> Result<Vec<u8>> {
+    let mut fields = Vec::new();
+    for _ in 0..input.number()? {
+        let pair = [input.string(&mut Budget(0))?, input.string(&mut Budget(0))?];
+        let ms = input.unsigned(8)?;
+        fields.push((pair, (ms != ABSENT).then_some(ms.min(MAX_REDIS_FIELD_MS))));
+    }
+    let earliest_ms = fields.iter().filter_map(|(_, ms)| *ms).min().unwrap_or(0);
+    let mut bytes = earliest_ms.to_le_bytes().to_vec();
+    let mut out = Output(&mut bytes);
+    out.count(fields.len());
+    for (pair, ms) in fields {
+        out.number(ms.map_or(0, |ms| ms - earliest_ms + 1));
+        pair.iter().for_each(|text| out.string(text));
+    }
+    Ok(bytes)
+}
+
+fn version(value: Value) -> u16 {
+    if tag(value) == EXPIRING_HASH_1 { VALKEY_VERSION } else { VERSION }
 }
 
 fn tag(value: Value) -> u8 {
     match value {
         Value::String(_) => STRING,
         Value::List(_) => LIST,
+        Value::Hash(hash) if hash.first_expiring().is_some() => EXPIRING_HASH_1,
         Value::Hash(_) => HASH,
         Value::Set(_) => SET,
         Value::SortedSet(_) => SORTED_SET,
@@ -152,10 +212,14 @@ impl Output<'_> {
                 set.iter().for_each(|member| self.string(member));
             }
             Value::Hash(hash) => {
+                let has_times = tag(value) == EXPIRING_HASH_1;
                 self.count(hash.len());
                 for (field, value) in hash.iter() {
                     self.string(field);
                     self.string(value);
+                    if has_times {
+                        self.raw(&hash.expires_ms(field).unwrap_or(ABSENT).to_le_bytes());
+                    }
                 }
             }
             Value::SortedSet(set) => {

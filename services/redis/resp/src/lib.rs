@@ -11,6 +11,7 @@ extern crate alloc;
 
 mod frame;
 mod framer;
+mod grisu;
 mod inline;
 mod number;
 mod reply;

@@ -50,18 +50,30 @@ impl Deref for Decimal {
     }
 }
 
-/// Returns the shortest text that reads back as `value`. It has an exponent where Redis's has one.
+/// Returns the text that Redis prints for `value`. It reads back as the same double.
 pub fn format_double(value: f64) -> String {
     if value != 0.0 && value.abs() <= (i64::MAX / 2) as f64 && value as i64 as f64 == value {
         return (value as i64).to_string();
     }
-    let scientific = format!("{value:e}");
-    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific.to_lowercase() };
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
-    let last_place = exponent - (digits - 1);
-    match (-6..=7).contains(&last_place) || exponent.abs() < 4 {
-        true => value.to_string(),
-        false => format!("{mantissa}e{exponent:+}"),
+    if value == 0.0 || !value.is_finite() {
+        return value.to_string().to_lowercase();
     }
+    let (digits, last_place) = crate::grisu::digits(value.abs());
+    let mut text = digits.to_string();
+    let exponent = last_place + text.len() as i32 - 1;
+    if !(-6..=7).contains(&last_place) && exponent.abs() >= 4 {
+        if text.len() > 1 {
+            text.insert(1, '.');
+        }
+        text += &format!("e{exponent:+}");
+    } else if last_place >= 0 {
+        text += &"0".repeat(last_place as usize);
+    } else {
+        text.insert_str(0, &"0".repeat((-exponent).max(0) as usize));
+        text.insert(exponent.max(0) as usize + 1, '.');
+    }
+    if value < 0.0 {
+        text.insert(0, '-');
+    }
+    text
 }

@@ -86,3 +86,20 @@ fn an_incomplete_request_does_not_share_its_buffer() {
     assert!(std::mem::take(framer.input()).freeze().is_unique(), "it would be copied whenever it grows");
     assert!(batch.is_empty());
 }
+
+#[test]
+fn doubles_have_the_digits_of_redis() {
+    for text in ["0.34748583908541397", "1.7000000009926791e+9", "99999999999999990000000", "-0.001"] {
+        assert_eq!(format_double(text.parse().unwrap()), text);
+    }
+}
+
+#[test]
+fn every_text_reads_back() {
+    let edges = (1..2047_u64).flat_map(|exponent| [exponent << 52, (exponent << 52) - 1]);
+    let spread = (1..50_000_u64).map(|at| at.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let doubles = edges.chain(spread).chain(0..100).map(f64::from_bits).chain([f64::MAX]);
+    for value in doubles.filter(|value| !value.is_nan()) {
+        assert_eq!(format_double(value).parse(), Ok(value));
+    }
+}

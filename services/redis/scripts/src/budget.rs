@@ -53,9 +53,11 @@ pub(crate) fn exceed(limit: &str) -> LuaError {
     abort(Abort::Memory)
 }
 
-/// Fails if the script has been aborted, or has passed its deadline.
+/// Fails if the script has been aborted or killed, or has passed its deadline.
 pub(crate) fn check() -> LuaResult<()> {
-    if running::with(|running| running.caller.abort.is_some() || running.caller.is_late()) {
+    if running::with(|running| {
+        running.caller.abort.is_some() || running.caller.is_late() || running.caller.is_killed()
+    }) {
         return Err(abort(Abort::Time));
     }
     STEPS_LEFT.set(STEPS_PER_CHECK);

@@ -15,7 +15,7 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaError, LuaResult, ProtoRef, Val, runtime_error};
 
 use crate::budget::{BYTES_PER_STEP, charge, step};
-use crate::values::{arguments, as_bytes, bytes, closure_at, field, function, results, string};
+use crate::values::{arguments, as_bytes, bytes, closure_at, field, function, results, string, to_string};
 
 /// Limits on what is compiled. The compiler cannot be interrupted, and some of its work is quadratic in the
 /// number of tokens.
@@ -197,7 +197,15 @@ fn before_concatenation(state: &mut LuaState) -> LuaResult<u32> {
     let Some(Closure::Lua(caller)) = closure_at(state, state.ci - 1) else { return Ok(0) };
     let frame = &state.call_stack[state.ci - 1];
     let next = Instruction::from_raw(caller.proto.code[frame.saved_pc]);
-    let operands = &state.stack[frame.base..][next.b() as usize..=next.c() as usize];
+    let registers = frame.base + next.b() as usize..=frame.base + next.c() as usize;
+    // `rilua` prints some numbers differently. But a metamethod must get them as numbers.
+    if state.stack[registers.clone()].iter().all(|value| matches!(value, Val::Num(_) | Val::Str(_))) {
+        for at in registers.clone() {
+            let operand = state.stack[at];
+            state.stack[at] = to_string(state, operand).map_or(operand, Val::Str);
+        }
+    }
+    let operands = &state.stack[registers];
     let lengths = operands.iter().filter_map(|value| as_bytes(state, *value)).map(<[u8]>::len);
     charge(state, lengths.fold(0, usize::saturating_add)).map(|()| 0)
 }

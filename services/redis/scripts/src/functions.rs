@@ -25,6 +25,7 @@ pub(crate) fn run_body(state: &mut LuaState, body: Val, views: &mut Vec<Val>) ->
     values::set_functions(state, part, &[("register_function", register)])?;
     let part = sandbox::add_strict_view(state, part, views)?;
     let few = values::tagged(state, "redis", part)?;
+    set_field(state, few, "server", part)?;
     let few = sandbox::add_strict_view(state, few, views)?;
 
     sandbox::show_globals(state, few)?;

@@ -8,6 +8,7 @@
 
 mod budget;
 mod compiler;
+mod conversions;
 mod functions;
 mod libraries;
 mod machine;
@@ -70,6 +71,11 @@ fn supervise(caller: Box<Caller>, task: &mut dyn FnMut()) -> Running {
 impl Interpreter for Lua {
     fn identify(&self, text: &[u8]) -> ScriptId {
         redis::hexadecimal_sha1(text)
+    }
+
+    fn memory(&self) -> [usize; 2] {
+        let of_scripts = self.machine.as_ref().map_or(0, |machine| machine.heap_bytes());
+        [of_scripts, self.loaded.values().map(|machine| machine.heap_bytes()).sum()]
     }
 
     fn is_compiled(&self, id: &ScriptId) -> bool {

@@ -16,14 +16,14 @@ mod tables;
 
 use rilua::{Lua, LuaApiMut, LuaResult, RustFn, Val};
 
-use crate::values::{field, set_field, set_functions, table};
+use crate::values::{field, set_field, set_functions, string, table};
+pub(crate) use json::reset_settings;
 
 type Functions = &'static [(&'static str, RustFn)];
 
-const LIBRARIES: [(&str, Functions); 10] = [
+const LIBRARIES: [(&str, Functions); 9] = [
     ("_G", base::FUNCTIONS),
     ("bit", numbers::BIT),
-    ("cjson", json::FUNCTIONS),
     ("cmsgpack", msgpack::FUNCTIONS),
     ("math", numbers::MATH),
     ("string", format::FUNCTIONS),
@@ -45,6 +45,11 @@ pub(crate) fn install(lua: &mut Lua) -> LuaResult<()> {
         set_functions(state, library, functions)?;
         set_field(state, globals, name, library)?;
     }
-    let cjson = field(state, globals, "cjson");
-    set_field(state, cjson, "null", json::NULL)
+    let cmsgpack = field(state, globals, "cmsgpack");
+    for (name, text) in [("_NAME", "cmsgpack"), ("_VERSION", "lua-cmsgpack 0.4.0")] {
+        let text = string(state, text.as_bytes());
+        set_field(state, cmsgpack, name, text)?;
+    }
+    let cjson = json::instance(state, Val::Table(state.registry))?;
+    set_field(state, globals, "cjson", cjson)
 }

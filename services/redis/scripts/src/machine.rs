@@ -6,8 +6,9 @@ use quorate_commands::{Loaded, ScriptId};
 use quorate_resp::Reply;
 use rilua::vm::gc::collector::GcPhase;
 use rilua::vm::state::LuaState;
-use rilua::{Lua, LuaApiMut, LuaError, LuaResult, StdLib, Val};
+use rilua::{Lua, LuaApi, LuaApiMut, LuaError, LuaResult, StdLib, Val};
 
+use crate::conversions::text_of;
 use crate::running::{Registered, Running};
 use crate::values::{self, as_bytes, closure_at, field, set, set_field, string, until_nul};
 use crate::{budget, compiler, functions, libraries, protected, redis, replies, running, sandbox};
@@ -72,6 +73,10 @@ impl Machine {
         self.scripts.contains_key(id)
     }
 
+    pub fn heap_bytes(&self) -> usize {
+        self.lua.state().gc.gc_state.total_bytes
+    }
+
     pub fn is_full(&self) -> bool {
         self.scripts.len() >= MAX_SCRIPTS || self.source_bytes >= MAX_SOURCE_BYTES
     }
@@ -87,8 +92,9 @@ impl Machine {
 
     pub fn run(&mut self, id: &ScriptId, keys: &[&[u8]], args: &[&[u8]], reply: &mut Reply) {
         let state = self.lua.state_mut();
-        let outcome =
-            set_arguments(state, keys, args).and_then(|()| evaluate(state, self.scripts[id], &[], reply));
+        let outcome = libraries::reset_settings(state)
+            .and_then(|()| set_arguments(state, keys, args))
+            .and_then(|()| evaluate(state, self.scripts[id], &[], reply));
         if let Err(error) = outcome {
             reply.error(&describe(state, id, &error));
         }
@@ -217,7 +223,7 @@ fn message(state: &mut LuaState, error: &LuaError) -> Vec<u8> {
             let text = field(state, table, "err");
             cut(b"", as_bytes(state, text).unwrap_or(b"ERR unknown error"))
         }
-        Some(value) => cut(b"ERR ", as_bytes(state, value).unwrap_or(value.to_string().as_bytes())),
+        Some(value) => cut(b"ERR ", as_bytes(state, value).unwrap_or(text_of(value).as_bytes())),
         None => cut(b"ERR ", error.to_string().as_bytes()),
     }
 }

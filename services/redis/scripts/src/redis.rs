@@ -1,13 +1,14 @@
-//! The library `redis`.
+//! The library `redis`, which Valkey also calls `server`.
 
 use std::borrow::Cow;
 
 use quorate_commands::{Abort, REDIS_VERSION, ScriptId};
-use quorate_resp::{Frame, MAX_BULK_BYTES, Reply, format_double};
+use quorate_resp::{Frame, MAX_BULK_BYTES, Reply};
 use rilua::vm::state::LuaState;
 use rilua::{LuaResult, RustFn, Val};
 use sha1::{Digest, Sha1};
 
+use crate::conversions::word_of;
 use crate::values::{self, arguments, as_bytes, give, set_field, string, tagged, tagged_string, throw};
 use crate::{budget, replies, running};
 
@@ -65,7 +66,7 @@ pub(crate) fn fail(state: &mut LuaState, text: &str) -> LuaResult<u32> {
 /// Returns the arguments as the words of a request, if all are strings or numbers.
 fn words(state: &LuaState) -> Option<Vec<Cow<'_, [u8]>>> {
     let word = |value: &Val| match value {
-        Val::Num(number) => Some(format_double(*number).into_bytes().into()),
+        Val::Num(number) => Some(word_of(*number).into_bytes().into()),
         _ => as_bytes(state, *value).map(Cow::from),
     };
     arguments(state).iter().map(word).collect()
@@ -100,6 +101,10 @@ fn execute(state: &mut LuaState) -> LuaResult<Frame> {
 fn call(state: &mut LuaState, throws: bool) -> LuaResult<u32> {
     let frame = execute(state)?;
     let value = replies::to_value(state, &frame)?;
+    // Redis marks the errors of commands, which shows when a script encodes one.
+    if matches!(&frame, Frame::Error(text) if text[..] != *BAD_WORD.as_bytes()) {
+        set_field(state, value, "ignore_error_stats_update", Val::Bool(true))?;
+    }
     if throws && matches!(frame, Frame::Error(_)) { Err(throw(state, value)) } else { give(state, value) }
 }
 
@@ -128,7 +133,7 @@ fn sha1hex(state: &mut LuaState) -> LuaResult<u32> {
     if arguments(state).len() != 1 {
         return fail(state, "ERR wrong number of arguments");
     }
-    let bytes = state.check_string(1).unwrap_or_default();
+    let bytes = values::bytes_arg(state, 1).unwrap_or_default();
     budget::step(state, bytes.len())?;
     let digits = string(state, &hexadecimal_sha1(&bytes));
     give(state, digits)

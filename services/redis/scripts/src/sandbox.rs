@@ -48,6 +48,8 @@ pub(crate) fn seal(state: &mut LuaState) -> LuaResult<Vec<Val>> {
         };
         set_field(state, globals, name, value)?;
     }
+    let redis = field(state, globals, "redis");
+    set_field(state, globals, "server", redis)?;
     let view = add_strict_view(state, globals, &mut views)?;
     set_field(state, globals, "_G", view)?;
 

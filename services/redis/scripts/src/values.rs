@@ -11,6 +11,7 @@ use rilua::vm::table::Table;
 use rilua::{LuaError, LuaResult, RustFn, Val, runtime_error};
 
 use crate::budget::{charge, step};
+use crate::conversions::text_of;
 
 pub(crate) type StringRef = GcRef<LuaString>;
 pub(crate) type TableRef = GcRef<Table>;
@@ -156,7 +157,8 @@ pub(crate) fn string_arg(state: &mut LuaState, n: usize) -> LuaResult<StringRef>
 /// Copies an argument, for a function that reads all of it anyway.
 pub(crate) fn bytes_arg(state: &mut LuaState, n: usize) -> LuaResult<Vec<u8>> {
     step_over(state, arg(state, n))?;
-    state.check_string(n)
+    let text = string_arg(state, n)?;
+    Ok(bytes(state, text).into())
 }
 
 pub(crate) fn table_arg(state: &LuaState, n: usize) -> LuaResult<TableRef> {
@@ -167,14 +169,9 @@ pub(crate) fn table_arg(state: &LuaState, n: usize) -> LuaResult<TableRef> {
 pub(crate) fn to_string(state: &mut LuaState, value: Val) -> Option<StringRef> {
     match value {
         Val::Str(text) => Some(text),
-        Val::Num(_) => Some(state.gc.intern_string(value.to_string().as_bytes())),
+        Val::Num(_) => Some(state.gc.intern_string(text_of(value).as_bytes())),
         _ => None,
     }
-}
-
-/// Converts as C does: a negative number gives its two's complement.
-pub(crate) fn to_unsigned(number: f64) -> u64 {
-    if number < 0.0 { number as i64 as u64 } else { number as u64 }
 }
 
 pub(crate) fn bytes(state: &LuaState, text: StringRef) -> &[u8] {

@@ -19,9 +19,12 @@ pub(crate) type Deadline = (u64, u64);
 pub(crate) struct Database {
     pub slots: Slots,
     pub deadlines: BTreeSet<Deadline>,
+    /// For each hash with expiring fields, the earliest of their times.
+    pub field_deadlines: BTreeSet<Deadline>,
     pub len: usize,
     pub memory: usize,
     pub data_bytes: usize,
+    pub expiry_sum_ms: u128,
     /// How far the rewrite has copied this database. Kept here so that it follows the keys through swaps,
     /// flushes and their rollback.
     pub rewrite: Progress,
@@ -34,13 +37,16 @@ struct Share {
     memory: usize,
     data_bytes: usize,
     expires_ms: Option<u64>,
+    field_expires_ms: Option<u64>,
 }
 
 impl Share {
     fn of(record: &Record) -> Self {
         let expires_ms = record.expires_ms();
-        let memory = record.memory() + SLOT_BYTES + expires_ms.map_or(0, |_| DEADLINE_BYTES);
-        Share { len: 1, memory, data_bytes: record.data_bytes(), expires_ms }
+        let field_expires_ms = record.field_expires_ms();
+        let deadlines = usize::from(expires_ms.is_some()) + usize::from(field_expires_ms.is_some());
+        let memory = record.memory() + SLOT_BYTES + deadlines * DEADLINE_BYTES;
+        Share { len: 1, memory, data_bytes: record.data_bytes(), expires_ms, field_expires_ms }
     }
 }
 
@@ -49,11 +55,19 @@ impl Database {
         Database {
             slots: Slots::new(seed),
             deadlines: BTreeSet::new(),
+            field_deadlines: BTreeSet::new(),
             len: 0,
             memory: 0,
             data_bytes: 0,
+            expiry_sum_ms: 0,
             rewrite: Progress::DONE,
         }
+    }
+
+    pub fn record_memory(&self) -> usize {
+        self.memory
+            - self.len * SLOT_BYTES
+            - (self.deadlines.len() + self.field_deadlines.len()) * DEADLINE_BYTES
     }
 
     /// Inserts `record`, and returns the previous record with the same key, if any.
@@ -91,12 +105,20 @@ impl Database {
         self.len = self.len - old.len + new.len;
         self.memory = self.memory - old.memory + new.memory;
         self.data_bytes = self.data_bytes - old.data_bytes + new.data_bytes;
-        if old.expires_ms != new.expires_ms {
-            if let Some(ms) = old.expires_ms {
-                self.deadlines.remove(&(ms, hash));
-            }
-            self.deadlines.extend(new.expires_ms.map(|ms| (ms, hash)));
+        self.expiry_sum_ms += u128::from(new.expires_ms.unwrap_or(0));
+        self.expiry_sum_ms -= u128::from(old.expires_ms.unwrap_or(0));
+        reschedule(&mut self.deadlines, hash, old.expires_ms, new.expires_ms);
+        reschedule(&mut self.field_deadlines, hash, old.field_expires_ms, new.field_expires_ms);
+    }
+}
+
+#[inline]
+fn reschedule(deadlines: &mut BTreeSet<Deadline>, hash: u64, old_ms: Option<u64>, new_ms: Option<u64>) {
+    if old_ms != new_ms {
+        if let Some(ms) = old_ms {
+            deadlines.remove(&(ms, hash));
         }
+        deadlines.extend(new_ms.map(|ms| (ms, hash)));
     }
 }
 

@@ -1,10 +1,10 @@
-//! Mutations and their stored format (level 6).
+//! Mutations and their stored format. `ExpireField` needs level 7, and all others level 6.
 //!
 //! A batch is a sequence of mutations, so batches can be concatenated. Each begins with a tag:
 //!
 //! | tag | followed by | meaning |
 //! |---|---|---|
-//! | 1 to 27 | database, key, fields | an [`Edit`]; `edit_format!` below lists tags and fields |
+//! | 1 to 28 | database, key, fields | an [`Edit`]; `edit_format!` below lists tags and fields |
 //! | the same plus 128 | fields | an edit of the same key as the edit directly before it |
 //! | 64 | database | flush |
 //! | 65 | two databases | swap |
@@ -64,6 +64,7 @@ pub enum Edit<'a> {
         offset: usize,
         bytes: &'a [u8],
     },
+    /// The field loses its time of expiry.
     SetField {
         field: &'a [u8],
         value: &'a [u8],
@@ -145,6 +146,11 @@ pub enum Edit<'a> {
         group: &'a [u8],
         id: StreamId,
     },
+    /// Sets or removes the time of expiry of a field that exists. The time 0 becomes 1.
+    ExpireField {
+        field: &'a [u8],
+        expires_ms: Option<u64>,
+    },
 }
 
 macro_rules! edit_format {
@@ -207,6 +213,7 @@ edit_format! {
     25 RemoveConsumer { group, consumer },
     26 SetPending { group, id, consumer, delivered_ms, count },
     27 RemovePending { group, id },
+    28 ExpireField { field, expires_ms },
 }
 
 /// One element of a batch.

@@ -9,6 +9,7 @@ use core::ops::Range;
 
 use crate::items::{Item, Items, Run};
 use crate::tree::Tree;
+use crate::value::hash::{ExpiringMap, Form};
 use crate::value::map::{LargeMap, Map};
 use crate::value::text;
 use crate::wire::{Wire, stored, varint_len};
@@ -18,6 +19,8 @@ const TYPE: u8 = 0b111;
 const EXPIRES: u8 = 1 << 3;
 /// A packed set has had a member that is not an integer, so it is not sorted.
 pub(crate) const MIXED: u8 = 1 << 4;
+/// A hash has had a field with a time of expiry. Only sets are `MIXED`, so the two share a bit.
+pub(crate) const EXPIRING_FIELDS: u8 = MIXED;
 /// The rewrite's cursor has passed this key, but the value has yet to be copied.
 pub(crate) const UNCOPIED: u8 = 1 << 5;
 const CLOCK_SHIFT: u8 = 6;
@@ -43,6 +46,7 @@ pub(crate) enum Body {
     List(Tree),
     /// A hash or a set.
     Map(LargeMap),
+    ExpiringMap(Box<ExpiringMap>),
     SortedSet {
         scores: LargeMap,
         ranks: Tree,
@@ -121,6 +125,10 @@ impl Record {
         matches!(self, Record::Packed(_))
     }
 
+    pub fn has_expiry_trees(&self) -> bool {
+        matches!(self, Record::Large(large) if matches!(large.body, Body::ExpiringMap(_)))
+    }
+
     pub fn kind(&self) -> Type {
         Type::ALL[usize::from(self.head()[0] & TYPE)]
     }
@@ -162,6 +170,16 @@ impl Record {
         if self.has(EXPIRES) { self.parts().1 } else { None }
     }
 
+    /// Returns the earliest time at which a field of a hash expires.
+    #[inline]
+    pub fn field_expires_ms(&self) -> Option<u64> {
+        if self.head()[0] & (TYPE | EXPIRING_FIELDS) != Type::Hash as u8 | EXPIRING_FIELDS {
+            return None;
+        }
+        let Value::Hash(hash) = self.entry().value else { return None };
+        hash.first_expiring().map(|(ms, _)| ms)
+    }
+
     pub fn payload(&self) -> &[u8] {
         self.parts().2
     }
@@ -195,7 +213,7 @@ impl Record {
     pub fn entry(&self) -> Entry<'_> {
         let (key, expires_ms, payload) = self.parts();
         let hash_or_set = |map, integers| match self.kind() {
-            Type::Hash => Value::Hash(Hash(map)),
+            Type::Hash => Value::Hash(Hash::new(Form::Persistent(map))),
             _ => Value::Set(Set { map, integers }),
         };
         let value = match self {
@@ -205,12 +223,14 @@ impl Record {
                 Type::SortedSet => {
                     Value::SortedSet(SortedSet { ranks: Items::Packed(self.run()), scores: None })
                 }
+                Type::Hash if self.has(EXPIRING_FIELDS) => Value::Hash(Hash::new(Form::Packed(self.run()))),
                 _ => hash_or_set(Map::Packed(self.run()), !self.has(MIXED)),
             },
             Record::Large(large) => match &large.body {
                 Body::String(tree) => Value::String(Text::large(tree)),
                 Body::List(tree) => Value::List(List(tree.items())),
                 Body::Map(map) => hash_or_set(Map::Large(map), false),
+                Body::ExpiringMap(map) => Value::Hash(Hash::new(Form::Large(map))),
                 Body::SortedSet { scores, ranks } => {
                     Value::SortedSet(SortedSet { ranks: ranks.items(), scores: Some(scores) })
                 }
@@ -233,7 +253,8 @@ impl Record {
             Record::Packed(_) => 2 * self.run().len,
             Record::Large(large) => match &large.body {
                 Body::String(tree) | Body::List(tree) => tree.bytes() + 4 * tree.len(),
-                Body::Map(map) => map.tree.bytes().saturating_sub(7 * map.tree.len()),
+                Body::Map(map) => map.data_bytes(),
+                Body::ExpiringMap(map) => map.data_bytes(),
                 Body::SortedSet { ranks, .. } => ranks.bytes(),
                 Body::Stream(stream) => stream.data_bytes(),
             },

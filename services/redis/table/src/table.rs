@@ -42,6 +42,8 @@ pub struct Table {
 pub struct Access {
     pub exists: bool,
     pub expires_ms: Option<u64>,
+    /// The earliest time at which a field of a hash expires.
+    pub field_expires_ms: Option<u64>,
     /// The key's state is committed once this position is. It may be higher than necessary, but never above
     /// [`Table::position`].
     pub changed_at: u64,
@@ -101,12 +103,17 @@ impl Table {
         let hash = self.seed.hash(key);
         let changed_at = self.history.changed_at(db, hash);
         let Some(record) = self.databases[usize::from(db)].slots.get_mut(hash, key) else {
-            return Access { exists: false, expires_ms: None, changed_at };
+            return Access { exists: false, expires_ms: None, field_expires_ms: None, changed_at };
         };
         if touches {
             self.clock.touch(record);
         }
-        Access { exists: true, expires_ms: record.expires_ms(), changed_at }
+        Access {
+            exists: true,
+            expires_ms: record.expires_ms(),
+            field_expires_ms: record.field_expires_ms(),
+            changed_at,
+        }
     }
 
     pub fn len(&self, db: Db) -> usize {
@@ -116,6 +123,21 @@ impl Table {
     /// Returns the number of keys that have a time of expiry.
     pub fn expiring(&self, db: Db) -> usize {
         self.db(db).deadlines.len()
+    }
+
+    /// Returns the average time of expiry of the keys that have one, or 0.
+    pub fn mean_expiry_ms(&self, db: Db) -> u64 {
+        (self.db(db).expiry_sum_ms / self.expiring(db).max(1) as u128) as u64
+    }
+
+    /// Returns the memory of a database's keys and values, without its indexes.
+    pub fn record_memory(&self, db: Db) -> usize {
+        self.db(db).record_memory()
+    }
+
+    /// Returns the number of hashes in which a field has a time of expiry.
+    pub fn expiring_hashes(&self, db: Db) -> usize {
+        self.db(db).field_deadlines.len()
     }
 
     /// Estimates the memory of all keys, with slots and the allocator's overhead, but without before-images.
@@ -143,9 +165,18 @@ impl Table {
         self.db(db).slots.random(&mut Random::new(random)).map(Record::entry)
     }
 
-    /// Returns the earliest time of expiry.
+    /// Returns the earliest time of expiry of a key or a field.
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.databases.iter().filter_map(|database| database.deadlines.first()).map(|(ms, _)| *ms).min()
+        let indexes = self.databases.iter().flat_map(|it| [&it.deadlines, &it.field_deadlines]);
+        indexes.filter_map(|deadlines| deadlines.first()).map(|(ms, _)| *ms).min()
+    }
+
+    /// Returns the key of the hash whose field expires first, if that is before `now_ms`.
+    pub fn hash_with_expired_field(&mut self, now_ms: u64) -> Option<(Db, Vec<u8>)> {
+        let firsts = (0..=SYSTEM).filter_map(|db| Some((*self.db(db).field_deadlines.first()?, db)));
+        let ((ms, hash), db) = firsts.min().filter(|((ms, _), _)| *ms < now_ms)?;
+        let record = self.db_mut(db).slots.find(hash, &|record| record.field_expires_ms() == Some(ms))?;
+        Some((db, record.key().to_vec()))
     }
 
     /// Returns at most `max` keys that expire before `now_ms`, for the caller to delete.

@@ -1,8 +1,10 @@
 //! Values of all types: read-only views, the dispatch of edits, and the edits that rebuild a value.
 
 pub(crate) mod groups;
+pub(crate) mod hash;
 pub(crate) mod list;
 pub(crate) mod map;
+mod map_edits;
 pub(crate) mod sorted_set;
 pub(crate) mod stream;
 pub(crate) mod text;
@@ -85,7 +87,8 @@ impl<'a> Value<'a> {
         match self {
             Value::String(text) => text.as_slice().is_some(),
             Value::List(list) => list.0.is_packed(),
-            Value::Hash(Hash(map)) | Value::Set(Set { map, .. }) => map.items().is_packed(),
+            Value::Hash(hash) => hash.map().items().is_packed(),
+            Value::Set(Set { map, .. }) => map.items().is_packed(),
             Value::SortedSet(set) => set.ranks.is_packed(),
             Value::Stream(_) => false,
         }
@@ -96,13 +99,15 @@ impl<'a> Value<'a> {
         match self {
             Value::String(text) => text.memory(),
             Value::List(list) => list.0.memory(),
-            Value::Hash(Hash(map)) | Value::Set(Set { map, .. }) => map.items().memory(),
+            Value::Hash(hash) => hash.memory(),
+            Value::Set(Set { map, .. }) => map.items().memory(),
             Value::SortedSet(set) => set.ranks.memory() + set.scores.map_or(0, |map| map.tree.memory()),
             Value::Stream(stream) => stream.memory(),
         }
     }
 
-    /// Calls `visit` with each edit needed to rebuild this value, without expiry. The first is `Create`.
+    /// Calls `visit` with each edit needed to rebuild this value, but not its key's expiry. The first is
+    /// `Create`.
     pub fn edits(self, visit: &mut dyn FnMut(Edit<'a>)) {
         visit(Edit::Create(self.kind()));
         self.fill(0, &mut |edit| {
@@ -121,10 +126,7 @@ impl<'a> Value<'a> {
             Value::List(list) => (skip..)
                 .zip(list.range(skip..list.len()))
                 .all(|(index, element)| visit(Edit::InsertElement { index, element })),
-            Value::Hash(Hash(map)) => map
-                .items()
-                .starting_at(skip)
-                .all(|item| visit(Edit::SetField { field: item.name, value: item.data })),
+            Value::Hash(hash) => hash.fill(skip, visit),
             Value::Set(set) => {
                 set.map.items().starting_at(skip).all(|item| visit(Edit::AddMember(item.name)))
             }
@@ -160,11 +162,13 @@ pub(crate) fn apply(record: &mut Record, edit: Edit<'_>, seed: Seed) {
         (_, Edit::Expire(expires_ms)) => *record = record.relabelled(record.key(), expires_ms),
         (Type::String, Edit::SetRange { offset, bytes }) => text::set_range(record, offset, bytes),
         (Type::List, _) => list::apply(record, edit),
-        (Type::Hash, Edit::SetField { field, value }) => map::set(record, field, value, seed),
-        (Type::Set, Edit::AddMember(member)) => map::add_member(record, member, seed),
-        (Type::Hash, Edit::RemoveField(name)) | (Type::Set, Edit::RemoveMember(name)) => {
-            map::remove(record, name)
+        (Type::Hash, Edit::SetField { field, value }) => map_edits::set_field(record, field, value, seed),
+        (Type::Hash, Edit::RemoveField(field)) => map_edits::remove_field(record, field),
+        (Type::Hash, Edit::ExpireField { field, expires_ms }) => {
+            map_edits::expire_field(record, field, expires_ms, seed)
         }
+        (Type::Set, Edit::AddMember(member)) => map_edits::add_member(record, member, seed),
+        (Type::Set, Edit::RemoveMember(name)) => map_edits::remove(record, name),
         (Type::SortedSet, Edit::SetScore { member, score }) => sorted_set::set(record, member, score, seed),
         (Type::SortedSet, Edit::RemoveScore(member)) => sorted_set::remove(record, member),
         (Type::SortedSet, Edit::RemoveRanks { start, count }) => {

@@ -11,7 +11,8 @@ use quorate_resp::{Frame, encode_request};
 use quorate_table::{Malformed, Table};
 
 use crate::replies::{Info, failure, text};
-pub use rdb::write_rdb;
+pub use quorate_rdb::Dialect;
+pub use rdb::{write_rdb, write_rdb_in};
 pub use restore::{Restore, seal_if_unused};
 
 type Result<T> = std::result::Result<T, ClientError>;

@@ -225,9 +225,9 @@ impl Replica {
                 match &name[..] {
                     b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" => continue,
                     b"SELECT" | b"MULTI" | b"EXEC" => {}
-                    // Keys expire even without writers, so these commands do not count as writes. A deletion
-                    // by a client shows in the source's change counter instead.
-                    b"DEL" | b"UNLINK" if counts_changes => {}
+                    // Keys and fields expire even without writers, so these commands do not count as writes.
+                    // A deletion by a client shows in the source's change counter instead.
+                    b"DEL" | b"UNLINK" | b"HDEL" if counts_changes => {}
                     _ => self.written_at = Instant::now(),
                 }
                 replay(target, &[&[&name[..]], &args[1..]].concat()).await?;

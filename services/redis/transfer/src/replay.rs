@@ -41,18 +41,37 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
         [b"DELIFEQ" | b"DELEX", key, ..] => target.push(&[b"DEL", key]).await,
         [b"HGETDEL", key, _, _, ref fields @ ..] => target.push(&[&[b"HDEL", key], fields].concat()).await,
         [b"HSETEX", key, ref rest @ ..] => {
-            let at = rest.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS")).ok_or_else(refusal)?;
-            match (expiry(&rest[..at]), rest.get(at + 2..)) {
-                (Some(Expiry::Never | Expiry::Kept), Some(pairs)) => {
-                    target.push(&[&[b"HSET", key], pairs].concat()).await
+            let (fields, options) = split_fields(rest, 2).ok_or_else(refusal)?;
+            match expiry(&options).ok_or_else(refusal)? {
+                Expiry::Never => target.push(&[&[b"HSET", key], &fields[2..]].concat()).await,
+                Expiry::Kept => target.push(&[&[b"HSETEX", key, b"KEEPTTL"], fields].concat()).await,
+                Expiry::At(ms) => {
+                    target
+                        .push(&[&[b"HSETEX", key, b"PXAT", ms.to_string().as_bytes()], fields].concat())
+                        .await
                 }
-                _ => Err(failure(format!("{}: fields of a hash cannot expire", refusal()))),
             }
+        }
+        // The condition stays, since it may have held for only some of the fields.
+        [b"HPEXPIREAT", _, ..] => {
+            let (fields, options) = split_fields(&args[2..], 1).ok_or_else(refusal)?;
+            target.push(&[&args[..2], &options[..], fields].concat()).await
         }
         // Before Redis 5, scripts were propagated instead of their effects. They would see the wrong times.
         [b"EVAL" | b"EVALSHA", ..] => Err(refusal()),
         _ => target.push(args).await,
     }
+}
+
+type Words<'a> = &'a [&'a [u8]];
+
+/// Separates `FIELDS`, its count, and `width` words for each field from the other words, which Redis 8 takes
+/// on both sides of them.
+fn split_fields(words: Words<'_>, width: usize) -> Option<(Words<'_>, Vec<&[u8]>)> {
+    let (before, rest) = words.split_at(words.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS"))?);
+    let count = usize::try_from(parse_integer(rest.get(1)?)?).ok()?;
+    let (fields, after) = rest.split_at_checked(count.checked_mul(width)?.checked_add(2)?)?;
+    Some((fields, [before, after].concat()))
 }
 
 #[derive(Clone, Copy)]

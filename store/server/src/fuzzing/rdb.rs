@@ -17,6 +17,13 @@ const COMPACT: [&[u8]; 4] = [
     b"\x0d\x10\x10\0\0\0\x0d\0\0\0\x02\0\0\x01a\x03\xf2\xff\x09\0",
 ];
 
+/// Hashes with an expiring field: Valkey's form, and Redis's table and listpack.
+const EXPIRING: [&[u8]; 3] = [
+    b"\x16\x01\x01a\x01b\0\0\0\0\0\x08\0\0\x50\0",
+    b"\x18\0\0\0\0\0\x08\0\0\x01\x01\x01a\x01b\x0c\0",
+    b"\x19\0\0\0\0\0\x08\0\0\x16\x16\0\0\0\x03\0\x81a\x02\x01\x01\xf4\0\0\0\0\0\x08\0\0\x09\xff\x0c\0",
+];
+
 fn seal(data: &[u8]) -> Vec<u8> {
     let shift = |crc: u64, _| (crc >> 1) ^ ((crc & 1) * POLYNOMIAL);
     let crc = data.iter().fold(0, |crc, byte| (0..8).fold(crc ^ u64::from(*byte), shift));
@@ -56,6 +63,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut writer = Writer::new(&mut file);
     writer.aux(b"name", b"value", &mut file);
     let mut seeds = Vec::from(COMPACT.map(Vec::from));
+    seeds.extend(EXPIRING.map(Vec::from));
     for (key, requests) in KEYS {
         leader.receive(requests.as_bytes());
         let payload = dump(&mut leader, key).expect("the key exists");

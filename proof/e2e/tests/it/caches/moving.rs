@@ -166,7 +166,7 @@ fn each_write_is_applied_once_across_a_failover() {
 
 #[test]
 fn newer_commands_are_translated_and_only_the_source_expires_keys() {
-    let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
+    let Some(mut source) = Source::start("VALKEY_SERVER", "--databases 32") else { return };
     let cluster = start(setup(1), "");
     source.run("SET flushed 1; ACL SETUSER theirs on >word");
     retry(&cluster, 0, "ACL SETUSER ours on >word");
@@ -176,6 +176,8 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
         );
         source.run("HSETEX h FIELDS 2 1 2 3 4; HGETDEL h FIELDS 1 1; SWAPDB 0 15; INCRBYFLOAT f 0.5");
         source.run("XADD s MAXLEN ~ 5 * a b; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >");
+        source.run("HSETEX e EX 9000 FIELDS 3 a 1 b 2 c 3; HPERSIST e FIELDS 1 b; HINCRBY e a 1");
+        source.run("HEXPIRE e 7000 NX FIELDS 2 a b; HSETEX e KEEPTTL FIELDS 1 b 4; HPEXPIRE e 9 FIELDS 1 c");
         source.run(LOAD_LIBRARY);
         process.signal(Signal::STOP);
         source.run("MULTI; SET kept 1 PX 300; SET gone 1 PX 1500; PERSIST kept; EXEC");
@@ -184,18 +186,19 @@ fn newer_commands_are_translated_and_only_the_source_expires_keys() {
     });
     process.ends_with(0, &[]);
     source.assert_copied(&cluster, 0);
-    assert_eq!(retry(&cluster, 0, "XPENDING s g"), source.redis.call("XPENDING s g"));
+    for line in ["XPENDING s g", "HPEXPIRETIME e FIELDS 3 a b c"] {
+        assert_eq!(retry(&cluster, 0, line), source.redis.call(line));
+    }
     assert_eq!(retry(&cluster, 0, "AUTH ours word"), "OK");
     assert!(Redis::at(&cluster, 0).call("AUTH theirs word").starts_with("-WRONGPASS"));
     assert_refused(&cluster, &source.line(), "not empty");
 
     retry(&cluster, 0, "FLUSHALL");
     retry(&cluster, 0, "FUNCTION FLUSH");
-    let mut process = source.follow(&cluster.endpoints_of(&[0]), |source, _| {
-        source.run("HSET odd a 1; HEXPIRE odd 9000 FIELDS 1 a")
-    });
-    process.ends_with(1, &["HPEXPIREAT \"odd\"", "incomplete"]);
-    assert_refused(&cluster, &format!("{} --replace", source.line()), "\"odd\" in database 0");
+    let mut process =
+        source.follow(&cluster.endpoints_of(&[0]), |source, _| source.run("SET odd 1; MOVE odd 17"));
+    process.ends_with(1, &["MOVE \"odd\"", "incomplete"]);
+    assert_refused(&cluster, &format!("{} --replace", source.line()), "database 17");
     assert!(super::said(&cluster.run(&[0], &["cache", "list"])).contains("unfinished"));
     assert_eq!(json(&cluster, 0, "cache list")["caches"][0]["importing"], true);
     assert!(Redis::at(&cluster, 0).call("GET a").starts_with("-LOADING"));

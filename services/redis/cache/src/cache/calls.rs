@@ -98,6 +98,13 @@ impl<R: Rules> Cache<R> {
         false
     }
 
+    /// If the engine has lost the client meanwhile, its next call is declined, and it attaches again.
+    pub(super) fn on_attached(&mut self, address: Address) {
+        if self.clients.address(address.client).is_none() && self.engine.confirm_attachment(address.client) {
+            self.clients.insert(address);
+        }
+    }
+
     /// Attaches all waiting clients before any call is executed, so that no subscriber misses a message.
     ///
     /// The calls that have waited longest, including their time at earlier leaders, run first. So blocked
@@ -139,6 +146,7 @@ impl<R: Rules> Cache<R> {
             is_throttled: self.is_throttled(),
             is_disk_full: self.limits.is_disk_full,
             is_congested: self.limits.is_congested,
+            has_field_expiry: self.limits.has_field_expiry,
             may_take_long,
         })
     }

@@ -189,3 +189,21 @@ fn a_reply_is_not_marked_for_a_removal_that_has_not_been_executed() {
     connection.on_response(1, Response::Answer(answer), 0);
     assert!(!connection.has_removals());
 }
+
+#[test]
+fn a_notice_of_idleness_closes_only_a_connection_that_is_idle() {
+    let notify = |connection: &mut Connection, now_ms| {
+        connection.on_response(1, Response::Idle { timeout_ms: 1_000 }, now_ms)
+    };
+    let mut connection = with_input(b"PING\r\n");
+    call(&mut connection, 1, 0);
+    notify(&mut connection, 2_000);
+    connection.on_response(1, Response::Answer(Answer { consumed: 14, ..Answer::default() }), 2_000);
+    assert_eq!(connection.poll(Some(1), 2_000), Step::Wait(None));
+    connection.on_local_answer(Answer { consumed: 14, ..Answer::default() });
+    connection.poll(Some(1), 2_900);
+    notify(&mut connection, 3_500);
+    assert_eq!(connection.poll(Some(1), 3_500), Step::Wait(None));
+    notify(&mut connection, 4_000);
+    assert_detaches_and_closes(&mut connection);
+}

@@ -18,6 +18,8 @@ pub(super) fn needed_access(command: &Command, args: Args, at: usize) -> u8 {
         | "rpushx" | "sadd" | "setex" | "setnx" | "setrange" | "srem" | "unlink" | "xack" | "xadd"
         | "xautoclaim" | "xclaim" | "xdel" | "xgroup" | "xsetid" | "xtrim" | "zadd" | "zrem"
         | "zremrangebylex" | "zremrangebyrank" | "zremrangebyscore" => WRITES,
+        "delifeq" | "hexpire" | "hexpireat" | "hpersist" | "hpexpire" | "hpexpireat" | "hsetex"
+        | "msetex" => WRITES,
         "blmove" | "brpoplpush" | "lmove" | "rename" | "renamenx" | "rpoplpush" | "smove" => {
             first_or_other(BOTH, WRITES)
         }
@@ -39,7 +41,7 @@ pub(crate) fn reports_miss(command: &Command, args: Args, at: usize) -> bool {
     match command.name {
         _ if !matches!(command.handler, Handler::Data(_)) => false,
         "memory|usage" => false,
-        "xack" => true,
+        "hgetex" | "xack" => true,
         "getdel" | "getex" | "getset" | "pfmerge" | "set" => needed_access(command, args, at) != WRITES,
         _ => command.has(READ) || needed_access(command, args, at) == READS,
     }

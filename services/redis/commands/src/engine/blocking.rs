@@ -141,6 +141,7 @@ impl Engine {
         // The keys may be empty only because of mutations that are not committed yet.
         self.db.needs = self.db.table.position();
         self.db.counters.commands += 1;
+        self.count_untimed(client.last_command, outcome.is_err());
         client.end_caching_choice();
         if !core::mem::take(&mut client.profile.skips_next_reply) && !client.profile.is_muted {
             match client.last_command {

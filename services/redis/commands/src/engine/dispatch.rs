@@ -57,6 +57,7 @@ fn may_overflow(db: &Database, command: &Command, args: Args) -> bool {
         _ if db.conditions.is_congested => true,
         "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax" if args.len() > 2 => true,
         "lmpop" | "blmpop" | "zmpop" | "bzmpop" | "xreadgroup" | "xclaim" | "xautoclaim" => true,
+        "hgetdel" | "hgetex" if args.len() > 5 => true,
         // One value is too large only in a cache that is far beyond its memory.
         _ => db.table.memory().min(MAX_BULK_BYTES) + 2 * ANSWER_BYTES > db.reply_limit(),
     }
@@ -92,6 +93,14 @@ fn spend_on_arguments(db: &Database, command: &Command, args: Args) -> Result {
     if keys.iter().any(|key| key.len() > LONG_KEY_BYTES) { db.spend(QUICK_WORK) } else { Ok(()) }
 }
 
+/// Returns the flags and the size of a request. Those of `EXEC` are the ones of its transaction.
+fn demands(client: &Client, command: &Command, request: &[u8]) -> (u32, usize) {
+    match command.name {
+        "exec" => (queued_flags(client), client.queued().len()),
+        _ => (command.flags, request.len()),
+    }
+}
+
 impl Engine {
     /// Executes a request, or returns what it waits for.
     pub(super) fn dispatch(
@@ -107,11 +116,7 @@ impl Engine {
             .and_then(|command| check_subscribed_mode(client, command));
         let is_queued =
             client.profile.is_in_transaction && command.as_ref().is_ok_and(|it| !it.has(NOT_QUEUED));
-        let (flags, bytes) = match command {
-            Ok(command) if command.name == "exec" => (queued_flags(client), client.queued().len()),
-            Ok(command) => (command.flags, request.len()),
-            Err(_) => (0, 0),
-        };
+        let (flags, bytes) = command.as_ref().map_or((0, 0), |command| demands(client, command, request));
         let is_throttled = self.db.conditions.is_throttled || self.is_undo_full();
         if flags & (WRITE | MAY_WRITE) != 0 && !is_queued && is_throttled {
             return Err(Postponed::Throttled);
@@ -135,9 +140,13 @@ impl Engine {
                 reply.status(b"QUEUED");
                 Ok(())
             }
-            Ok(command) => self.invoke_timed(client, command, args, reply),
-            Err(error) => Err(self.reject(client, args, error)),
+            Ok(command) => self.invoke_logged(client, command, request.len(), args, reply),
+            Err(error) => {
+                self.count_rejection(args, &error);
+                Err(self.reject(client, args, error))
+            }
         };
+        self.settle_counts(&outcome);
         let is_confirmation = own_flags & CONFIRMS != 0 && !is_queued && outcome.is_ok();
         if let Err(error) = self.finish_reply(outcome, mark, reply) {
             client.profile.skips_next_reply = client.skips_this_reply;
@@ -176,8 +185,7 @@ impl Engine {
         if flags & DENY_OOM != 0 { self.make_room() } else { Ok(()) }
     }
 
-    /// Runs a command that has passed all checks.
-    pub(crate) fn invoke(
+    pub(super) fn invoke_uncounted(
         &mut self,
         client: &mut Client,
         command: &Command,
@@ -249,7 +257,7 @@ impl Engine {
         let Err(error) = outcome else { return Ok(()) };
         reply.truncate(mark);
         let (Error::Reply(text) | Error::Limit(text)) = error else { return Err(error) };
-        self.db.counters.errors += 1;
+        self.count_error(&text, false);
         reply.error(&text);
         Ok(())
     }

@@ -64,6 +64,7 @@ impl Engine {
             return None;
         }
         self.db.begin_call(conditions);
+        self.statistics.begin_call(&self.db.counters, conditions.monotonic_ms);
         self.db.is_read_only = true;
         let mut reply = self.new_reply(&client);
         let mut args = Vec::new();

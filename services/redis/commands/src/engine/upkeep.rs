@@ -1,4 +1,4 @@
-//! Deletes keys that have expired, and evicts keys when the memory is full.
+//! Deletes keys and fields that have expired, and evicts keys when the memory is full.
 
 use quorate_table::Eviction;
 
@@ -46,10 +46,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Deletes a key that has expired, or else evicts one.
+    /// Deletes a key or some fields that have expired, or else evicts a key.
     fn free_one(&mut self) -> bool {
         if let Some((db, key)) = self.db.table.expired(self.db.conditions.time.expiry_ms, 1).pop() {
             self.db.expire(db, &key);
+            return true;
+        }
+        if self.db.expire_some_fields() {
             return true;
         }
         let victim = self.db.table.victim(self.settings.eviction, self.db.random());
@@ -62,6 +65,8 @@ impl Engine {
         self.db.begin_call(conditions);
         self.serve_committed();
         self.fire_timeouts();
+        self.notify_idle_clients(conditions.monotonic_ms);
+        self.publish_sentinel_events(conditions.monotonic_ms);
         if conditions.monotonic_ms >= self.upkeep_ms && !conditions.is_throttled && !self.db.is_importing {
             self.delete_keys(conditions);
         }
@@ -77,9 +82,12 @@ impl Engine {
                 break;
             }
         }
+        while self.db.expire_some_fields() && !self.db.has_worked_long() {}
         let is_evicting = (0..ROUND_KEYS)
             .all(|at| self.must_shrink() && (at > 0 && self.db.has_worked_long() || self.free_one()));
-        let is_behind = is_evicting || self.db.is_expired(self.db.table.next_expiry_ms());
+        let has_expired = self.db.is_expired(self.db.table.next_expiry_ms());
+        self.statistics.unfinished_expiries += u64::from(has_expired);
+        let is_behind = is_evicting || has_expired;
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();
     }
@@ -91,7 +99,12 @@ impl Engine {
         }
         let latest_ms = conditions.monotonic_ms + MAX_SLEEP_MS;
         let alarm_ms = self.db.waits.first_alarm().map(|(alarm_ms, _)| alarm_ms.min(latest_ms));
-        alarm_ms.into_iter().chain(self.deletion_ms(conditions)).min()
+        alarm_ms
+            .into_iter()
+            .chain(self.deletion_ms(conditions))
+            .chain(self.sentinel_poll_ms())
+            .chain(self.next_idle_check_ms())
+            .min()
     }
 
     fn deletion_ms(&self, conditions: Conditions) -> Option<u64> {

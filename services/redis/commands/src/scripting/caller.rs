@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::format;
+use alloc::vec::Vec;
 use core::mem::{swap, take};
 
 use quorate_protocol::Random;
@@ -9,8 +10,8 @@ use quorate_resp::Reply;
 use quorate_table::Table;
 
 use crate::access::Source;
-use crate::command::Args;
 use crate::command::flags::{DENY_OOM, NO_SCRIPT, WRITE};
+use crate::command::{Args, Command};
 use crate::database::{QUICK_WORK, TOO_MANY_WRITES};
 use crate::engine::Engine;
 use crate::error::{Error, REPLY_TOO_LARGE, Result};
@@ -23,10 +24,23 @@ const QUICK_US: u64 = 1_000;
 
 impl Caller {
     pub fn is_late(&self) -> bool {
+        self.now_us.set(self.engine.environment.stopwatch_us());
         // The processor time is costly to read, and cannot pass faster than the stopwatch.
-        self.engine.environment.stopwatch_us() > self.deadline_us.get()
+        self.now_us.get() > self.deadline_us.get()
             && (!self.may_take_long()
                 || self.engine.script_deadline_us().map(|later_us| self.deadline_us.set(later_us)).is_err())
+    }
+
+    /// Serves the calls that wait for a long script, and returns true if one of them has killed it. Call this
+    /// after [`is_late`](Self::is_late), whose reading of the clock it uses.
+    pub fn is_killed(&mut self) -> bool {
+        if self.may_take_long()
+            && let Err(error) = self.engine.serve_waiting(self.now_us.get())
+        {
+            self.exceeded = Some(error);
+            return true;
+        }
+        false
     }
 
     /// Returns the limit on the script's memory.
@@ -66,7 +80,11 @@ impl Caller {
     /// Executes a request, and writes its result or its error to an empty reply.
     pub fn call(&mut self, args: &[&[u8]], reply: &mut Reply) {
         self.client.profile.is_resp3 = reply.is_resp3;
-        let outcome = self.execute(args, reply);
+        let admitted = self.admit(args).inspect_err(|error| self.engine.count_rejection(args, error));
+        let outcome = admitted.and_then(|command| self.engine.invoke(&mut self.client, command, args, reply));
+        if let Err(Error::Reply(text)) = &outcome {
+            self.last_error = text.to_vec();
+        }
         if let Err(limit @ Error::Limit(_)) = outcome {
             self.exceeded = Some(limit);
             self.abort = Some(Abort::Writes);
@@ -75,7 +93,7 @@ impl Caller {
         }
     }
 
-    fn execute(&mut self, args: Args, reply: &mut Reply) -> Result {
+    fn admit(&mut self, args: Args) -> Result<&'static Command> {
         args.first().ok_or("ERR Please specify at least one argument for this redis lib call")?;
         let command = resolve(args).map_err(|error| match look_up(args) {
             Ok(command) if command.refusal().is_some() => error,
@@ -99,7 +117,7 @@ impl Caller {
             _ => {}
         }
         self.engine.db.spend_bytes(args.iter().map(|word| word.len()).sum())?;
-        self.engine.invoke(&mut self.client, command, args, reply)
+        Ok(command)
     }
 }
 
@@ -184,6 +202,8 @@ impl Engine {
             exceeded: None,
             deadline_us,
             abort: None,
+            now_us: began_us.into(),
+            last_error: Vec::new(),
         };
         let mark = reply.mark();
         let mut caller = script(Box::new(caller), reply);
@@ -197,6 +217,12 @@ impl Engine {
         // script.
         let elapsed_us = self.environment.stopwatch_us().saturating_sub(began_us);
         _ = self.db.spend((elapsed_us.min(2 * QUICK_US) * QUICK_WORK as u64 / QUICK_US) as usize);
+        // The error of a command, which the script only passes on, has been counted already.
+        if let (None, Some([b'-', text @ ..])) = (abort, reply.bytes().get(mark..))
+            && (caller.last_error.is_empty() || !text.starts_with(&caller.last_error))
+        {
+            self.count_error(text, true);
+        }
         match abort {
             Some(abort) => Err(caller.exceeded.unwrap_or_else(|| self.error_of(abort))),
             None if reply.is_full() => Err(REPLY_TOO_LARGE),

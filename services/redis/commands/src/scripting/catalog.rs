@@ -10,11 +10,11 @@ use crate::error::{Error, Result};
 use crate::interpreter::{Function, ScriptId};
 
 /// The key, in the hidden database, of the hash that maps each library's name to its source code.
-const TEXTS: &[u8] = b"functions";
+pub(crate) const TEXTS: &[u8] = b"functions";
 
 /// The key, in the hidden database, of the hash that maps each function's lower-case name to its [`Record`],
 /// encoded as a RESP array.
-const RECORDS: &[u8] = b"registered";
+pub(crate) const RECORDS: &[u8] = b"registered";
 
 pub(super) struct Record<'a> {
     pub library: &'a [u8],

@@ -35,6 +35,7 @@ fn compile(
     text: &[u8],
 ) -> Result<Vec<Function>> {
     let (_, source) = shebang::split_library(text)?;
+    engine.scripting.busy.is_function = true;
     let mut outcome = Ok(Vec::new());
     let flags = Flags { is_read_only: true, ..Flags::default() };
     engine.run_script(&mut Client::default(), flags, &mut Reply::new(false), &mut |caller, _| {
@@ -52,6 +53,7 @@ pub(super) fn call(engine: &mut Engine, client: &mut Client, args: Args, reply: 
         let (keys, rest) = split_keys(args)?;
         let flags = Flags::of_function(record.flags).restricted(is(args[0], "fcall_ro"))?;
         let id = record.id;
+        engine.scripting.busy.is_function = true;
         let function = lua.identify(record.name);
         if !lua.is_loaded(&id) {
             engine.db.spend(usize::MAX)?;

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::interpreter::ScriptId;
 
 /// The key, in the hidden database, of the hash that maps each script's id to its source code.
-const TEXTS: &[u8] = b"scripts";
+pub(crate) const TEXTS: &[u8] = b"scripts";
 
 /// The key of the list of scripts that were added only by `EVAL`, as ids, the least recently used first.
 /// A use is not a write: the leader notes uses in memory, and reorders the list when it adds a script.

@@ -11,12 +11,14 @@ use quorate_table::DATABASES;
 use crate::args::is;
 use crate::command::flags::*;
 use crate::command::{Args, Command, container, refused, server};
-use crate::database::{Counters, system_hash};
+use crate::database::system_hash;
 use crate::engine::Engine;
 use crate::error::{Error, Result, SYNTAX};
 use crate::registry::help;
 use crate::session::Client;
-use crate::settings::{Durability, Kind, PARAMETERS, Parameter, SETTINGS_KEY, Settings, parameter};
+use crate::settings::{
+    Durability, Kind, Parameter, SETTINGS_KEY, Settings, parameter, parameters, parse_between,
+};
 use crate::users::DEFAULT_USER;
 
 pub(super) static COMMANDS: &[Command] = &[container("config", SUBCOMMANDS)];
@@ -42,6 +44,7 @@ fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
         ("appendonly", _) => "yes".into(),
         ("appendfsync", Durability::Sync) => "always".into(),
         ("appendfsync", Durability::Async) => "everysec".into(),
+        _ if matches!(parameter.kind, Kind::Threshold | Kind::ReadOnly) => parameter.default.into(),
         (name, _) => {
             let stored =
                 system_hash(&engine.db.table, SETTINGS_KEY).and_then(|hash| hash.get(name.as_bytes()));
@@ -51,11 +54,11 @@ fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
 }
 
 fn get(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
-    engine.db.spend(args.len() * PARAMETERS.len())?;
+    engine.db.spend(args.len() * parameters().count())?;
     let mut found = BTreeMap::new();
     for word in &args[2..] {
         let pattern = word.to_ascii_lowercase();
-        for parameter in PARAMETERS {
+        for parameter in parameters() {
             if !found.contains_key(parameter.name)
                 && engine.db.matches(&pattern, parameter.name.as_bytes())?
             {
@@ -124,8 +127,17 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
     for (parameter, value) in assignments(&args[2..])? {
         let name = parameter.name;
         match parameter.kind {
-            Kind::Stored(set) => fields
-                .push((parameter.field(), set(&mut settings, value).map_err(|why| failure(name, &why))?)),
+            Kind::Stored(set) => {
+                let value = set(&mut settings, value).map_err(|why| failure(name, &why))?;
+                if parameter.needs_level_7(&value) && engine.environment.facts().has_old_members {
+                    return Err(failure(name, "it needs level 7; finish the upgrade of the cluster first"));
+                }
+                fields.push((parameter.field(), value));
+            }
+            Kind::Threshold => {
+                let number = parse_between(value, i64::MIN, i64::MAX).map_err(|why| failure(name, &why))?;
+                fields.push((name, number.to_string()));
+            }
             Kind::Password => password = Some(value),
             Kind::ReadOnly if value_of(engine, parameter).is_some_and(|current| is(value, &current)) => {}
             Kind::ReadOnly => return Err(failure(name, "can't set immutable config")),
@@ -144,7 +156,7 @@ fn set(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) 
 }
 
 fn reset_statistics(engine: &mut Engine, _: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    engine.db.counters = Counters::default();
+    engine.reset_statistics();
     reply.ok();
     Ok(())
 }

@@ -4,6 +4,7 @@ use quorate_resp::{Reply, parse_integer};
 
 use super::REDIS_VERSION;
 use super::clients::client_name;
+use super::roles::{Role, role_for};
 use crate::args::{database, integer32, is};
 use crate::command::flags::*;
 use crate::command::{Args, Command, server};
@@ -109,7 +110,8 @@ fn hello(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
     reply.integer(if is_resp3 { 3 } else { 2 });
     reply.bulk(b"id");
     reply.integer(client.id as i64);
-    ["mode", "standalone", "role", "master", "modules"].iter().for_each(|word| reply.bulk(word.as_bytes()));
+    let role = if role_for(engine, client) == Role::Replica { "replica" } else { "master" };
+    ["mode", "standalone", "role", role, "modules"].iter().for_each(|word| reply.bulk(word.as_bytes()));
     reply.array(0);
     Ok(())
 }

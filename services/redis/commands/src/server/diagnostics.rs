@@ -1,4 +1,4 @@
-//! `SLOWLOG`, `MONITOR` and `LATENCY`.
+//! `SLOWLOG`, `COMMANDLOG` and `MONITOR`.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -6,18 +6,18 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_resp::{Reply, parse_integer};
 
+use crate::args::is;
 use crate::channels::{Message, Topic};
 use crate::command::flags::*;
-use crate::command::{Args, Command, ServerFunction, container, refused, server};
+use crate::command::{Args, Command, container, server};
 use crate::database::Effect;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::registry::help;
 use crate::session::Client;
-use crate::slow_log::{SlowCommand, excerpt, shortened};
+use crate::slow_log::{LARGE_REPLY, LARGE_REQUEST, LOG_NAMES, LoggedCommand, SLOW, excerpt, shortened};
 
-/// A call on a shared thread takes far less than this, so it is timed only if the slow log's threshold is
-/// lower.
+/// A call on a shared thread takes far less than this, so it is timed only if a threshold is lower.
 const QUICK_CALL_US: u64 = 10_000;
 
 /// Once a script or a transaction has this many effects, monitors see no more of its commands.
@@ -25,73 +25,75 @@ const MAX_EFFECTS: usize = 4096;
 
 const WORK_PER_ENTRY: usize = 32;
 
-const NO_SAMPLES: &str = "a cache samples no latencies; see SLOWLOG GET and the members' metrics";
-
 pub(super) static COMMANDS: &[Command] = &[
     server("monitor", 1, ADMIN | NO_SCRIPT | REPEATABLE, monitor),
     container("slowlog", SLOWLOG),
-    container("latency", LATENCY),
+    container("commandlog", COMMANDLOG),
 ];
 
 static SLOWLOG: &[Command] = &[
-    server("slowlog|get", -2, ADMIN | REPEATABLE | REVERSIBLE, list_slow),
-    server("slowlog|len", 2, ADMIN | REPEATABLE | REVERSIBLE, count_slow),
-    server("slowlog|reset", 2, ADMIN, reset_slow),
+    server("slowlog|get", -2, ADMIN | REPEATABLE | REVERSIBLE, list),
+    server("slowlog|len", 2, ADMIN | REPEATABLE | REVERSIBLE, count),
+    server("slowlog|reset", 2, ADMIN, reset),
     help("slowlog|help"),
 ];
 
-/// These are the answers of a Redis whose latency monitor and tracking are off, as `CONFIG GET` reports.
-static LATENCY: &[Command] = &[
-    query("latency|latest", 2, no_samples),
-    query("latency|history", 3, no_samples),
-    query("latency|histogram", -2, |_, _, _, reply| {
-        reply.map(0);
-        Ok(())
-    }),
-    query("latency|reset", -2, |_, _, _, reply| {
-        reply.count(0);
-        Ok(())
-    }),
-    refused("latency|doctor", NO_SAMPLES),
-    refused("latency|graph", NO_SAMPLES),
-    help("latency|help"),
+static COMMANDLOG: &[Command] = &[
+    server("commandlog|get", 4, ADMIN | REPEATABLE | REVERSIBLE, list),
+    server("commandlog|len", 3, ADMIN | REPEATABLE | REVERSIBLE, count),
+    server("commandlog|reset", 3, ADMIN, reset),
+    help("commandlog|help"),
 ];
 
-const fn query(name: &'static str, arity: i8, run: ServerFunction) -> Command {
-    server(name, arity, ADMIN | NO_SCRIPT | REPEATABLE | REVERSIBLE, run)
-}
-
 impl Engine {
-    /// Runs a client's own command, and logs it if it is slow. A script or a transaction counts as a whole.
-    pub(crate) fn invoke_timed(
+    /// Runs a client's own command, and logs it if it is slow or large. A script or a transaction counts as a
+    /// whole.
+    pub(crate) fn invoke_logged(
         &mut self,
         client: &mut Client,
         command: &'static Command,
+        request_bytes: usize,
         args: Args,
         reply: &mut Reply,
     ) -> Result {
-        let can_reach =
-            |threshold_us: &u64| *threshold_us < QUICK_CALL_US || self.db.conditions.may_take_long;
-        let Some(threshold_us) = u64::try_from(self.settings.slow_log.threshold_us).ok().filter(can_reach)
-        else {
-            return self.invoke(client, command, args, reply);
-        };
-        let began_us = self.environment.stopwatch_us();
+        let spike_us = self.settings.diagnostics.spike_us;
+        let thresholds = self.settings.diagnostics.log_thresholds;
+        let is_timed = thresholds[SLOW].min(spike_us) < QUICK_CALL_US || self.db.conditions.may_take_long;
+        let began_us = is_timed.then(|| self.environment.stopwatch_us());
+        let mark = reply.mark();
         let outcome = self.invoke(client, command, args, reply);
-        let duration_us = self.environment.stopwatch_us().saturating_sub(began_us);
-        if duration_us >= threshold_us && !matches!(outcome, Err(Error::Slow | Error::Block(_))) {
-            self.slow_log.entries.push_front(SlowCommand {
-                id: self.slow_log.next_id,
-                unix_seconds: self.db.now_ms() / 1000,
-                duration_us,
-                words: excerpt(args),
-                address: client.profile.origin.address.clone(),
-                client_name: shortened(&client.profile.name),
-            });
-            self.slow_log.next_id += 1;
-            self.slow_log.entries.truncate(self.settings.slow_log.max_entries);
+        if matches!(outcome, Err(Error::Slow | Error::Block(_))) {
+            return outcome;
+        }
+        let duration_us = began_us.map_or(0, |it| self.environment.stopwatch_us().saturating_sub(it));
+        let reply_bytes = reply.mark().saturating_sub(mark) as u64;
+        for (log, amount) in
+            [(SLOW, duration_us), (LARGE_REQUEST, request_bytes as u64), (LARGE_REPLY, reply_bytes)]
+        {
+            if amount >= thresholds[log] {
+                self.log_command(log, amount, client, args);
+            }
+        }
+        if duration_us >= spike_us {
+            let event = if command.has(FAST) { "fast-command" } else { "command" };
+            self.statistics.spikes.entry(event).or_default().add(self.db.now_ms() / 1000, duration_us / 1000);
         }
         outcome
+    }
+
+    #[cold]
+    fn log_command(&mut self, kind: usize, amount: u64, client: &Client, args: Args) {
+        let log = &mut self.logs[kind];
+        log.entries.push_front(LoggedCommand {
+            id: log.next_id,
+            unix_seconds: self.db.now_ms() / 1000,
+            amount,
+            words: excerpt(args),
+            address: client.profile.origin.address.clone(),
+            client_name: shortened(&client.profile.name),
+        });
+        log.next_id += 1;
+        log.entries.truncate(self.settings.diagnostics.log_entries[kind]);
     }
 
     /// Shows an executed command to the monitors, unless it is rolled back later.
@@ -137,20 +139,29 @@ fn monitor(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply)
     Ok(())
 }
 
-fn list_slow(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
-    if args.len() > 3 {
+/// Returns the log that a request of `SLOWLOG` or `COMMANDLOG` is about.
+fn chosen_log(args: Args) -> Result<usize> {
+    if is(args[0], "slowlog") {
+        return Ok(SLOW);
+    }
+    let log = LOG_NAMES.iter().position(|name| is(args[args.len() - 1], name));
+    log.ok_or(Error::text("ERR type should be one of the following: slow, large-request, large-reply"))
+}
+
+fn list(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    if args.len() > 3 && is(args[0], "slowlog") {
         return Err(Error::subcommand_syntax(args));
     }
     let count = args.get(2).map_or(Some(10), |word| parse_integer(word)).filter(|count| *count >= -1);
     let count = count.ok_or("ERR count should be greater than or equal to -1")?;
-    let entries = engine.slow_log.entries.iter().take(count.try_into().unwrap_or(usize::MAX));
+    let entries = engine.logs[chosen_log(args)?].entries.iter().take(count.try_into().unwrap_or(usize::MAX));
     engine.db.spend(entries.len() * WORK_PER_ENTRY)?;
     reply.array(entries.len());
     for entry in entries {
         reply.array(6);
         reply.integer(entry.id);
         reply.integer(entry.unix_seconds as i64);
-        reply.integer(entry.duration_us as i64);
+        reply.integer(entry.amount as i64);
         reply.array(entry.words.len());
         entry.words.iter().for_each(|word| reply.bulk(word));
         reply.bulk(entry.address.as_bytes());
@@ -159,18 +170,13 @@ fn list_slow(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply)
     Ok(())
 }
 
-fn count_slow(engine: &mut Engine, _: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    reply.count(engine.slow_log.entries.len());
+fn count(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    reply.count(engine.logs[chosen_log(args)?].entries.len());
     Ok(())
 }
 
-fn reset_slow(engine: &mut Engine, _: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    engine.slow_log.entries.clear();
+fn reset(engine: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    engine.logs[chosen_log(args)?].entries.clear();
     reply.ok();
-    Ok(())
-}
-
-fn no_samples(_: &mut Engine, _: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    reply.array(0);
     Ok(())
 }

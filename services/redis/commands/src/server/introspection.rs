@@ -49,14 +49,16 @@ fn describe(command: &Command, reply: &mut Reply) {
     reply.bulk(command.name.as_bytes());
     reply.integer(command.arity.into());
     let flags = FLAG_NAMES.iter().filter(|(flag, _)| command.has(*flag));
-    let has_movable_keys =
-        matches!(command.keys, Keys::Counted { .. } | Keys::Streams | Keys::Sort | Keys::Radius);
+    let has_movable_keys = matches!(
+        command.keys,
+        Keys::Counted { .. } | Keys::CountedPairs | Keys::Streams | Keys::Sort | Keys::Radius
+    );
     let flags = flags.map(|(_, name)| *name).chain(has_movable_keys.then_some("movablekeys"));
     reply.set(flags.clone().count());
     flags.for_each(|name| reply.status(name.as_bytes()));
     let positions = match command.keys {
         Keys::Counted { has_target: true, .. } | Keys::Sort | Keys::Radius => [1; 3],
-        Keys::None | Keys::Counted { .. } | Keys::Streams => [0; 3],
+        Keys::None | Keys::Counted { .. } | Keys::CountedPairs | Keys::Streams => [0; 3],
         Keys::ShardChannels(last) => [1, last.into(), 1],
         Keys::Range(first, last, step) => [first.into(), last.into(), step.into()],
     };

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_resp::Reply;
 
+use super::sentinel::events::is_event_channel;
 use crate::channels::Topic::{self, Channel, Pattern, ShardChannel};
 use crate::command::flags::*;
 use crate::command::{Args, Command, DataFunction, Keys, container, data, server};
@@ -26,6 +27,9 @@ pub(super) static COMMANDS: &[Command] = &[
     server("punsubscribe", -1, SUBSCRIPTION, unsubscribe),
     Command { keys: Keys::ShardChannels(-1), ..server("sunsubscribe", -1, SUBSCRIPTION, unsubscribe) },
     data("publish", 3, PUBSUB | FAST | REVERSIBLE, Keys::None, |db, args, reply| {
+        if is_event_channel(args[1]) {
+            return Err(Error::quoting("ERR the channel '", args[1], "' is reserved for Sentinel's events"));
+        }
         db.publish(Channel, args[1], args[2]).map(|count| reply.count(count))
     }),
     data("spublish", 3, PUBSUB | FAST | REVERSIBLE, Keys::ShardChannels(1), |db, args, reply| {
@@ -86,6 +90,9 @@ fn subscribe(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut R
     for word in &args[1..] {
         let name = Bytes::copy_from_slice(word);
         engine.db.channels.add(topic, name.clone(), client.id);
+        if !client.subscriptions(topic).contains(&name) {
+            engine.replay_switch(client, topic, word);
+        }
         client.set_subscribed(topic, name, true);
         confirm(client, &command, Some(word), reply);
     }

@@ -61,6 +61,7 @@ impl Engine {
         let log = core::mem::take(&mut self.users.log);
         self.read_system();
         self.users.log = log;
+        self.users.changed_at = self.db.system_changed_at;
         self.scripting.interpreter = None;
         client.profile = image.profile;
         client.tracking = image.tracking;
@@ -122,7 +123,8 @@ impl Engine {
         {
             let mark = reply.mark();
             let outcome = resolve(&args).and_then(|command| {
-                self.authorize(client, command, &args, Source::Exec)?;
+                self.authorize(client, command, &args, Source::Exec)
+                    .inspect_err(|error| self.count_rejection(&args, error))?;
                 self.invoke(client, command, &args, reply)
             });
             if let Err(Error::Limit(_)) = outcome {

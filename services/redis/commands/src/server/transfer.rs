@@ -195,6 +195,7 @@ fn apply(db: &mut Database, last_piece: &[u8], is_hidden: bool) -> Result {
             _ => return Err(MALFORMED),
         }
     }
+    db.check_level(edits.iter().map(|(_, _, edit)| *edit))?;
     db.write_in(SYSTEM, PIECES, Edit::Delete);
     edits.into_iter().for_each(|(number, key, edit)| db.write_in(number, key, edit));
     Ok(())

@@ -4,8 +4,6 @@ use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-const MAX_ENTRIES: usize = 128;
-
 /// An incident that recurs within this time is counted in the same entry.
 const GROUPING_MS: u64 = 60_000;
 
@@ -43,7 +41,6 @@ impl Log {
             self.created += 1;
             Entry { incident, id: self.created - 1, created_ms: now_ms, ..Entry::default() }
         });
-        self.entries.truncate(MAX_ENTRIES - 1);
         self.entries.push_front(Entry { count: entry.count + 1, client, updated_ms: now_ms, ..entry });
     }
 }

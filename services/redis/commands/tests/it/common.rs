@@ -40,11 +40,16 @@ struct Connection {
 pub struct Host {
     now_us: Cell<u64>,
     step_us: u64,
+    timer_ns: Cell<u64>,
 }
 
 impl Environment for Host {
     fn stopwatch_us(&self) -> u64 {
         self.now_us.replace(self.now_us.get() + self.step_us)
+    }
+
+    fn timer_ns(&self) -> u64 {
+        self.timer_ns.replace(self.timer_ns.get() + 2_000)
     }
 
     fn fill_secret(&self, secret: &mut [u8]) -> bool {
@@ -89,10 +94,19 @@ impl Driver {
     }
 
     fn start(step_us: u64) -> Self {
-        let host = Host { now_us: Cell::new(0), step_us };
+        let host = Host { now_us: Cell::new(0), step_us, timer_ns: Cell::new(0) };
+        Driver::in_environment(Box::new(host))
+    }
+
+    /// Like `locked`, with another host.
+    pub fn in_environment(environment: Box<dyn Environment>) -> Self {
         let mut driver = Driver {
-            engine: Engine::new(Table::new(SEED), Box::new(host), Random::new(1)),
-            conditions: Conditions { memory_limit: 128 << 20, ..Conditions::default() },
+            engine: Engine::new(Table::new(SEED), environment, Random::new(1)),
+            conditions: Conditions {
+                memory_limit: 128 << 20,
+                has_field_expiry: true,
+                ..Conditions::default()
+            },
             slow_calls: 0,
             connections: BTreeMap::new(),
             follower: Table::new(SEED),
@@ -279,7 +293,7 @@ impl Connection {
                 }
             }
             Response::Push(bytes) => self.pushes.extend(parse_all(&bytes)),
-            Response::Detached(_) | Response::Closed => self.is_closed = true,
+            Response::Detached(_) | Response::Closed | Response::Idle { .. } => self.is_closed = true,
         }
     }
 }

@@ -18,7 +18,7 @@ fn commit(driver: &mut Driver) {
 
 /// Turns the engine into a follower, and offers it a new connection's requests, which `;` separates in
 /// `lines`. Returns the raw replies, with spaces for line breaks.
-fn offer(driver: &mut Driver, has_leader: bool, lines: &str) -> String {
+pub fn offer(driver: &mut Driver, has_leader: bool, lines: &str) -> String {
     let mut requests = Vec::new();
     lines.split(';').for_each(|line| encode_request(&words(line), &mut requests));
     let session = new_session(Origin::default());

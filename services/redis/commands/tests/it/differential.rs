@@ -28,6 +28,7 @@ mod request;
 mod scripts;
 mod search;
 mod servers;
+mod settings;
 mod values;
 
 use quorate_resp::Frame;
@@ -65,6 +66,20 @@ fn arities_keys_and_flags_are_those_of_redis() {
 }
 
 #[test]
+fn the_newer_commands_on_data_have_the_arities_keys_and_flags_of_valkey() {
+    let [Some(mut redis), Some(mut valkey)] = ["REDIS_SERVER", "VALKEY_SERVER"].map(Process::start) else {
+        return;
+    };
+    let mut subject = Quorate::new();
+    let older = Grammar::read_all(&mut redis);
+    for Grammar { name, .. } in Grammar::read_all(&mut valkey) {
+        if older.iter().all(|it| it.name != name) {
+            assert_eq!(grammar::summary(&mut subject, &name), grammar::summary(&mut valkey, &name), "{name}");
+        }
+    }
+}
+
+#[test]
 fn every_command_of_redis_is_served_or_refused_by_name() {
     let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
     let listed = oracle.call(0, &Request::new("COMMAND LIST"));
@@ -82,7 +97,7 @@ fn every_command_of_redis_is_served_or_refused_by_name() {
 
 #[test]
 fn every_served_command_is_drawn_or_listed_with_a_reason() {
-    let Some(mut oracle) = Process::start("REDIS_SERVER") else { return };
+    let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
     let grammars = Grammar::read_all(&mut oracle);
     let mut served: Vec<_> = quorate_commands::commands()
         .flat_map(|command| command.subcommands().iter().chain([command]))

@@ -34,6 +34,8 @@ fn endless_calls_run_out_of_time() {
         "a(1e6):find('[^' .. ('b'):rep(1e4) .. ']*')",
         "a(1e6):find(a(1e5) .. 'b', 1, true)",
         "cjson.encode(shared(1))",
+        "cjson.encode_sparse_array(nil, 0), cjson.encode(long)",
+        "cjson.encode_max_depth(2e9), cjson.encode((function(t) t[1] = t return t end){})",
         "cmsgpack.pack(shared(1))",
         "table.insert({}, -2^40, 1)",
         "table.remove(long, 1)",
@@ -65,7 +67,7 @@ fn extreme_arguments_are_answered_at_once() {
         ("('%999999999d'):format(1)", "too long"),
         ("cjson.decode(('['):rep(1e5))", "too many nested"),
         ("cjson.encode((function(t) t[1] = t return t end){})", "excessive nesting"),
-        ("cjson.encode_max_depth(1e6)", "not supported"),
+        ("cjson.decode_max_depth(1e6) and #cjson.decode(('['):rep(3e4) .. (']'):rep(3e4)) + 76", "77"),
         ("cmsgpack.unpack(('\\145'):rep(1e5))", "too many nested"),
         ("cmsgpack.unpack(a(1e5))", "too many return values"),
         ("struct.unpack('dc0', struct.pack('d', 1e300))", "too short"),
@@ -89,4 +91,22 @@ fn recursion_through_callbacks_fits_a_small_stack() {
         }
     };
     std::thread::Builder::new().stack_size(2 << 20).spawn(test).unwrap().join().unwrap();
+}
+
+#[test]
+fn values_become_the_texts_of_redis() {
+    for (expression, expected) in [
+        ("tostring(cjson.null)", "'userdata: (nil)'"),
+        ("tonumber('nan') .. ('%d'):format(1e30)", "'nan-9223372036854775808'"),
+        ("server == redis and server.call('echo', 1700000000.992679)", "'1.7000000009926791e+9'"),
+    ] {
+        assert_eq!(run(&mut Driver::new(), expression), expected);
+    }
+}
+
+#[test]
+fn the_settings_of_cjson_end_with_their_script() {
+    let mut driver = Driver::new();
+    assert_eq!(run(&mut driver, "cjson.encode_number_precision(2) and cjson.encode(1.234)"), "'1.2'");
+    assert_eq!(run(&mut driver, "cjson.encode(1.234)"), "'1.234'");
 }

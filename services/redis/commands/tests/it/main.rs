@@ -3,13 +3,16 @@
 mod atomicity;
 mod bits_and_sort;
 mod blocking;
+mod busy;
 mod ceilings;
 mod collections;
 mod common;
+mod config;
 mod consistency;
 mod costs;
 mod diagnostics;
 mod differential;
+mod field_expiry;
 mod functions;
 mod import;
 mod libraries;
@@ -19,8 +22,10 @@ mod pressure;
 mod pubsub;
 mod scenario;
 mod scripts;
+mod sentinel;
 mod sessions;
 #[path = "../../../../../proof/harness/src/skip.rs"]
 mod skip;
+mod statistics;
 mod streams;
 mod users;

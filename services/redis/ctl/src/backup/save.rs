@@ -10,7 +10,7 @@ use quorate_backup::session::Session;
 use quorate_backup::{Location, Result, Run, create_private, failed, sealed, sync_dir};
 use quorate_cli::{Context, counted};
 use quorate_client::{ClientError, Connection};
-use quorate_transfer::backup::{Baseline, Execute, Sink, await_commit, load_journal, write_rdb};
+use quorate_transfer::backup::{Baseline, Dialect, Execute, Sink, await_commit, load_journal, write_rdb_in};
 use serde_json::json;
 use tonic::Status;
 
@@ -74,7 +74,13 @@ pub fn cache(run: &Run<'_>, name: &str, path: &Location) -> Result<Option<pb::Ba
 }
 
 /// `quorate cache save`. An existing file is replaced only by a complete one.
-pub async fn save_cache(context: &Context, cache: pb::Cache, path: PathBuf) -> Result<()> {
+pub async fn save_cache(
+    context: &Context,
+    cache: pb::Cache,
+    path: PathBuf,
+    is_for_redis: bool,
+) -> Result<()> {
+    let dialect = if is_for_redis { Dialect::Redis } else { Dialect::Valkey };
     if !cache.settings.unwrap_or_default().complete {
         return Err(ClientError::Input(format!("the cache {} is incomplete", cache.name)));
     }
@@ -84,7 +90,7 @@ pub async fn save_cache(context: &Context, cache: pb::Cache, path: PathBuf) -> R
     Session::run(context, Vec::new(), move |session| {
         let part = path.with_added_extension(format!("{}.part", std::process::id()));
         session.begin(format!("saving cache {}", cache.name), None);
-        let saved = write_file(session, &cache, &part)
+        let saved = write_file(session, &cache, &part, dialect)
             .and_then(|keys| fs::rename(&part, &path).map(|()| keys).map_err(failed(path.display())));
         session.clear();
         let keys = saved.inspect_err(|_| _ = fs::remove_file(&part))?;
@@ -95,7 +101,7 @@ pub async fn save_cache(context: &Context, cache: pb::Cache, path: PathBuf) -> R
     .await
 }
 
-fn write_file(session: &Session, cache: &pb::Cache, path: &Path) -> Result<u64> {
+fn write_file(session: &Session, cache: &pb::Cache, path: &Path, dialect: Dialect) -> Result<u64> {
     let execute: Execute = &|requests| execute(session, cache.id, requests);
     let unfinished = || ClientError::Input(format!("an import into the cache {} is unfinished", cache.name));
     let baseline = Baseline::take(execute)?.ok_or_else(unfinished)?;
@@ -104,8 +110,9 @@ fn write_file(session: &Session, cache: &pb::Cache, path: &Path) -> Result<u64> 
         .retry(|connection| load_journal(&|sink| fetch_journal(session, connection, cache.id, sink)))?;
     let volatile = cache.settings.unwrap_or_default().volatile.then_some(execute);
     volatile.inspect(|_| session.warn(SCANNED));
-    let keys =
-        write_rdb(&table, volatile, &mut |bytes| file.write_all(bytes).map_err(failed(path.display())))?;
+    let keys = write_rdb_in(dialect, &table, volatile, &mut |bytes| {
+        file.write_all(bytes).map_err(failed(path.display()))
+    })?;
     baseline.check(execute, volatile.is_some())?;
     file.sync_all().map_err(failed(path.display()))?;
     Ok(keys)

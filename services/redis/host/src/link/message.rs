@@ -68,6 +68,11 @@ pub enum Message {
     Acknowledge {
         bytes: u64,
     },
+    /// The settings that do not hold in a cache that the sender leads. It needs level 7.
+    UnmetSettings {
+        group: GroupId,
+        text: String,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -83,6 +88,7 @@ layout!(enum Message "message of a cache's link" {
     9 => Release { payload },
     10 => Congestion { group, is_congested },
     11 => Acknowledge { bytes },
+    12 => UnmetSettings { group, text },
 });
 
 impl Message {
@@ -99,6 +105,7 @@ impl Message {
             | Message::Release { .. }
             | Message::Congestion { .. }
             | Message::Acknowledge { .. }
+            | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
         }
     }
@@ -145,7 +152,17 @@ mod tests {
         check(
             "tests/encodings/link-level-7.txt",
             &Form::of(variant),
-            [Message::Congestion { group: 1, is_congested: true }, Message::Acknowledge { bytes: 1 }],
+            [
+                Message::Congestion { group: 1, is_congested: true },
+                Message::Acknowledge { bytes: 1 },
+                Message::UnmetSettings { group: 1, text: "ab".into() },
+                Message::Response {
+                    group: 1,
+                    client: 2,
+                    attachment: 3,
+                    response: Response::Idle { timeout_ms: 4 },
+                },
+            ],
         );
     }
 }

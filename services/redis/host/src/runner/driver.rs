@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use quorate_cache::{Address, Cache, Clock, Event, Input, Limits, Mark, Output, Request};
-use quorate_commands::{Answer, LocalCall, Response};
+use quorate_commands::{Answer, LocalCall};
+use quorate_kv::levels;
 use quorate_node::replica::apply::KindHost;
 use quorate_protocol::NodeId;
 use tokio::task::{AbortHandle, spawn_blocking};
@@ -19,7 +20,7 @@ use tokio::task::{AbortHandle, spawn_blocking};
 use super::Runner;
 use crate::environment::MemberEnvironment;
 use crate::journal::JournalHost;
-use crate::link::{LOCAL_LINK, Message};
+use crate::link::Message;
 use crate::route::{Mail, Route, Target};
 use crate::shared::{Shared, secret_number};
 use crate::time::monotonic_ms;
@@ -82,9 +83,13 @@ pub struct Driver {
     resume_ms: Option<u64>,
 }
 
-fn new_cache(shared: &Arc<Shared>, route: &Route) -> Box<Cache> {
-    let environment =
-        MemberEnvironment { shared: Arc::downgrade(shared), group: route.group, flushes: Default::default() };
+fn new_cache(shared: &Arc<Shared>, route: &Route, journal: &JournalHost) -> Box<Cache> {
+    let environment = MemberEnvironment {
+        shared: Arc::downgrade(shared),
+        group: route.group,
+        inbox: Arc::clone(&journal.inbox),
+        flushes: Default::default(),
+    };
     Box::new(Cache::new(Limits::default(), Box::new(environment), std::array::from_fn(|_| secret_number())))
 }
 
@@ -96,7 +101,7 @@ impl Driver {
         runner: &Weak<Runner>,
     ) -> Self {
         Driver {
-            cache: new_cache(shared, route),
+            cache: new_cache(shared, route, journal),
             shared: Arc::clone(shared),
             route: Arc::clone(route),
             journal: Arc::clone(journal),
@@ -153,6 +158,9 @@ impl Driver {
         if may_take_long && self.cache.has_slow_call() {
             self.run(Cache::run_slow_call);
             self.run(Cache::flush);
+        }
+        if self.cache.is_serving() {
+            self.route.unmet_settings.lock().clone_from(&self.cache.engine().settings().unmet);
         }
         let uncommitted_bytes = self.cache.uncommitted_bytes();
         self.set_proposed(self.round.map_or(0, |_| uncommitted_bytes.min(MAX_PROPOSED_BYTES / 2)));
@@ -227,6 +235,7 @@ impl Driver {
         limits.quick_response_bytes = self.route.transit().limit / 4;
         limits.is_disk_full = self.route.is_disk_full.load(Ordering::Relaxed);
         limits.is_congested = self.route.is_congested();
+        limits.has_field_expiry = self.shared.cluster.node.level.get() >= levels::FIELD_EXPIRY;
         limits.window_bytes = match self.journal.replica().unsaved.is_behind() {
             true => 0,
             false => {
@@ -243,7 +252,7 @@ impl Driver {
     fn carry_out(&mut self, output: Output) {
         let replica = self.journal.replica();
         match output {
-            Output::Respond(address, response) => self.respond(address, response),
+            Output::Respond(address, response) => self.shared.respond(&self.route, address, response),
             Output::Propose(entries) => replica.orderer().propose(entries),
             Output::ProposeAsLeader { round, entry } => {
                 replica.orderer().propose_as_leader(round, vec![entry])
@@ -253,14 +262,6 @@ impl Driver {
             Output::Read(offset) => self.reading = (!self.is_damaged).then_some(offset),
             Output::Free(garbage) => drop(spawn_blocking(move || drop(garbage))),
             Output::Damaged(damage) => self.set_damage(Some(damage.to_string())),
-        }
-    }
-
-    fn respond(&self, address: Address, response: Response) {
-        if address.link == LOCAL_LINK {
-            self.route.deliver(address.client, address.attachment, response);
-        } else if let Some(link) = self.shared.links.read().get(&address.link) {
-            link.respond(&self.route, address, response);
         }
     }
 
@@ -368,7 +369,7 @@ impl Driver {
     /// Replaces the cache after a panic. A panic during loading would only recur, so it marks the replica as
     /// damaged.
     fn replace_cache(&mut self, was_loaded: bool) {
-        let broken = std::mem::replace(&mut self.cache, new_cache(&self.shared, &self.route));
+        let broken = std::mem::replace(&mut self.cache, new_cache(&self.shared, &self.route, &self.journal));
         spawn_blocking(move || drop(broken));
         self.confirmation.take().inspect(AbortHandle::abort);
         self.reset_clients();

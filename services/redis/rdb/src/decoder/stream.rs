@@ -21,7 +21,8 @@ impl Decoder<'_> {
             let node = self.string()?;
             len += self.node(StreamId::from_be_bytes(base), Listpack::new(&node)?, &mut top)?;
         }
-        check(self.input.number()? == len, "length of a stream")?;
+        // Some releases of Redis have stored a wrong length. The entries themselves have been validated.
+        let stored_len = self.input.number()?;
         let last_id = self.id()?;
         check(last_id >= top, "order of ids")?;
         let mut max_deleted_id = StreamId::MIN;
@@ -30,7 +31,11 @@ impl Decoder<'_> {
             let _first_id = self.id()?;
             max_deleted_id = self.id()?;
             entries_added = self.input.number()?;
-            check((len..=i64::MAX as u64).contains(&entries_added), "number of added entries")?;
+            check(
+                (len.min(stored_len)..=i64::MAX as u64).contains(&entries_added),
+                "number of added entries",
+            )?;
+            entries_added = entries_added.max(len);
         }
         self.edits.push(Edit::SetStreamIds { last_id, max_deleted_id, entries_added }, 0)?;
         for _ in 0..self.input.number()? {

@@ -1,7 +1,7 @@
 //! Old encodings and damaged input. The tests of `quorate-commands` exchange data with genuine servers.
 
 use quorate_protocol::Random;
-use quorate_rdb::{Error, Item, Reader, Writer, decode, dump};
+use quorate_rdb::{Dialect, Error, Item, Reader, Writer, decode, dump};
 use quorate_table::{Edit, Table};
 
 const ZIPLIST: &[u8] = b"\x18\x18\0\0\0\x12\0\0\0\x04\0\0\x01a\x03\xf3\x02\xfe\xff\x03\xf0\0\0\x80\xff";
@@ -162,4 +162,37 @@ fn the_data_of_a_module_outside_keys_is_named() {
     let mut file = &b"REDIS0011\xf7\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x02\x02\x05\x01x\0"[..];
     assert_eq!(Reader::default().read(&mut file), Ok(Some(Item::ModuleData(*b"ReJSON-RL"))));
     assert!(file.is_empty());
+}
+
+#[test]
+fn the_expiring_fields_of_redis_are_converted_to_those_of_valkey_and_back() {
+    let listpack = b"\x15\x15\0\0\0\x06\0\x81a\x02\x01\x01\x09\x01\x81b\x02\x02\x01\0\x01\xff";
+    let expected = [&b"\x16\x02\x01a\x011\x09\0\0\0\0\0\0\0\x01b\x012"[..], &[0xff; 8], &[80, 0]].concat();
+    for value in [
+        b"\x16\x02\x09\x01a\x011\0\x01b\x012".to_vec(),
+        b"\x18\x07\0\0\0\0\0\0\0\x02\x03\x01a\x011\0\x01b\x012".to_vec(),
+        [&b"\x17"[..], listpack].concat(),
+        [&b"\x19\x09\0\0\0\0\0\0\0"[..], listpack].concat(),
+    ] {
+        assert!((0..value.len()).all(|len| rewritten(&sealed(&value[..len])).is_err()));
+        let payload = rewritten(&sealed(&value)).unwrap();
+        assert!(payload.starts_with(&expected), "{value:?}");
+        let mut file = Vec::new();
+        let mut writer = Writer::with_expiring_fields(Dialect::Redis, &mut file);
+        writer.payload(0, b"k", None, &payload, &mut file).unwrap();
+        writer.finish(&mut file);
+        let Some(Item::Key { payload: converted, .. }) = read(&file).unwrap().pop() else { panic!("no key") };
+        assert_eq!((converted[0], rewritten(&converted)), (0x18, Ok(payload)));
+    }
+}
+
+#[test]
+fn the_wrong_length_of_a_stream_is_corrected() {
+    let mut value = stream([1, 2]);
+    let expected = rewritten(&sealed(&value)).unwrap();
+    let at = value.windows(3).position(|bytes| bytes == b"\x02\0\x09").unwrap();
+    for len in [0, 3] {
+        value[at] = len;
+        assert_eq!(rewritten(&sealed(&value)).unwrap(), expected);
+    }
 }

@@ -5,13 +5,20 @@ use rilua::vm::state::LuaState;
 use rilua::{LuaResult, Val};
 
 use super::Functions;
+use crate::conversions::text_of;
 use crate::values::{
     Buffer, StringRef, arg, arg_count, bytes, bytes_arg, element, integer_arg, integer_or, length, reserve,
     results, step_over, string, string_arg, table_arg, throw, to_string, until_nul,
 };
 
-pub(super) const FUNCTIONS: Functions =
-    &[("assert", assert), ("error", error), ("select", select), ("tonumber", tonumber), ("unpack", unpack)];
+pub(super) const FUNCTIONS: Functions = &[
+    ("assert", assert),
+    ("error", error),
+    ("select", select),
+    ("tonumber", tonumber),
+    ("tostring", tostring),
+    ("unpack", unpack),
+];
 
 fn assert(state: &mut LuaState) -> LuaResult<u32> {
     if arg(state, 1).is_truthy() || arg(state, 2).is_nil() {
@@ -57,6 +64,14 @@ fn select(state: &mut LuaState) -> LuaResult<u32> {
     if index < 1 { Err(state.arg_error(1, "index out of range")) } else { Ok((count - index) as u32) }
 }
 
+fn tostring(state: &mut LuaState) -> LuaResult<u32> {
+    let value @ (Val::Num(_) | Val::LightUserdata(_)) = arg(state, 1) else {
+        return base::lua_tostring(state);
+    };
+    let text = string(state, text_of(value).as_bytes());
+    results(state, &[text])
+}
+
 fn tonumber(state: &mut LuaState) -> LuaResult<u32> {
     let radix = integer_or(state, 2, 10)?;
     if radix == 10 {
@@ -68,11 +83,14 @@ fn tonumber(state: &mut LuaState) -> LuaResult<u32> {
     if !(2..=36).contains(&radix) {
         return Err(state.arg_error(2, "base out of range"));
     }
-    let digits = match text.trim_ascii() {
+    let text = until_nul(&text).trim_ascii();
+    let ([b'+' | b'-', unsigned @ ..] | unsigned) = text;
+    let digits = match unsigned {
         [b'0', b'x' | b'X', digits @ ..] if radix == 16 => digits,
-        [b'+', digits @ ..] | digits => digits,
+        digits => digits,
     };
-    let number = parse_digits(digits, radix as u32);
+    let number = parse_digits(digits, radix as u32)
+        .map(|number| if text[0] == b'-' && number < u64::MAX { number.wrapping_neg() } else { number });
     results(state, &[number.map_or(Val::Nil, |number| Val::Num(number as f64))])
 }
 

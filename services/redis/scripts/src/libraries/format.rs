@@ -6,9 +6,8 @@ use rilua::vm::state::LuaState;
 
 use super::Functions;
 use crate::budget::step;
-use crate::values::{
-    Buffer, arg_count, bytes, bytes_arg, integer_arg, number_arg, string_arg, to_unsigned, until_nul,
-};
+use crate::conversions::{float, to_signed, to_unsigned};
+use crate::values::{Buffer, arg_count, bytes, bytes_arg, integer_arg, number_arg, string_arg, until_nul};
 
 pub(super) const FUNCTIONS: Functions = &[("format", format)];
 
@@ -77,7 +76,7 @@ impl<'a> Conversion<'a> {
 
     fn write(&self, state: &mut LuaState, n: usize, out: &mut Buffer) -> LuaResult<()> {
         let mut text = match self.letter {
-            b'c' => self.pad("", &[integer_arg(state, n)? as u8], false),
+            b'c' => self.pad("", &[i32::try_from(integer_arg(state, n)?).unwrap_or(0) as u8], false),
             b'd' | b'i' | b'o' | b'u' | b'x' | b'X' => self.integer(number_arg(state, n)?),
             b'e' | b'E' | b'f' | b'g' | b'G' => self.float(number_arg(state, n)?),
             b'q' => return string_arg(state, n).and_then(|text| out.push_quoted(state, text, escape)),
@@ -113,7 +112,7 @@ impl<'a> Conversion<'a> {
     fn integer(&self, number: f64) -> Vec<u8> {
         let bits = to_unsigned(number);
         let (prefix, digits) = match self.letter {
-            b'd' | b'i' => (self.sign(number <= -1.0), (number as i64).unsigned_abs().to_string()),
+            b'd' | b'i' => (self.sign(to_signed(number) < 0), to_signed(number).unsigned_abs().to_string()),
             b'u' => ("", bits.to_string()),
             b'o' => ("", format!("{bits:o}")),
             _ => (if self.has(b'#') && bits != 0 { "0x" } else { "" }, format!("{bits:x}")),
@@ -140,30 +139,6 @@ impl<'a> Conversion<'a> {
             [&b" ".repeat(missing), prefix.as_bytes(), body].concat()
         }
     }
-}
-
-/// Formats a number as `%e`, `%f` or `%g`. The alternative form is that of the flag `#`.
-pub(super) fn float(number: f64, letter: u8, precision: usize, is_alternative: bool) -> String {
-    if !number.is_finite() {
-        return number.to_string().to_ascii_lowercase();
-    }
-    let decimals = precision.saturating_sub(usize::from(letter == b'g'));
-    let scientific = format!("{number:.decimals$e}");
-    let (mantissa, exponent) = scientific.split_once('e').unwrap_or_default();
-    let exponent: isize = exponent.parse().unwrap_or_default();
-    let (mut digits, suffix) = match (letter, decimals.checked_add_signed(-exponent)) {
-        (b'f', _) => (format!("{number:.decimals$}"), String::new()),
-        (b'g', Some(decimals)) if exponent >= -4 => (format!("{number:.decimals$}"), String::new()),
-        _ => (mantissa.to_owned(), format!("e{exponent:+03}")),
-    };
-    match (digits.contains('.'), is_alternative) {
-        (false, true) => digits.push('.'),
-        (true, false) if letter == b'g' => {
-            digits.truncate(digits.trim_end_matches('0').trim_end_matches('.').len())
-        }
-        _ => {}
-    }
-    digits + &suffix
 }
 
 fn escape(byte: u8, out: &mut Vec<u8>) {

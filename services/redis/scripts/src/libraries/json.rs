@@ -1,4 +1,6 @@
-//! The library `cjson` with its default settings. Neither direction recurses.
+//! The library `cjson`. Neither direction recurses.
+
+mod settings;
 
 use rilua::error::{LuaError, runtime_error};
 use rilua::vm::state::LuaState;
@@ -6,36 +8,42 @@ use rilua::{LuaResult, Val};
 
 use super::Functions;
 use super::base::parse_digits;
-use super::format::{float, take_while};
-use crate::budget::step;
+use super::format::take_while;
+use crate::budget::{charge, step};
+use crate::conversions::with_precision;
 use crate::values::{
-    Buffer, TableRef, arg, arg_count, bytes_arg, element, new_string, new_table, next, results, set, shape,
-    until_nul,
+    Buffer, TableRef, arg, arg_count, bytes_arg, element, function, new_string, new_table, next, results,
+    set, set_field, shape, string, until_nul,
 };
+pub(crate) use settings::reset_settings;
+use settings::{AS_NULL, Setting, Settings};
 
-pub(super) const FUNCTIONS: Functions = &[
-    ("encode", encode),
-    ("decode", decode),
-    ("decode_invalid_numbers", |_| refuse("decode_invalid_numbers")),
-    ("decode_max_depth", |_| refuse("decode_max_depth")),
-    ("encode_invalid_numbers", |_| refuse("encode_invalid_numbers")),
-    ("encode_keep_buffer", |_| refuse("encode_keep_buffer")),
-    ("encode_max_depth", |_| refuse("encode_max_depth")),
-    ("encode_number_precision", |_| refuse("encode_number_precision")),
-    ("encode_sparse_array", |_| refuse("encode_sparse_array")),
-    ("new", |_| refuse("new")),
-];
+const FUNCTIONS: Functions = &[("encode", encode), ("decode", decode), ("new", new)];
 
-pub(super) const NULL: Val = Val::LightUserdata(0);
-
-const MAX_DEPTH: usize = 1000;
+const NULL: Val = Val::LightUserdata(0);
 
 /// Pairs of a byte and the letter that stands for it after a backslash.
 const ESCAPES: [&[u8; 2]; 8] = [b"\"\"", b"\\\\", b"//", b"\x08b", b"\x0cf", b"\nn", b"\rr", b"\tt"];
 
-/// Refuses a function that configures `cjson`. In Redis, such a setting changes what later scripts see.
-fn refuse(name: &str) -> LuaResult<u32> {
-    Err(runtime_error(format!("cjson.{name} is not supported: the settings of cjson are fixed")))
+/// Makes a copy of the library, which keeps its settings in the table `holder`.
+pub(super) fn instance(state: &mut LuaState, holder: Val) -> LuaResult<Val> {
+    let library = Val::Table(new_table(state)?);
+    for (name, run) in FUNCTIONS.iter().chain(settings::FUNCTIONS) {
+        let value = function(state, *run, &[holder]);
+        set_field(state, library, name, value)?;
+    }
+    for (name, value) in
+        [("null", NULL), ("_NAME", string(state, b"cjson")), ("_VERSION", string(state, b"2.1.0"))]
+    {
+        set_field(state, library, name, value)?;
+    }
+    Ok(library)
+}
+
+fn new(state: &mut LuaState) -> LuaResult<u32> {
+    let holder = new_table(state)?;
+    let library = instance(state, Val::Table(holder))?;
+    results(state, &[library])
 }
 
 fn only_arg(state: &LuaState) -> LuaResult<Val> {
@@ -49,18 +57,32 @@ enum Open {
 }
 
 impl Open {
-    fn begin(state: &mut LuaState, table: TableRef, out: &mut Buffer) -> LuaResult<Self> {
+    fn begin(
+        state: &mut LuaState,
+        table: TableRef,
+        settings: &Settings,
+        out: &mut Buffer,
+    ) -> LuaResult<Self> {
         match shape(state, table)? {
-            (count, Some(len)) if len > (2 * count).max(10) => {
+            (count, Some(len))
+                if settings.is_too_sparse(count, len) && settings[Setting::ConvertsSparse] == 0 =>
+            {
                 Err(cannot_encode(Val::Table(table), "excessively sparse array"))
             }
-            (_, Some(len @ 1..)) => out.push(state, b"[").map(|()| Open::Array { table, index: 0, len }),
+            (count, Some(len @ 1..)) if !settings.is_too_sparse(count, len) => {
+                out.push(state, b"[").map(|()| Open::Array { table, index: 0, len })
+            }
             _ => out.push(state, b"{").map(|()| Open::Object { table, key: Val::Nil }),
         }
     }
 
     /// Writes all that precedes the next value and returns that value, or writes the closing bracket.
-    fn advance(&mut self, state: &mut LuaState, out: &mut Buffer) -> LuaResult<Option<Val>> {
+    fn advance(
+        &mut self,
+        state: &mut LuaState,
+        settings: &Settings,
+        out: &mut Buffer,
+    ) -> LuaResult<Option<Val>> {
         match self {
             Open::Array { index, len, .. } if index == len => out.push(state, b"]").map(|()| None),
             Open::Array { table, index, .. } => {
@@ -76,7 +98,9 @@ impl Open {
                 *key = name;
                 match name {
                     Val::Str(text) => out.push_quoted(state, text, escape)?,
-                    Val::Num(number) => out.push(state, format!("\"{}\"", digits(number)?).as_bytes())?,
+                    Val::Num(number) => {
+                        out.push(state, format!("\"{}\"", digits(number, settings)?).as_bytes())?
+                    }
                     _ => return Err(cannot_encode(name, "table key must be a number or string")),
                 }
                 out.push(state, b":").map(|()| Some(value))
@@ -87,6 +111,7 @@ impl Open {
 
 fn encode(state: &mut LuaState) -> LuaResult<u32> {
     let mut value = Some(only_arg(state)?);
+    let settings = Settings::read(state);
     let mut out = Buffer::default();
     let mut open = Vec::new();
     loop {
@@ -95,21 +120,24 @@ fn encode(state: &mut LuaState) -> LuaResult<u32> {
             None => drop(open.pop()),
             Some(Val::Nil | Val::LightUserdata(0)) => out.push(state, b"null")?,
             Some(Val::Bool(flag)) => out.push(state, if flag { b"true" } else { b"false" })?,
-            Some(Val::Num(number)) => out.push(state, digits(number)?.as_bytes())?,
+            Some(Val::Num(number)) => out.push(state, digits(number, &settings)?.as_bytes())?,
             Some(Val::Str(text)) => out.push_quoted(state, text, escape)?,
-            Some(Val::Table(table)) if open.len() < MAX_DEPTH => {
-                open.push(Open::begin(state, table, &mut out)?)
+            Some(Val::Table(table)) if open.len() < settings[Setting::EncodeDepth] as usize => {
+                if open.len() == open.capacity() {
+                    charge(state, open.len() * size_of::<Open>())?;
+                }
+                open.push(Open::begin(state, table, &settings, &mut out)?)
             }
             Some(Val::Table(_)) => {
                 return Err(runtime_error(format!(
                     "Cannot serialise, excessive nesting ({})",
-                    MAX_DEPTH + 1
+                    open.len() + 1
                 )));
             }
             Some(other) => return Err(cannot_encode(other, "type not supported")),
         }
         let Some(innermost) = open.last_mut() else { return out.finish(state) };
-        value = innermost.advance(state, &mut out)?;
+        value = innermost.advance(state, &settings, &mut out)?;
     }
 }
 
@@ -117,12 +145,13 @@ fn cannot_encode(value: Val, reason: &str) -> LuaError {
     runtime_error(format!("Cannot serialise {}: {reason}", value.type_name()))
 }
 
-fn digits(number: f64) -> LuaResult<String> {
-    if !number.is_finite() {
-        return Err(cannot_encode(Val::Num(number), "must not be NaN or Inf"));
+fn digits(number: f64, settings: &Settings) -> LuaResult<String> {
+    match settings[Setting::EncodesInvalid] {
+        0 if !number.is_finite() => Err(cannot_encode(Val::Num(number), "must not be NaN or Inf")),
+        AS_NULL if !number.is_finite() => Ok("null".into()),
+        _ if number.is_nan() => Ok("nan".into()),
+        _ => Ok(with_precision(number, settings[Setting::Precision] as u32)),
     }
-    let is_short_integer = number.fract() == 0.0 && number.abs() < 1e14;
-    Ok(if is_short_integer { number.to_string() } else { float(number, b'g', 14, false) })
 }
 
 fn escape(byte: u8, out: &mut Vec<u8>) {
@@ -142,7 +171,8 @@ fn decode(state: &mut LuaState) -> LuaResult<u32> {
         return Err(runtime_error("JSON parser does not support UTF-16 or UTF-32"));
     }
     let rest = until_nul(&text);
-    let mut parser = Parser { state, len: rest.len(), rest, token: Token::End, position: 0 };
+    let settings = Settings::read(state);
+    let mut parser = Parser { state, settings, len: rest.len(), rest, token: Token::End, position: 0 };
     parser.advance()?;
     let value = parser.value()?;
     parser.expect(Token::End, "the end")?;
@@ -159,6 +189,7 @@ enum Token {
 
 struct Parser<'a> {
     state: &'a mut LuaState,
+    settings: Settings,
     len: usize,
     rest: &'a [u8],
     token: Token,
@@ -174,8 +205,10 @@ impl Parser<'_> {
         loop {
             let mut value = match self.token {
                 Token::Scalar(value) => self.advance().map(|()| value)?,
-                Token::Punctuation(b'[' | b'{') if open.len() == MAX_DEPTH => {
-                    let place = format!("({}) at character {}", MAX_DEPTH + 1, self.position);
+                Token::Punctuation(b'[' | b'{')
+                    if open.len() == self.settings[Setting::DecodeDepth] as usize =>
+                {
+                    let place = format!("({}) at character {}", open.len() + 1, self.position);
                     return Err(runtime_error(format!("Found too many nested data structures {place}")));
                 }
                 Token::Punctuation(bracket @ (b'[' | b'{')) => {
@@ -253,6 +286,10 @@ impl Parser<'_> {
             _ if self.rest.starts_with(b"true") => (Token::Scalar(Val::Bool(true)), 4),
             _ if self.rest.starts_with(b"false") => (Token::Scalar(Val::Bool(false)), 5),
             _ if self.rest.starts_with(b"null") => (Token::Scalar(NULL), 4),
+            [first, ..] if self.settings[Setting::DecodesInvalid] == 0 && is_extension(self.rest) => (
+                Token::Invalid(if matches!(first, b'-' | b'0') { "invalid number" } else { "invalid token" }),
+                0,
+            ),
             [first, ..] => match leading_number(self.rest) {
                 Some((number, len)) if first != b'.' => (Token::Scalar(Val::Num(number)), len),
                 _ if matches!(first, b'+' | b'-') => (Token::Invalid("invalid number"), 0),
@@ -296,6 +333,12 @@ impl Parser<'_> {
         self.position += at;
         Ok((Token::Invalid(reason), 0))
     }
+}
+
+/// Returns true if `text` begins like a number that only `strtod` accepts, and not JSON.
+fn is_extension(text: &[u8]) -> bool {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    matches!(unsigned, [b'+' | b'i' | b'I' | b'n' | b'N', ..] | [b'0', b'0'..=b'9' | b'x' | b'X', ..])
 }
 
 /// Returns the number that `strtod` would read and its length, but without hexadecimal fractions.

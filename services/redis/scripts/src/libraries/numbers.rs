@@ -27,6 +27,7 @@ pub(super) const MATH: Functions = &[
     ("ldexp", ldexp),
     ("max", |state| extreme(state, f64::gt)),
     ("min", |state| extreme(state, f64::lt)),
+    ("modf", modf),
     ("random", random),
     ("randomseed", randomseed),
 ];
@@ -65,6 +66,13 @@ fn extreme(state: &mut LuaState, is_beyond: fn(&f64, &f64) -> bool) -> LuaResult
         }
     }
     results(state, &[Val::Num(best)])
+}
+
+/// Unlike the interpreter's `modf`, this keeps the sign of a fraction that is zero.
+fn modf(state: &mut LuaState) -> LuaResult<u32> {
+    let number = number_arg(state, 1)?;
+    let fraction = if number.is_infinite() { 0.0 } else { number.fract() };
+    results(state, &[Val::Num(number.trunc()), Val::Num(fraction.copysign(number))])
 }
 
 /// Clamps the exponent, because the time of the interpreter's `ldexp` grows with it. Exponents beyond the

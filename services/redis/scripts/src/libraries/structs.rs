@@ -8,9 +8,10 @@ use super::Functions;
 use super::base::parse_digits;
 use super::format::take_while;
 use crate::budget::step;
+use crate::conversions::to_unsigned;
 use crate::values::{
     Buffer, arg_count, bytes, bytes_arg, integer_or, number_arg, reserve, results, string_arg, substring,
-    to_unsigned, until_nul,
+    until_nul,
 };
 
 pub(super) const FUNCTIONS: Functions = &[("pack", pack), ("unpack", unpack), ("size", size)];
@@ -153,8 +154,9 @@ fn unpack(state: &mut LuaState) -> LuaResult<u32> {
         at += padding;
         if letter == b'c' && size == 0 {
             let previous = state.check_number(arg_count(state)).ok().filter(|_| state.top > first);
-            size = to_unsigned(previous.ok_or_else(|| runtime_error("format 'c0' needs a previous size"))?)
-                as usize;
+            let number: f64 = previous.ok_or_else(|| runtime_error("format 'c0' needs a previous size"))?;
+            // A huge size must not wrap around.
+            size = to_unsigned(number.min(i64::MAX as f64)) as usize;
             state.pop();
         }
         let rest = bytes(state, data).get(at..).filter(|rest| rest.len() >= size);

@@ -6,6 +6,7 @@ use rilua::{LuaResult, Val};
 
 use super::Functions;
 use crate::budget::step;
+use crate::conversions::text_of;
 use crate::sandbox::unless_view;
 use crate::values::{
     Buffer, TableRef, arg, arg_count, bytes, bytes_arg, call, element, integer_arg, integer_or, length, next,
@@ -37,7 +38,7 @@ fn concat(state: &mut LuaState) -> LuaResult<u32> {
         step(state, 2)?;
         match element(state, table, index) {
             Val::Str(text) => out.push_string(state, text)?,
-            number @ Val::Num(_) => out.push(state, number.to_string().as_bytes())?,
+            number @ Val::Num(_) => out.push(state, text_of(number).as_bytes())?,
             other => {
                 let kind = other.type_name();
                 return Err(runtime_error(format!(

@@ -11,6 +11,7 @@ use crate::{Db, Edit, Mutation, SYSTEM, Table, allocation, value};
 
 /// The estimated size of a leaf and its parent, which each further edit of a large value may copy.
 const LEAF_COPY_BYTES: usize = 1536;
+const EXPIRING_HASH_TREES: usize = 3;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Role {
@@ -155,6 +156,7 @@ impl Table {
     fn update(&mut self, key: Key<'_>, edit: Edit<'_>, role: Role) -> Option<()> {
         let mut old = None;
         let mut overwritten = 0;
+        let mut copied = copied_bytes(edit);
         let saved = self.history.find(key);
         let freed = self.databases[usize::from(key.db)].update(key.hash, key.name, |record| {
             let keep = match role {
@@ -162,16 +164,19 @@ impl Table {
                 Role::Follower => removes_many(edit),
             };
             old = keep.then(|| record.clone());
+            if record.has_expiry_trees() {
+                copied *= EXPIRING_HASH_TREES;
+            }
             let before = record.memory();
             value::apply(record, edit, self.seed);
             overwritten = written_bytes(edit).saturating_sub(record.memory().saturating_sub(before));
         })?;
         if let Some(old) = old {
-            let memory = (unshared_memory(&old) + copied_bytes(edit) + freed + overwritten).min(old.memory());
+            let memory = (unshared_memory(&old) + copied + freed + overwritten).min(old.memory());
             self.retire(key, Some(old), memory, role);
         } else if let Some(index) = saved {
             self.history.mark(key);
-            self.history.charge(index, freed + overwritten, copied_bytes(edit));
+            self.history.charge(index, freed + overwritten, copied);
         }
         Some(())
     }
@@ -215,6 +220,7 @@ fn written_bytes(edit: Edit<'_>) -> usize {
     match edit {
         Edit::SetRange { bytes, .. }
         | Edit::SetField { value: bytes, .. }
+        | Edit::ExpireField { field: bytes, .. }
         | Edit::SetElement { element: bytes, .. } => bytes.len(),
         _ => 0,
     }

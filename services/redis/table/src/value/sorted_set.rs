@@ -2,8 +2,8 @@
 
 use core::ops::Range;
 
-use super::map::{self, LargeMap, Map};
-use super::{PACKED_ENTRIES, PACKED_ENTRY_BYTES};
+use super::map::{LargeMap, Map};
+use super::{PACKED_ENTRIES, PACKED_ENTRY_BYTES, map_edits};
 use crate::Sequence;
 use crate::hashing::Seed;
 use crate::items::{Item, Items, clamp};
@@ -93,7 +93,7 @@ pub(super) fn set(record: &mut Record, member: &[u8], score: f64, seed: Seed) {
     if let Some(Body::SortedSet { scores, ranks }) = record.body_mut() {
         return set_large(scores, ranks, new);
     }
-    map::remove(record, member);
+    map_edits::remove(record, member);
     let run = record.run();
     if run.len < PACKED_ENTRIES && member.len() <= PACKED_ENTRY_BYTES {
         let at = run.take_while(|item| item.key() < new.key()).count();
@@ -115,7 +115,7 @@ fn set_large(scores: &mut LargeMap, ranks: &mut Tree, item: Item<'_>) {
 
 pub(super) fn remove(record: &mut Record, member: &[u8]) {
     let Some(Body::SortedSet { scores, ranks }) = record.body_mut() else {
-        return map::remove(record, member);
+        return map_edits::remove(record, member);
     };
     if let Some(old) = scores.get(member) {
         ranks.remove(stored_order(old), member);

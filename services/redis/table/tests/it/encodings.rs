@@ -69,6 +69,8 @@ fn mutations_are_encoded_as_recorded() {
     ];
     let samples = edits(300).into_iter().map(|edit| vec![of_key(edit)]).chain(others);
     encodings::check("tests/encodings/mutations-level-6.txt", &form, samples);
+    let expiry = of_key(Edit::ExpireField { field: b"a", expires_ms: Some(300) });
+    encodings::check("tests/encodings/mutations-level-7.txt", &form, [vec![expiry]]);
 }
 
 #[test]

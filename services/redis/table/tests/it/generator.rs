@@ -78,6 +78,9 @@ pub fn edit_value(
         (Type::List, 1) => Edit::SetElement { index, element: a },
         (Type::List, _) => Edit::InsertElement { index, element: a },
         (Type::Hash, 0..3) => Edit::RemoveField(a),
+        (Type::Hash, 3..6) => {
+            Edit::ExpireField { field: a, expires_ms: random.percent(80).then(|| random.below(100)) }
+        }
         (Type::Hash, _) => Edit::SetField { field: a, value: b },
         (Type::Set, 0..3) => Edit::RemoveMember(a),
         (Type::Set, _) => Edit::AddMember(a),

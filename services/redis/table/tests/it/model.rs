@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_table::{Db, Edit, Group, Mutation, SortedSet, Stream, StreamId, Table, Type, Value};
+use quorate_table::{Db, Edit, Group, Hash, Mutation, SortedSet, Stream, StreamId, Table, Type, Value};
 
 use crate::generator::DBS;
 
@@ -15,7 +15,7 @@ pub struct Model([BTreeMap<Bytes, (Plain, Option<u64>)>; DBS as usize]);
 enum Plain {
     String(Bytes),
     List(Vec<Bytes>),
-    Hash(BTreeMap<Bytes, Bytes>),
+    Hash(BTreeMap<Bytes, (Bytes, Option<u64>)>),
     Set(BTreeSet<Bytes>),
     SortedSet(Vec<(f64, Bytes)>),
     Stream(PlainStream),
@@ -38,10 +38,17 @@ struct PlainGroup {
 impl Model {
     /// Reads a table, and checks that all ways to read it agree.
     pub fn of(table: &Table) -> Self {
+        let entries = (0..DBS).flat_map(|db| table.iter(db));
+        let times = entries.flat_map(|entry| [entry.expires_ms, first_field_ms(entry.value)]);
+        assert_eq!(table.next_expiry_ms(), times.flatten().min());
         Model(std::array::from_fn(|db| {
             let db = db as Db;
             assert_eq!(table.len(db), table.iter(db).count());
             assert_eq!(table.expiring(db), table.iter(db).filter_map(|entry| entry.expires_ms).count());
+            assert_eq!(
+                table.expiring_hashes(db),
+                table.iter(db).filter_map(|it| first_field_ms(it.value)).count()
+            );
             table.iter(db).map(|entry| (entry.key.to_vec(), (read(entry.value), entry.expires_ms))).collect()
         }))
     }
@@ -108,7 +115,10 @@ impl Plain {
             }
             (Plain::List(list), Edit::RemoveElements { start, count }) => remove(list, start, count),
             (Plain::Hash(hash), Edit::SetField { field, value }) => {
-                _ = hash.insert(field.into(), value.into())
+                _ = hash.insert(field.into(), (value.into(), None))
+            }
+            (Plain::Hash(hash), Edit::ExpireField { field, expires_ms }) => {
+                hash.get_mut(field)?.1 = expires_ms.map(|ms| ms.max(1))
             }
             (Plain::Hash(hash), Edit::RemoveField(field)) => _ = hash.remove(field),
             (Plain::Set(set), Edit::AddMember(member)) => _ = set.insert(member.into()),
@@ -179,14 +189,7 @@ fn read(value: Value) -> Plain {
             assert!(list.range(part.clone()).rev().eq(part.rev().filter_map(|index| list.get(index))));
             Plain::List(list.iter().map(Vec::from).collect())
         }
-        Value::Hash(hash) => {
-            assert!(
-                hash.iter()
-                    .enumerate()
-                    .all(|(at, pair)| hash.get(pair.0) == Some(pair.1) && hash.nth(at) == Some(pair))
-            );
-            Plain::Hash(hash.iter().map(owned).collect())
-        }
+        Value::Hash(hash) => read_hash(hash),
         Value::Set(set) => {
             let members: BTreeSet<_> = set.iter().map(Vec::from).collect();
             assert!(members.len() == set.len() && set.iter().all(|member| set.contains(member)));
@@ -195,6 +198,29 @@ fn read(value: Value) -> Plain {
         Value::SortedSet(set) => read_sorted_set(set),
         Value::Stream(stream) => read_stream(stream),
     }
+}
+
+fn first_field_ms(value: Value) -> Option<u64> {
+    if let Value::Hash(hash) = value { hash.first_expiring().map(|(ms, _)| ms) } else { None }
+}
+
+fn read_hash(hash: Hash) -> Plain {
+    let later = hash.as_of(50);
+    let mut fields = BTreeMap::new();
+    let mut left = Vec::new();
+    for (at, (field, value)) in hash.iter().enumerate() {
+        let expires_ms = hash.expires_ms(field);
+        let is_left = expires_ms.is_none_or(|ms| ms >= 50);
+        assert!(hash.get(field) == Some(value) && hash.nth(at) == Some((field, value)));
+        assert_eq!(later.get(field).is_some(), is_left);
+        left.extend(is_left.then_some((field, value)));
+        fields.insert(field.to_vec(), (value.to_vec(), expires_ms));
+    }
+    let mut scanned = Vec::new();
+    later.scan(0, usize::MAX, &mut |field, value| scanned.push((field, value)));
+    assert!(later.len() == left.len() && scanned == left && later.iter().eq(left));
+    assert_eq!(first_field_ms(Value::Hash(hash)), fields.values().filter_map(|(_, ms)| *ms).min());
+    Plain::Hash(fields)
 }
 
 fn read_sorted_set(set: SortedSet) -> Plain {

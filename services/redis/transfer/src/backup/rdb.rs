@@ -1,11 +1,12 @@
 //! Writes a cache as an RDB file.
 
 use quorate_client::ClientError;
-use quorate_rdb::Writer;
+use quorate_rdb::{Dialect, Error as RdbError, Writer};
 use quorate_resp::Frame;
 use quorate_table::{DATABASES, Db, SYSTEM, Table, Value};
 
 use super::{Execute, Result, Sink, call, unexpected};
+use crate::replies::{failure, text};
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -19,8 +20,25 @@ struct Output<'a> {
 /// Writes the functions and keys of a table, and returns the number of keys. The journal of a `volatile`
 /// cache has no keys, so these are read from the cache itself.
 pub fn write_rdb(table: &Table, volatile: Option<Execute>, sink: Sink) -> Result<u64> {
+    write_rdb_in(Dialect::Valkey, table, volatile, sink)
+}
+
+/// Like [`write_rdb`]. The dialect matters only if there are expiring fields.
+pub fn write_rdb_in(dialect: Dialect, table: &Table, volatile: Option<Execute>, sink: Sink) -> Result<u64> {
     let mut buffer = Vec::new();
-    let mut output = Output { writer: Writer::new(&mut buffer), buffer, sink, keys: 0 };
+    let has_expiring_fields = match volatile {
+        Some(execute) => call(execute, &[&[b"INFO", b"keyspace"]])?
+            .iter()
+            .map(text)
+            .any(|info| info.split("keys_with_volatile_items=").skip(1).any(|count| !count.starts_with('0'))),
+        None => (0..DATABASES).any(|db| table.expiring_hashes(db) > 0),
+    };
+    let writer = if has_expiring_fields {
+        Writer::with_expiring_fields(dialect, &mut buffer)
+    } else {
+        Writer::new(&mut buffer)
+    };
+    let mut output = Output { writer, buffer, sink, keys: 0 };
     if let Some(Value::Hash(libraries)) = table.get(SYSTEM, b"functions").map(|entry| entry.value) {
         libraries.iter().for_each(|(_, source)| output.writer.function(source, &mut output.buffer));
     }
@@ -90,13 +108,22 @@ impl Output<'_> {
                     let expires_ms = u64::try_from(*expires_ms).ok();
                     self.writer
                         .payload(db, key, expires_ms, payload, &mut self.buffer)
-                        .map_err(|_| unexpected())?;
+                        .map_err(unwritable)?;
                     self.end_key()?;
                 }
                 _ => return Err(unexpected()),
             }
         }
         Ok(())
+    }
+}
+
+fn unwritable(error: RdbError) -> ClientError {
+    match error {
+        RdbError::Version(_) => {
+            failure("the cache got its first expiring field while it was saved: try again")
+        }
+        _ => unexpected(),
     }
 }
 

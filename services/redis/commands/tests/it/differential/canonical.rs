@@ -17,6 +17,9 @@ fn rule(request: &Request) -> Option<Rule> {
         _ if request.is_geo_search() && !request.has("ASC") && !request.has("DESC") => sort,
         "hgetall" => |reply, _| items_mut(reply).as_chunks_mut::<2>().0.sort(),
         "ttl" | "pttl" | "expiretime" | "pexpiretime" => take_time,
+        "httl" | "hpttl" | "hexpiretime" | "hpexpiretime" => {
+            |reply, times| items_mut(reply).iter_mut().for_each(|item| take_time(item, times))
+        }
         "xpending" => take_deliveries,
         "xinfo|stream" | "xinfo|consumers" => take_stream_times,
         _ => return None,
@@ -39,7 +42,7 @@ pub fn agree(
         rule(ours, &mut times[0]);
         rule(theirs, &mut times[1]);
     }
-    let skew = if matches!(request.name().as_str(), "ttl" | "expiretime") {
+    let skew = if matches!(request.name().as_str(), "ttl" | "expiretime" | "httl" | "hexpiretime") {
         skew_ms.div_ceil(1000)
     } else {
         skew_ms

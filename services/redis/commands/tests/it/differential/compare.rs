@@ -8,7 +8,7 @@ use quorate_resp::Frame;
 
 use super::canonical::agree;
 use super::draw::{Sequence, Step};
-use super::exceptions::{Excuse, Watches, is_same_score, respell_scores};
+use super::exceptions::{Excuse, Watches, is_newer_form, is_same_score, respell_scores};
 use super::frames::{blank, is_error, items, items_mut, leaves, text};
 use super::request::{Method, Request};
 use super::servers::Server;
@@ -93,11 +93,10 @@ impl<'a> Pair<'a> {
         self.events.clear();
         self.watches = Watches::default();
         self.client = LISTENER;
-        // Leave out `expired`, whose timing varies. Events must match only Redis's, not Valkey's.
-        if self.excuse.is_none() {
-            self.both(&Request::new("CONFIG SET notify-keyspace-events Eg$lshztmn"));
-            self.both(&Request::new("PSUBSCRIBE *"));
-        }
+        // Leave out `expired`, whose timing varies. Of Valkey's events, only those of hashes must match.
+        let classes = if self.excuse.is_none() { "Eg$lshztmn" } else { "Eh" };
+        self.both(&Request::on("CONFIG SET notify-keyspace-events _", classes));
+        self.both(&Request::new("PSUBSCRIBE *"));
         for client in [0, 1] {
             self.client = client;
             self.both(&Request::new(&format!("HELLO {}", sequence.protocol)));
@@ -208,7 +207,8 @@ impl<'a> Pair<'a> {
         }
         let skew_ms = now_ms().abs_diff(self.began_ms);
         let Err(times) = agree(request, &mut ours, &mut theirs, skew_ms) else { return Ok(theirs) };
-        let is_known = request.name() == "exec" && self.watches.excuse(self.client, &ours, &theirs);
+        let is_known = request.name() == "exec" && self.watches.excuse(self.client, &ours, &theirs)
+            || is_newer_form(request, &theirs);
         let texts =
             if ours == theirs { times.map(|it| format!("times {it:?}")) } else { [&ours, &theirs].map(show) };
         let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
@@ -242,7 +242,15 @@ impl<'a> Pair<'a> {
                     "stream" => "XINFO STREAM _ FULL COUNT 0",
                     _ => "GET _",
                 };
-                self.read(line, &key)?;
+                let value = self.read(line, &key)?;
+                // Only Valkey, which has excuses, has expiring fields.
+                if line == "HGETALL _" && self.excuse.is_some() {
+                    let fields = items(&value).iter().step_by(2).map(text);
+                    let mut request = Request::on(&format!("HPEXPIRETIME _ FIELDS {}", fields.len()), &key);
+                    request.0.extend(fields);
+                    let replies = self.both(&request);
+                    self.judge(&request, replies)?;
+                }
                 self.read("PEXPIRETIME _", &key)?;
             }
         }
@@ -284,10 +292,12 @@ impl<'a> Pair<'a> {
             _ => request.after("STOREDIST").last().unwrap_or_default(),
         };
         let [ours, theirs] = self.both(&Request::on("ZRANGE _ 0 -1 WITHSCORES", key)).map(|it| leaves(&it));
+        // A polygon's centre is computed, too, and the last bit of a coordinate is up to 3 nanometres.
+        let centre_error = if request.has("BYPOLYGON") { 1e-8 } else { 0.0 };
         let mut rounding = Request::on("ZADD _ XX", key);
         for ([member, ours], [_, theirs]) in ours.as_chunks().0.iter().zip(theirs.as_chunks().0) {
             let [a, b] = [ours, theirs].map(|score| text(score).parse::<f64>().unwrap());
-            if (a - b).abs() <= a * 1e-14 {
+            if (a - b).abs() <= a * 1e-14 + centre_error {
                 rounding.0.extend([a.round().to_string(), text(member)]);
             }
         }
@@ -376,6 +386,7 @@ fn scan(server: &mut dyn Server, client: usize, request: &Request) -> Frame {
     let (cursor_at, width) = match request.name().as_str() {
         "scan" => (1, 1),
         "sscan" => (2, 1),
+        _ if request.has("NOVALUES") || request.has("NOSCORES") => (2, 1),
         _ => (2, 2),
     };
     let mut request = request.clone();

@@ -143,6 +143,7 @@ impl Draw<'_> {
         if argument.is_optional && self.random.percent(if argument.is_repeated { 25 } else { 60 }) {
             return;
         }
+        let count = if argument.name == "polygon" { count + 2 } else { count };
         let has_bounds = grammar.group == "sorted-set";
         for round in 0..if argument.is_repeated { count } else { 1 } {
             let token = &argument.token;
@@ -159,7 +160,7 @@ impl Draw<'_> {
                     self.argument(grammar, part, count, words);
                 }
                 ("key", _) => words.push(values::key(self.random, grammar, self.theme)),
-                (_, "numkeys") => words.push(count.to_string()),
+                (_, "numkeys" | "numfields" | "num-vertices") => words.push(count.to_string()),
                 (_, "min" | "max") | ("string", "start" | "stop") if has_bounds => words.push(BOUND.into()),
                 _ => words.push(values::value(self.random, grammar, argument)),
             }

@@ -18,7 +18,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("dump restore", "payloads have other bytes; see `payloads`"),
     ("object", "it exposes the encoding of a value"),
     ("monitor quit", "they take over or end the connection"),
-    ("command config info latency memory role slowlog time", "they describe the server"),
+    ("command commandlog config info latency memory role slowlog time", "they describe the server"),
     ("asking cluster readonly readwrite wait waitaof", "they involve other servers"),
     ("sentinel transfer", "the oracle does not have them"),
     ("xgroup|help xinfo|help", "the texts are our own"),
@@ -32,8 +32,12 @@ pub fn is_drawn(grammar: &Grammar) -> bool {
     !not_drawn().any(|name| grammar.is_in(name))
 }
 
-/// Options that are newer than Redis 7.2, although Valkey does not say so.
-pub const NEWER_TOKENS: &[&str] = &["NOVALUES", "NOSCORES"];
+/// Returns true if Redis 7.2 has refused a form that a cache takes, as Valkey does.
+pub fn is_newer_form(request: &Request, theirs: &Frame) -> bool {
+    let request = request.unwrapped();
+    let is_refused = matches!(theirs, Frame::Error(text) if text.starts_with(b"ERR syntax error"));
+    is_refused && request.name() == "bitcount" && request.0.len() == 3
+}
 
 /// Returns true if two scores are equal, or differ in one of two ways.
 ///
@@ -59,6 +63,7 @@ pub fn respell_scores(request: &Request, ours: &mut Frame, theirs: &mut Frame) -
     let request = request.unwrapped();
     let (first, stride) = match request.name().as_str() {
         "zadd" | "zincrby" | "zscore" | "zmscore" | "zrank" | "zrevrank" => (0, 1),
+        "zscan" if request.has("NOSCORES") => return 0,
         "zscan" | "zpopmin" | "zpopmax" => (1, 2),
         "zmpop" | "bzmpop" | "bzpopmin" | "bzpopmax" => (2, 2),
         name if name.starts_with('z') && request.has("WITHSCORES") => (1, 2),
@@ -89,11 +94,11 @@ pub fn valkey_has_changed(request: &Request, ours: &str, theirs: &str) -> bool {
                 || valkey_has_changed(&request.unwrapped(), ours, theirs)
         }
         "multi" | "watch" => theirs.contains("not allowed inside a transaction"),
-        _ if request.is_geo_search() => ours.contains("could not decode requested zset member"),
-        // Valkey checks these arguments earlier or more strictly, and its `BITCOUNT` accepts a start without
-        // an end.
-        "bitcount" => is_error(theirs) || request.0.len() == 3,
-        "bitpos" | "getex" => is_error(theirs),
+        _ if request.is_geo_search() => {
+            ours.contains("could not decode requested zset member") || theirs.contains("BYBOX and BYPOLYGON")
+        }
+        // Valkey checks these arguments earlier or more strictly.
+        "bitcount" | "bitpos" | "getex" => is_error(theirs),
         "lrem" => theirs.contains("value is out of range"),
         "scan" => theirs.contains("unknown type name"),
         "sort" | "sort_ro" => theirs.contains("can't be converted into double"),

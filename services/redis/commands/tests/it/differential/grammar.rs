@@ -2,10 +2,10 @@
 
 use quorate_resp::Frame;
 
-use super::exceptions::NEWER_TOKENS;
 use super::frames::{field, items, text};
 use super::request::Request;
 use super::servers::Server;
+use super::values::KEYS;
 use crate::common::{show, show_all};
 
 pub struct Grammar {
@@ -26,7 +26,7 @@ pub struct Argument {
 }
 
 impl Grammar {
-    /// Returns the commands and subcommands that Redis 7.2 has, ordered by name.
+    /// Returns the commands and subcommands that are on data or that Redis 7.2 has, ordered by name.
     pub fn read_all(server: &mut dyn Server) -> Vec<Grammar> {
         let mut all = grammars(&server.call(0, &Request::new("COMMAND DOCS")));
         all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -47,7 +47,11 @@ fn grammars(docs: &Frame) -> Vec<Grammar> {
         }
         subcommands => grammars(subcommands),
     };
-    items(docs).chunks(2).filter(|pair| is_old_enough(&pair[1])).flat_map(read).collect()
+    items(docs)
+        .chunks(2)
+        .filter(|pair| is_on_data(&pair[1]) || is_old_enough(&pair[1]))
+        .flat_map(read)
+        .collect()
 }
 
 fn arguments(docs: &Frame) -> Vec<Argument> {
@@ -60,12 +64,16 @@ fn arguments(docs: &Frame) -> Vec<Argument> {
         repeats_token: contains(field(docs, "flags"), "multiple_token"),
         parts: arguments(docs),
     };
-    items(field(docs, "arguments")).iter().filter(|docs| is_old_enough(docs)).map(read).collect()
+    items(field(docs, "arguments")).iter().map(read).collect()
+}
+
+fn is_on_data(docs: &Frame) -> bool {
+    let group = text(field(docs, "group"));
+    group == "generic" || KEYS.iter().any(|keys| keys.0 == group)
 }
 
 fn is_old_enough(docs: &Frame) -> bool {
     text(field(docs, "since")).split('.').map_while(|number| number.parse::<u32>().ok()).lt([7, 3])
-        && !NEWER_TOKENS.contains(&text(field(docs, "token")).as_str())
 }
 
 fn contains(flags: &Frame, flag: &str) -> bool {

@@ -71,7 +71,8 @@ impl Measured {
         engine.lead(1, 0);
         engine.attach(OPERATOR, new_session(Origin { is_operator: true, ..Origin::default() }), 0).unwrap();
         let time = UnixTime { now_us: now_ms * 1000, expiry_ms: now_ms };
-        let conditions = Conditions { memory_limit: 8 << 20, time, ..Conditions::default() };
+        let conditions =
+            Conditions { memory_limit: 8 << 20, time, has_field_expiry: true, ..Conditions::default() };
         Measured { engine, conditions, hides_images: false, held: 0 }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_rdb::{Item, Reader, Writer};
+use quorate_rdb::{Dialect, Item, Reader, Writer};
 use quorate_resp::Frame;
 
 use super::frames::{items, text};
@@ -167,13 +167,28 @@ fn files_go_both_ways() {
 }
 
 #[test]
-fn all_hashes_with_expiring_fields_are_named() {
+fn expiring_fields_go_both_ways() {
     let Some(mut oracle) = Process::start("VALKEY_SERVER") else { return };
-    oracle.line("HSETEX small EX 99999 FIELDS 1 a b");
-    oracle.with("HSETEX large EX 99999 FIELDS 1 a _", &[0; 500]);
-    assert_eq!(saved(&mut oracle).iter().filter(|item| matches!(item, Item::Unsupported { .. })).count(), 2);
-    let reply = Driver::new().with("RESTORE k 0 _", &oracle.dump("small"));
-    assert_eq!(show(&reply), "-ERR Bad data format: a cache has no hash fields with expiry");
+    let assert_times = |peer: &mut dyn Peer| {
+        assert_eq!(show(&peer.line("HPEXPIRETIME k FIELDS 2 a b")), "[9000000000000 -1]");
+    };
+    for len in [1, 500] {
+        oracle.with("HSET k a _ b 2", &vec![0; len]);
+        oracle.line("HPEXPIREAT k 9000000000000 FIELDS 1 a");
+        let Some(Item::Key { payload, .. }) = saved(&mut oracle).pop() else { panic!("there is no key") };
+        let mut driver = Driver::new();
+        driver.restore("k", 0, &payload);
+        assert_times(&mut driver);
+        oracle.restore("k", 0, &driver.dump("k"));
+        assert_times(&mut oracle);
+        let mut file = Vec::new();
+        let mut writer = Writer::with_expiring_fields(Dialect::Valkey, &mut file);
+        driver.engine.table().iter(0).for_each(|entry| writer.entry(0, entry, &mut file));
+        writer.finish(&mut file);
+        fs::write(oracle.folder.join("dump.rdb"), file).unwrap();
+        assert_eq!(show(&oracle.line("DEBUG RELOAD NOSAVE")), "OK");
+        assert_times(&mut oracle);
+    }
 }
 
 #[test]

@@ -93,9 +93,17 @@ impl Request {
         let is_first_cursor = |word: &str| word == "0" || word.starts_with(char::is_alphabetic);
         match self.name().as_str() {
             // Whether the second of two equal lifetimes ends later depends on the clock.
-            "expire" | "pexpire" if within(self.word(2), 1 << 32..(1 << 32) + 1) => false,
-            "expire" | "pexpire" | "setex" | "psetex" => !is_short(self.word(2)),
-            "set" | "getex" => !self.after("EX").chain(self.after("PX")).any(is_short),
+            "expire" | "pexpire" | "hexpire" | "hpexpire" if within(self.word(2), 1 << 32..(1 << 32) + 1) => {
+                false
+            }
+            "expire" | "pexpire" | "hexpire" | "hpexpire" | "setex" | "psetex" => !is_short(self.word(2)),
+            // Valkey takes a key of this name for the beginning of the list.
+            "hsetex" | "hgetex" if self.position("FIELDS") == Some(1) => false,
+            // Valkey drops such a key when it rewrites the request, so its events name another key.
+            "hsetex" if ["NX", "XX", "FNX", "FXX"].iter().any(|it| self.position(it) == Some(1)) => false,
+            "set" | "getex" | "msetex" | "hsetex" | "hgetex" => {
+                !self.after("EX").chain(self.after("PX")).any(is_short)
+            }
             // Redis cuts this index to 32 bits, and so overwrites another element.
             "lset" => !self.word(2).parse::<i64>().is_ok_and(|index| i32::try_from(index).is_err()),
             "xclaim" => !is_short(self.word(4)),
