@@ -9,11 +9,24 @@ chaos() {
         --application "examples/shop/shop.py \$ENV_FILE soak" --logs "target/chaos/$1" --protocol "$@"
 }
 
+install_consumers() {
+    hash mvn javac 2>/dev/null || .ci/debian maven default-jdk-headless
+    PYTHONPATH=target/clients/shop proof/clients/kafka/consumers.py --install
+}
+
+consumers() {
+    PYTHONPATH=target/clients/shop target/debug/quorate-lab chaos --binary target/release/quorate --keep-going \
+        --application "proof/clients/kafka/consumers.py \$ENV_FILE" --logs target/chaos/consumers \
+        --seed 4 --seconds "${CHAOS_SECONDS:-900}"
+}
+
 step .ci/debian e2fsprogs faketime iproute2 mount util-linux
 step install_shop
+step install_consumers
 step build_release
 step cargo build --locked --workspace --tests --bins
 
 step chaos raft --sweep
+step consumers
 step chaos paxos --seed 2 --seconds "${CHAOS_SECONDS:-300}"
 step chaos zab --seed 3 --seconds "${CHAOS_SECONDS:-300}"

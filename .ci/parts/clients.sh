@@ -142,6 +142,7 @@ kafka() {
 kafka_connect() {
     proof/clients/kafka/connect.py tools "$jars" --program "$quorate"
     proof/clients/kafka/connect.py debezium "$jars" "$installed/kafka/debezium" --program "$quorate"
+    proof/clients/kafka/flink.py "$jars" "$installed/kafka/flink" --program "$quorate"
     proof/clients/kafka/connect.py mirror "$installed/kafka/mirror" --program "$quorate"
 }
 
@@ -160,6 +161,11 @@ all_of_s3() {
 all_of_kafka() {
     step kafka clients --records 30000
     step kafka_connect
+    step kafka moving
+    step kafka groups
+    step kafka security
+    step kafka tools
+    step kafka differential
     step kafka faults --scale 0.005
 }
 
@@ -173,10 +179,11 @@ step install_clients
 # The clusters are on the disk, where their fsyncs must not wait for what has been built and installed.
 step sync
 
-# These two bound the pause after a failure, so they run before the processors are busy.
+# These three bound the pause after a failure, so they run before the processors are busy.
 beside queues redis_jobs
 step kafka acceptance --seconds 10
 finish queues
+step proof/clients/redis/sentinel.py --program "$quorate"
 
 step from_nothing production
 step from_nothing containers

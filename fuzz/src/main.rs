@@ -27,6 +27,11 @@ const MIRROR: Target =
     Target { name: "mirror", run: quorate_proxy::fuzzing::run, seeds: quorate_proxy::fuzzing::seeds };
 const MIRROR_MESSAGES: Target =
     Target { name: "mirror_messages", run: mirror_messages::run, seeds: mirror_messages::seeds };
+const TOPIC_FOLLOW: Target = Target {
+    name: "topic_follow",
+    run: quorate_kafka_transfer::fuzzing::run,
+    seeds: quorate_kafka_transfer::fuzzing::seeds,
+};
 
 static TARGET: OnceLock<&Target> = OnceLock::new();
 
@@ -38,8 +43,10 @@ libfuzzer_sys::fuzz_target!(init: select(), |data: &[u8]| {
 
 fn select() {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
-    let Some(target) =
-        TARGETS.iter().chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES]).find(|target| target.name == name)
+    let Some(target) = TARGETS
+        .iter()
+        .chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES, &TOPIC_FOLLOW])
+        .find(|target| target.name == name)
     else {
         eprintln!("FUZZ_TARGET=\"{name}\": there is no such target");
         std::process::exit(2);

@@ -53,6 +53,14 @@ pub trait Kind: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Adds the settings that all groups of the kind share to a manifest. It is called after `list`.
+    fn save_settings(&self, _manifest: &mut pb::BackupManifest) {}
+
+    /// Restores those settings, after the users and before the kind's groups. Only a whole restore calls it.
+    fn restore_settings(&self, _session: &Session, _manifest: &pb::BackupManifest) -> Result<()> {
+        Ok(())
+    }
+
     /// Checks the kind's flags before anything is restored. `names` are the names that its groups will get.
     fn check_restore(&self, _session: &Session, _names: &[&str]) -> Result<()> {
         Ok(())

@@ -113,7 +113,7 @@ impl Restore {
                 if needs_users && !failed.is_empty() {
                     check_protected(session)?;
                 }
-                restore_settings(session, &manifest)?;
+                failed.extend(restore_settings(session, &manifest)?);
                 if is_closed(manifest.settings) && !is_closed(settings) && existing.len() > 1 {
                     session.warn(NOW_CLOSED);
                 }
@@ -185,12 +185,22 @@ fn check_protected(session: &Session) -> Result<()> {
     is_protected.then_some(()).ok_or_else(|| ClientError::Input(refusal.into()))
 }
 
-/// Restores the cluster's settings. This is the first call after the users have been restored.
-fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+/// Restores the cluster's settings. This is the first call after the users have been restored. Returns
+/// the settings of kinds that have failed, which do not hold up the groups.
+fn restore_settings(session: &Session, manifest: &pb::BackupManifest) -> Result<Vec<String>> {
     session.call(&pb::SettingsRestoreRequest { settings: manifest.settings }).map(drop).map_err(|error| {
         let remedy = "the cluster has its users now: the same command goes on, as their root";
         ClientError::Explained(Box::new(error), remedy.into())
-    })
+    })?;
+    let mut failed = Vec::new();
+    for kind in &session.kinds {
+        if let Err(error) = kind.restore_settings(session, manifest) {
+            let subject = format!("the settings of all {}s", kind.noun());
+            session.warn(format_args!("{subject}: {error}"));
+            failed.push(subject);
+        }
+    }
+    Ok(failed)
 }
 
 impl Task<'_> {

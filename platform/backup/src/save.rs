@@ -97,8 +97,15 @@ fn plan(session: &Session, only: &[String]) -> Result<pb::BackupManifest> {
         saved => saved?.applications,
     };
     let format = if only.is_empty() { FORMAT } else { PARTIAL_FORMAT };
-    let mut manifest =
-        pb::BackupManifest { format, begun_ms: 0, settings, entries, applications, only: only.into() };
+    let mut manifest = pb::BackupManifest {
+        format,
+        settings,
+        entries,
+        applications,
+        only: only.into(),
+        ..Default::default()
+    };
+    session.kinds.iter().for_each(|kind| kind.save_settings(&mut manifest));
     select::narrow(session, &mut manifest, only, "the cluster", "check --only")?;
     Ok(manifest)
 }

@@ -80,6 +80,8 @@ pub enum ConfigError {
          position"
     )]
     KafkaCounts { listened: usize, advertised: usize },
+    #[error("--kafka-password-urls has {url}, which is not one of the https URLs of --listen-kafka-urls")]
+    KafkaPasswordUrl { url: Url },
     #[error(
         "--s3-domains has \"{domain}\", which is not a domain: write a name such as s3.example.org, without scheme, port \
          or wildcard"

@@ -15,11 +15,18 @@ pub struct KafkaSettings {
     pub advertise_urls: Vec<Url>,
     /// If true, a topic is created when a client first asks for it.
     pub creates_topics: bool,
+    /// Those of `listen_urls` whose TLS asks for no client certificate.
+    pub password_urls: Vec<Url>,
 }
 
 impl Default for KafkaSettings {
     fn default() -> Self {
-        KafkaSettings { listen_urls: Vec::new(), advertise_urls: Vec::new(), creates_topics: true }
+        KafkaSettings {
+            listen_urls: Vec::new(),
+            advertise_urls: Vec::new(),
+            creates_topics: true,
+            password_urls: Vec::new(),
+        }
     }
 }
 
@@ -52,6 +59,11 @@ impl Config {
             if !bound.insert(address.ok_or_else(unusable)?) {
                 return Err(ConfigError::ListenTwice { flag: "listen-kafka-urls", url: url.clone() });
             }
+        }
+        if let Some(url) =
+            self.kafka.password_urls.iter().find(|it| !it.is_secure() || !listen_urls.contains(it))
+        {
+            return Err(ConfigError::KafkaPasswordUrl { url: url.clone() });
         }
         if !advertise_urls.is_empty() && advertise_urls.len() != listen_urls.len() {
             return Err(ConfigError::KafkaCounts {

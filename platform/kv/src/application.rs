@@ -27,7 +27,8 @@ pub use change::{ApplicationChange, Edit, Refusal};
 pub const LOGIN_PREFIX: &str = "app.";
 /// The ports that the keyspaces and caches of applications get.
 pub const PORTS: core::ops::Range<u16> = 12_400..14_400;
-const SEPARATORS: [char; 3] = ['-', '.', '_'];
+/// What may follow an application's name in the names that it owns.
+pub const SEPARATORS: [char; 3] = ['-', '.', '_'];
 
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@
 //! | `auth/change.rs` | the commands |
 //! | `auth/access.rs` | what a principal may do |
 //! | `auth/key_set.rs` | the keys that several permissions cover together |
+//! | `auth/verifiers.rs` | the SCRAM verifiers of passwords |
 //!
 //! Invariants:
 //! 1. While authentication is on, the user `root` exists and has the role `root`.
@@ -30,6 +31,7 @@ use crate::command::KeyRange;
 mod access;
 mod change;
 mod key_set;
+mod verifiers;
 
 pub use access::{Access, Principal};
 pub use change::AuthChange;

@@ -293,7 +293,7 @@ impl Command {
             )
             | Command::Member(MemberChange::Join { .. })
             | Command::Events(_) => 7,
-            Command::Auth(change) if matches!(**change, AuthChange::Application(_)) => 7,
+            Command::Auth(change) if change.needs_level_7() => 7,
             _ => 3,
         }
     }

@@ -155,7 +155,21 @@ layout!(enum AuthChange "users and roles: unknown change" {
     11 => RoleRevokePermission { role, range },
     12 => Authenticate { name, token, revision },
     13 => Application(change),
+    14 => UserAddVerifiers { name, password },
+    15 => Batch { revision, changes in batched_changes },
 });
+
+mod batched_changes {
+    use super::*;
+
+    pub fn encode(changes: &[AuthChange], out: &mut Writer) {
+        out.list(changes);
+    }
+
+    pub fn decode(input: &mut Reader) -> Result<Vec<AuthChange>, Malformed> {
+        input.nested(1, Malformed("users and roles: a batch within a batch"))
+    }
+}
 
 // The commands that load a snapshot. They encode records and users differently than checkpoints do. So those
 // two types have no `Encode` impls, and the modules below encode them.

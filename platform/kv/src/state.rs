@@ -276,7 +276,10 @@ impl<S: Storage> State<S> {
             self.check_no_applications()?;
         }
         Arc::make_mut(&mut self.meta.auth).change(change)?;
-        self.discard_load();
+        // A mere login adds verifiers, and must not end a restore.
+        if !matches!(change, AuthChange::UserAddVerifiers { .. }) {
+            self.discard_load();
+        }
         Ok(Outcome::Auth)
     }
 

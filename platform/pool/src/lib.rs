@@ -6,6 +6,7 @@
 //! | [`Task`] | a function that runs when it is woken or its timer expires, and otherwise takes only memory |
 //! | [`mailbox`] | a queue to a thread or a task, which takes all items at once |
 //! | [`combiner`] | a value that is run by the threads that have inputs for it, and under load by a task |
+//! | [`FairSemaphore`] | permits for slow work, which users get in turn |
 //! | [`waiters`] | the requests that wait for an outcome from another thread |
 //! | [`panics`] | marks the work whose panic the process survives |
 //! | [`workers`] | background tasks, each with a name and its last failure |
@@ -17,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 pub mod combiner;
+mod fair_semaphore;
 pub mod mailbox;
 pub mod panics;
 mod pool;
@@ -28,5 +30,6 @@ pub mod threads;
 pub mod waiters;
 pub mod workers;
 
+pub use fair_semaphore::{FairSemaphore, Turn};
 pub use pool::Pool;
 pub use task::Task;

@@ -15,6 +15,7 @@ use quorate_kafka::messages::{
 };
 use quorate_kafka::records::{self, Record, Sequence};
 use quorate_kafka::wire::{Reader, Records, Writer};
+pub use quorate_scram::Mechanism;
 use quorate_streams::batch::Header;
 use rustls::ClientConnection;
 
@@ -78,6 +79,20 @@ impl Connection {
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         stream(&mut self.socket, &mut self.tls).read_exact(&mut frame)?;
         Ok(frame.into())
+    }
+
+    /// Logs in with SCRAM, and checks the server's signature.
+    pub fn log_in_with(&mut self, mechanism: Mechanism, user: &str, password: &str) -> io::Result<Code> {
+        let handshake = sasl_handshake::Request { mechanism: mechanism.name().into() };
+        assert_eq!(self.call(1, &handshake)?.error, Code::NONE);
+        let mut client = quorate_scram::Client::new(mechanism, user, password).map_err(io::Error::other)?;
+        let mut send = |token: String| self.call(2, &sasl_authenticate::Request { auth_bytes: token.into() });
+        let challenge = send(client.first())?;
+        let answer = send(client.respond(&challenge.auth_bytes).map_err(io::Error::other)?)?;
+        if answer.error == Code::NONE {
+            client.finish(&answer.auth_bytes).map_err(io::Error::other)?;
+        }
+        Ok(answer.error)
     }
 
     /// Logs in with SASL/PLAIN.

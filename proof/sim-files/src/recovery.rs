@@ -30,7 +30,8 @@ pub async fn direct(sim: Sim) {
     let clients: Vec<_> =
         (0..sim.settings.clients).map(|_| sim.runtime.run(None, clients::run(sim.clone()))).collect();
     let has_topics = sim.settings.store.has_topics;
-    let topic_clients = has_topics.then(|| sim.runtime.run(None, topics::clients::run(sim.clone())));
+    let topic_clients =
+        has_topics.then(|| sim.runtime.run(None, topics::clients::run(sim.clone(), topics::members::run)));
     sim.runtime.sleep(sim.settings.faults_ms).await;
     for client in clients {
         client.await;

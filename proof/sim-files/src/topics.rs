@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `clients` | the topics of a run, and how a client reaches a member |
 //! | `producer`, `transactions`, `consumer` | what the clients do, and record in the history |
+//! | `members` | a consumer group that changes its protocol, and the check of its owners |
 //! | `batches` | the bytes of records |
 //! | `host` | the [`ShardHost`](quorate_streams::ShardHost) of a member, and most planted bugs |
 //! | `shards` | the checks of what is committed |
@@ -19,6 +20,7 @@ mod batches;
 pub mod clients;
 mod consumer;
 mod host;
+pub mod members;
 pub mod mirror;
 mod producer;
 mod shards;

@@ -82,10 +82,8 @@ const BACKUPS: &[Route] = &[
     Route::new("OffsetsSave", ""),
     Route::new("RangeSave", ""),
     Route::new("SegmentSave", ""),
-    Route::new("TopicRestore", "").event(
-        "restore topic",
-        detail!(|it: pb::TopicRestoreRequest| (it.step() == TOPIC_BEGINS).then(|| it.topic.clone())),
-    ),
+    Route::new("TopicRestore", "")
+        .event("restore topic", detail!(|it: pb::TopicRestoreRequest| restored_topic(it))),
     Route::new("RangeRestore", ""),
 ];
 
@@ -139,7 +137,14 @@ const APPLICATIONS: &[Route] = &[
 ];
 
 const BUCKET_BEGINS: pb::bucket_restore_request::Step = pb::bucket_restore_request::Step::Begin;
-const TOPIC_BEGINS: pb::topic_restore_request::Step = pb::topic_restore_request::Step::Begin;
+
+fn restored_topic(request: &pb::TopicRestoreRequest) -> Option<String> {
+    match request.step() {
+        pb::topic_restore_request::Step::Begin => Some(request.topic.clone()),
+        pb::topic_restore_request::Step::BrokerSettings => Some("broker settings".into()),
+        _ => None,
+    }
+}
 
 fn run(request: &pb::BackupRecordRequest) -> String {
     let extent = if request.complete { "the whole cluster" } else { "a part of the cluster" };

@@ -28,6 +28,7 @@ mod peer;
 mod rdb;
 mod requests;
 mod resp;
+mod scram;
 mod sessions;
 mod shard;
 mod snapshot;
@@ -46,7 +47,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 20] = [
+pub const TARGETS: [Target; 21] = [
     Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "commands", run: commands::run, seeds: commands::seeds },
@@ -62,6 +63,7 @@ pub const TARGETS: [Target; 20] = [
     Target { name: "rdb", run: rdb::run, seeds: rdb::seeds },
     Target { name: "requests", run: requests::run, seeds: requests::seeds },
     Target { name: "resp", run: resp::run, seeds: resp::seeds },
+    Target { name: "scram", run: scram::run, seeds: scram::seeds },
     Target { name: "sessions", run: sessions::run, seeds: sessions::seeds },
     Target { name: "shard", run: shard::run, seeds: shard::seeds },
     Target { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },

@@ -13,7 +13,7 @@ use crate::tree::{Package, Tree};
 use edges::EDGES;
 
 /// Crates without clock, socket, disk, thread or random source: `#![no_std]` lets the compiler enforce it.
-const PURE: [&str; 23] = [
+const PURE: [&str; 25] = [
     "protocol",
     "detector",
     "synod",
@@ -29,11 +29,13 @@ const PURE: [&str; 23] = [
     "files",
     "directory",
     "volumes",
+    "consumers",
     "streams",
     "resp",
     "table",
     "rdb",
     "algorithms",
+    "data",
     "commands",
     "cache",
     "mirror",

@@ -616,6 +616,9 @@ pub struct SavedTopicSetting {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
+    /// The topic has this value from the cluster. A release that does not know this field sets it for the topic.
+    #[prost(bool, tag = "3")]
+    pub inherited: bool,
 }
 /// Settings that the target cluster has already set are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -887,6 +890,9 @@ pub struct TopicsPlanResponse {
     /// The number of shards.
     #[prost(uint32, tag = "2")]
     pub shards: u32,
+    /// Kafka's broker settings that have been set for the cluster.
+    #[prost(message, repeated, tag = "3")]
+    pub broker_settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetsSaveRequest {
@@ -973,6 +979,8 @@ pub mod topic_restore_request {
         Offsets = 1,
         /// Reveals the topic.
         Finish = 2,
+        /// Precedes all topics. Sets the broker settings in `saved`, unless they are set or the cluster has topics.
+        BrokerSettings = 3,
     }
     impl Step {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -984,6 +992,7 @@ pub mod topic_restore_request {
                 Self::Begin => "BEGIN",
                 Self::Offsets => "OFFSETS",
                 Self::Finish => "FINISH",
+                Self::BrokerSettings => "BROKER_SETTINGS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -992,6 +1001,7 @@ pub mod topic_restore_request {
                 "BEGIN" => Some(Self::Begin),
                 "OFFSETS" => Some(Self::Offsets),
                 "FINISH" => Some(Self::Finish),
+                "BROKER_SETTINGS" => Some(Self::BrokerSettings),
                 _ => None,
             }
         }
@@ -1040,6 +1050,9 @@ pub struct BackupManifest {
     /// The values of `--only`; empty for a run of the whole cluster.
     #[prost(string, repeated, tag = "6")]
     pub only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See `TopicsPlanResponse`.
+    #[prost(message, repeated, tag = "7")]
+    pub broker_settings: ::prost::alloc::vec::Vec<SavedTopicSetting>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupEntry {
@@ -2121,7 +2134,7 @@ pub struct TopicPosition {
 pub struct TopicCreateRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// The number of partitions; 0 means 1.
+    /// The number of partitions; 0 means the cluster's `num.partitions`.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     #[prost(message, repeated, tag = "3")]
@@ -2154,6 +2167,9 @@ pub struct TopicSummary {
     /// The size of the topic's records, without replication.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The topic follows one of another cluster, and refuses producers.
+    #[prost(bool, tag = "6")]
+    pub is_followed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicGetRequest {
@@ -2170,6 +2186,9 @@ pub struct TopicGetResponse {
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
     #[prost(message, repeated, tag = "2")]
     pub settings: ::prost::alloc::vec::Vec<TopicSetting>,
+    /// The topic follows one of another cluster, and refuses producers.
+    #[prost(bool, tag = "3")]
+    pub is_followed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicPartition {
@@ -2432,6 +2451,152 @@ pub struct ResetTopic {
     #[prost(uint32, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<u32>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicFollowRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Identifies the source, in at most 256 bytes. A topic that exists must follow this source.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// All other settings return to their defaults.
+    #[prost(message, repeated, tag = "4")]
+    pub settings: ::prost::alloc::vec::Vec<TopicSetting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicFollowResponse {
+    /// The reason for each setting that was left out. The call fails instead if the setting decides how long records are kept.
+    #[prost(string, repeated, tag = "1")]
+    pub omitted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicFollowStatusRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicFollowStatusResponse {
+    /// Topics that do not exist are left out.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<FollowedTopic>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// Empty if the topic has never followed another.
+    #[prost(string, tag = "3")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_followed: bool,
+    /// In the order of their numbers, from 0.
+    #[prost(message, repeated, tag = "5")]
+    pub partitions: ::prost::alloc::vec::Vec<FollowedPartition>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowedPartition {
+    /// The shard has answered. Otherwise the following fields are empty.
+    #[prost(bool, tag = "1")]
+    pub answers: bool,
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+    #[prost(int64, tag = "4")]
+    pub stable_offset: i64,
+    /// The cursor of the last range that was copied.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub cursor: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicCopyRequest {
+    /// Only in the first message.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<CopiedRange>,
+    /// The next part of the batches of all ranges, which have at most 16 MiB together.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopiedRange {
+    #[prost(uint64, tag = "1")]
+    pub topic_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The range is refused unless the partition ends here.
+    #[prost(int64, tag = "3")]
+    pub from_offset: i64,
+    /// The partition's new start and end.
+    #[prost(int64, tag = "4")]
+    pub start_offset: i64,
+    #[prost(int64, tag = "5")]
+    pub end_offset: i64,
+    /// At most 64 bytes that the caller stores with the range.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub cursor: ::prost::bytes::Bytes,
+    /// The size of the range's batches.
+    #[prost(uint32, tag = "7")]
+    pub size: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicCopyResponse {
+    /// One for each range.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<CopyResult>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyResult {
+    /// A status code of gRPC. OUT_OF_RANGE means that the partition does not end at `from_offset`.
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroupCopyRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<CopiedOffset>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopiedOffset {
+    #[prost(uint64, tag = "1")]
+    pub topic_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+    /// The group's offset here before the source was read, or -1. Only that offset may be lowered.
+    #[prost(int64, tag = "5")]
+    pub previous_offset: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsumerGroupCopyResponse {
+    /// One for each offset of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<CurrentOffset>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CurrentOffset {
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The offset was kept, because the group consumes in this cluster.
+    #[prost(bool, tag = "2")]
+    pub is_local: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicUnfollowRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicUnfollowResponse {}
 /// What is to be done in one keyspace. Puts cannot have a lease nor keep a value, ranges read the newest revision, and transactions
 /// do not nest. The part for a topic has only records.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3156,6 +3321,11 @@ pub mod streams_server {
     rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupReset", ConsumerGroupResetRequest => ConsumerGroupResetResponse);
     rpc!(Unary, "/quorate.v1.Streams/OffsetsRewind", OffsetsRewindRequest => OffsetsRewindResponse);
     rpc!(Unary, "/quorate.v1.Streams/ShardsReset", ShardsResetRequest => ShardsResetResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicFollow", TopicFollowRequest => TopicFollowResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicFollowStatus", TopicFollowStatusRequest => TopicFollowStatusResponse);
+    rpc!(Bidirectional, "/quorate.v1.Streams/TopicCopy", TopicCopyRequest => TopicCopyResponse);
+    rpc!(Unary, "/quorate.v1.Streams/ConsumerGroupCopy", ConsumerGroupCopyRequest => ConsumerGroupCopyResponse);
+    rpc!(Unary, "/quorate.v1.Streams/TopicUnfollow", TopicUnfollowRequest => TopicUnfollowResponse);
 
     #[tonic::async_trait]
     pub trait Streams: Send + Sync + 'static {
@@ -3185,6 +3355,17 @@ pub mod streams_server {
         async fn offsets_rewind(&self, request: Request<OffsetsRewindRequest>) -> RpcResult<OffsetsRewindResponse>;
         /// Replaces the shards that have no replica left by empty ones, after it has set the offsets committed in their partitions to 0.
         async fn shards_reset(&self, request: Request<ShardsResetRequest>) -> RpcResult<ShardsResetResponse>;
+        /// Creates a topic that follows one of another cluster, or updates its partitions and settings. Such a topic refuses producers.
+        async fn topic_follow(&self, request: Request<TopicFollowRequest>) -> RpcResult<TopicFollowResponse>;
+        /// Returns how far topics have been copied.
+        async fn topic_follow_status(&self, request: Request<TopicFollowStatusRequest>) -> RpcResult<TopicFollowStatusResponse>;
+        type TopicCopyStream: ResponseStream<TopicCopyResponse>;
+        /// Appends batches to followed topics at the offsets that the batches have. There is one response.
+        async fn topic_copy(&self, request: Request<Streaming<TopicCopyRequest>>) -> RpcResult<Self::TopicCopyStream>;
+        /// Sets a consumer group's offsets to those in the source, except where the group has committed an offset here.
+        async fn consumer_group_copy(&self, request: Request<ConsumerGroupCopyRequest>) -> RpcResult<ConsumerGroupCopyResponse>;
+        /// Ends the copying for good, aborts the copied transactions that are open, and opens the topic to producers. It can be repeated.
+        async fn topic_unfollow(&self, request: Request<TopicUnfollowRequest>) -> RpcResult<TopicUnfollowResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Streams>, call: Call) -> ResponseFuture {
@@ -3203,6 +3384,11 @@ pub mod streams_server {
             "ConsumerGroupReset" => call.unary(|request| async move { service.consumer_group_reset(request).await }),
             "OffsetsRewind" => call.unary(|request| async move { service.offsets_rewind(request).await }),
             "ShardsReset" => call.unary(|request| async move { service.shards_reset(request).await }),
+            "TopicFollow" => call.unary(|request| async move { service.topic_follow(request).await }),
+            "TopicFollowStatus" => call.unary(|request| async move { service.topic_follow_status(request).await }),
+            "TopicCopy" => call.bidirectional(|request| async move { service.topic_copy(request).await }),
+            "ConsumerGroupCopy" => call.unary(|request| async move { service.consumer_group_copy(request).await }),
+            "TopicUnfollow" => call.unary(|request| async move { service.topic_unfollow(request).await }),
             _ => call.unknown(),
         }
     }

@@ -1,8 +1,8 @@
 //! The commands that change users and roles.
 //!
 //! The checks and their order are etcd's (`server/auth/store.go` of release 3.7). Each successful
-//! change raises the auth revision, except for turning authentication on, and for granting a role that
-//! the user has already.
+//! change raises the auth revision, except for turning authentication on, for adding verifiers, and for
+//! granting a role that the user has already.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -69,9 +69,32 @@ pub enum AuthChange {
     },
     /// Requires level 7.
     Application(ApplicationChange),
+    /// Adds SCRAM verifiers to a password, provided that its hash is still the one in `password`. Logins and
+    /// tokens stay valid. Requires level 7.
+    UserAddVerifiers {
+        name: String,
+        password: Secret,
+    },
+    /// Makes all these changes of users and roles or none, provided that the auth revision is still
+    /// `revision`. Batches cannot be nested. Requires level 7.
+    Batch {
+        revision: u64,
+        changes: Vec<AuthChange>,
+    },
 }
 
 impl AuthChange {
+    pub(crate) fn needs_level_7(&self) -> bool {
+        match self {
+            AuthChange::Application(_) | AuthChange::UserAddVerifiers { .. } | AuthChange::Batch { .. } => {
+                true
+            }
+            AuthChange::UserAdd { password: Some(password), .. }
+            | AuthChange::UserChangePassword { password, .. } => !password.verifiers().is_empty(),
+            _ => false,
+        }
+    }
+
     /// Returns true if anyone may send this command, without any permission.
     pub fn is_for_all(&self) -> bool {
         matches!(self, AuthChange::Authenticate { .. })
@@ -107,6 +130,8 @@ impl Auth {
             AuthChange::Authenticate { .. } => return Ok(()),
             // The state handles this command, which also changes the directory.
             AuthChange::Application(_) => return Ok(()),
+            AuthChange::UserAddVerifiers { name, password } => return self.add_verifiers(name, password),
+            AuthChange::Batch { revision, changes } => return self.change_all(*revision, changes),
         }
         self.revision += 1;
         Ok(())
@@ -135,6 +160,25 @@ impl Auth {
         let mut whole = token.0.to_vec();
         whole.extend_from_slice(format!(".{index}").as_bytes());
         Ok(Outcome::Authenticated { token: Secret(whole.into()) })
+    }
+
+    fn change_all(&mut self, revision: u64, changes: &[AuthChange]) -> Result<(), Error> {
+        if revision != self.revision {
+            return Err(Error::AuthRevisionOld);
+        }
+        let mut changed = self.clone();
+        for change in changes {
+            // These concern more than users and roles.
+            if matches!(
+                change,
+                AuthChange::Disable | AuthChange::Authenticate { .. } | AuthChange::Application(_)
+            ) {
+                return Err(Error::InvalidAuthManagement);
+            }
+            changed.change(change)?;
+        }
+        *self = changed;
+        Ok(())
     }
 
     fn enable(&mut self) -> Result<(), Error> {

@@ -278,3 +278,29 @@ fn secrets_are_not_printed() {
     let change = AuthChange::UserAdd { name: "u".into(), password: Some(hash("hunter2")) };
     assert!(!format!("{change:?}").contains("hunter2"));
 }
+
+#[test]
+fn verifiers_are_added_only_to_their_own_hash() {
+    let mut world = World::new();
+    let user = world.user("u");
+    let add = |text: &str| AuthChange::UserAddVerifiers { name: "u".into(), password: hash(text) };
+    assert_eq!(world.auth(add("earlier\nSCRAM-1")), Err(Error::AuthRevisionOld));
+    world.auth(add("u\nSCRAM-1")).unwrap();
+    assert_eq!(world.auth(add("u\nSCRAM-2")), Err(Error::AuthRevisionOld));
+    assert!(world.apply(&user, Command::Put(put("k/1"))).is_ok(), "the login stays valid");
+    let set = |text: &str| AuthChange::UserChangePassword { name: "u".into(), password: hash(text) };
+    assert_eq!(["u", "u\nSCRAM-1"].map(|it| Command::Auth(set(it).into()).level()), [3, 7]);
+}
+
+#[test]
+fn a_batch_is_atomic_and_conditional() {
+    let mut world = World::new();
+    let revision = world.state.auth().revision();
+    let add = |names: [&str; 2]| AuthChange::Batch {
+        revision,
+        changes: names.map(|it| AuthChange::RoleAdd { name: it.into() }).into(),
+    };
+    assert_eq!(world.auth(add(["a", "r"])), Err(Error::RoleExists));
+    world.auth(add(["a", "b"])).unwrap();
+    assert_eq!(world.auth(add(["c", "d"])), Err(Error::AuthRevisionOld));
+}

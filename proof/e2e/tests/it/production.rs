@@ -11,6 +11,7 @@ mod enrollment;
 mod events;
 mod grants;
 mod isolation;
+mod kafka_security;
 mod machine;
 mod migration;
 mod obstacles;

@@ -6,7 +6,9 @@
 mod backups;
 mod busy_backups;
 mod commands;
+mod consumers;
 mod durability;
+mod follow;
 mod limits;
 mod members;
 mod operation;
@@ -16,7 +18,9 @@ mod outbox;
 mod requests;
 mod rights;
 pub mod samples;
+mod settings;
 mod space;
+mod tools;
 mod transactions;
 
 pub use quorate_harness::kafka as client;

@@ -451,6 +451,8 @@ bugs! {
         "a compaction takes an aborted record for the newest of its key";
     TombstoneDroppedFirst: "tombstone-dropped-first", TOPICS, "the property DeletedStays",
         "a compaction removes tombstones, but leaves the segments with their keys' earlier records";
+    RevocationAssumed: "revocation-assumed", TOPICS, "the property SingleOwner",
+        "a coordinator passes a partition on before its owner has acknowledged the revocation";
     ReplyBeforeCommit: "reply-before-commit", CACHES, "the property Durable",
         "a write is answered before its entry is committed";
     UncommittedKeyRead: "uncommitted-key-read", CACHES, "the property ReadKept",

@@ -96,7 +96,11 @@ pub struct Client {
 
 /// Creates the topics, and runs the clients until the faults have ended and every batch is acknowledged.
 /// Returns a client for [`read_everything`], or `None` if the topics could not be created.
-pub async fn run(sim: Sim) -> Option<Client> {
+/// `members` runs the members of a consumer group.
+pub async fn run<F: Future<Output = Option<()>> + Send + 'static>(
+    sim: Sim,
+    members: fn(Client) -> F,
+) -> Option<Client> {
     let deadline_ms = sim.settings.faults_ms + DEADLINE_MS;
     let mut admin =
         Client { sim: sim.clone(), number: 0, partitions: Arc::new([]), is_patient: false, deadline_ms };
@@ -123,6 +127,7 @@ pub async fn run(sim: Sim) -> Option<Client> {
         (producer, sim.runtime.run(None, Consumer::new(client).run()))
     };
     let transactional = sim.runtime.run(None, transactions::run(admin.clone()));
+    let members = sim.runtime.run(None, members(admin.clone()));
     let operator =
         sim.settings.store.has_trash.then(|| sim.runtime.run(None, trash_and_restore(admin.clone())));
     for (producer, consumer) in Vec::from_iter(clients.map(start)) {
@@ -130,6 +135,7 @@ pub async fn run(sim: Sim) -> Option<Client> {
         consumer.await;
     }
     transactional.await;
+    members.await;
     if let Some(operator) = operator {
         operator.await;
     }
@@ -285,6 +291,8 @@ impl Client {
         match result {
             Ok(_) | Err(Error::OffsetOutOfRange | Error::OutOfOrderSequence) => {}
             Err(Error::TransactionFenced | Error::NotInTransaction | Error::TransactionIsEnding) => {}
+            Err(Error::UnknownMember | Error::IllegalGeneration | Error::RebalanceInProgress) => {}
+            Err(Error::FencedMemberEpoch | Error::StaleMemberEpoch) => {}
             Err(Error::NoSuchTopic) if self.sim.settings.store.has_trash => {
                 world.count("requests for trashed topics")
             }

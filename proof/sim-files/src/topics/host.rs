@@ -6,7 +6,8 @@ use quorate_files::ObjectStore;
 use quorate_sim_nodes::node::call::Call;
 use quorate_sim_nodes::node::shard::ShardRequest;
 use quorate_streams::compaction::Job;
-use quorate_streams::group::{GroupAnswer, GroupRequest};
+use quorate_streams::consumer::MemberCall;
+use quorate_streams::group::{GroupAnswer, GroupCall, GroupRequest};
 use quorate_streams::{
     Answer, Command, Error, Options, Outcome, PartitionId, Query, Read, Request, Response, SegmentCache,
     ShardHost, Streams, Task,
@@ -186,13 +187,19 @@ impl ShardHost for Process {
         })
     }
 
-    fn coordinate(&self, shard: u32, request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
+    fn coordinate(&self, shard: u32, mut request: GroupRequest) -> Task<'_, Result<GroupAnswer, Error>> {
         Box::pin(async move {
             if self.leader(shard)? != Some(self.id) {
                 return Err(Error::NotHere);
             }
             if self.may_lag(shard)? {
                 self.read(shard, Query::Summary, true).await?;
+            }
+            if self.sim.has(Plant::RevocationAssumed)
+                && let GroupCall::Member(member) = &mut request.call
+                && let MemberCall::Heartbeat(heartbeat) = &mut member.call
+            {
+                heartbeat.owned = Some(Default::default());
             }
             match self.ask_replica(shard, ShardRequest::Coordinate(request)).await? {
                 Response::Group(answer) => Ok(answer),

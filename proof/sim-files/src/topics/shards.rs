@@ -64,9 +64,19 @@ impl World {
         let (named, new) = self.name_blocks(id, &blobs, &before);
         let has_removed = before.keys().any(|block| !named.contains_key(block));
         match command {
+            Command::StoreConsumers { changes, .. }
+                if changes.members.iter().flat_map(|it| &it.1).any(|it| it.needs_join) =>
+            {
+                self.count("running groups upgraded")
+            }
+            Command::StoreGroup { record, .. } if record.leader.is_empty() && !record.members.is_empty() => {
+                self.count("running groups downgraded")
+            }
             Command::Offload(_) if !new.is_empty() => self.count("offloads"),
             Command::Trim(_) if has_removed => self.count("trims of segments"),
-            Command::Replace(_) if has_removed => self.count("segments compacted"),
+            Command::Replace(_) | Command::ReplaceCounted { .. } if has_removed => {
+                self.count("segments compacted")
+            }
             Command::Compacted { done, .. } if done.tombstones_offset > 0 => {
                 self.count("expiries of tombstones")
             }

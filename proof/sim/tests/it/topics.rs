@@ -60,6 +60,7 @@ const PLANTED: &[(Plant, &str)] = &[
     (Plant::BatchAfterMarker, "MarkerFinal"),
     (Plant::AbortedSupersedes, "NewestKept"),
     (Plant::TombstoneDroppedFirst, "DeletedStays"),
+    (Plant::RevocationAssumed, "SingleOwner"),
 ];
 
 /// Returns the options of a run with a planted bug, and with settings under which that bug shows often.
@@ -148,6 +149,10 @@ mod long {
             "batches fenced",
             "segments compacted",
             "expiries of tombstones",
+            "revocations",
+            "classic joins of mixed groups",
+            "running groups upgraded",
+            "running groups downgraded",
         ];
         for seed in 0..SEEDS {
             let sites = Some(Sites::Groups(Protocol::CONSENSUS[seed as usize % Protocol::CONSENSUS.len()]));

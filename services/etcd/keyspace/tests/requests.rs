@@ -255,6 +255,8 @@ fn command() -> impl Strategy<Value = Command> {
         (0..=LEVEL + 1).prop_map(Command::Level),
         keyspace_change().prop_map(Command::Keyspace),
         administration::command(),
+        strategy!(AuthChange::Batch { revision, changes: vec(auth_change(), 1..3) })
+            .prop_map(|change| Command::Auth(Box::new(change))),
         load().prop_map(|load| Command::Load(Box::new(load))),
     ]
 }

@@ -22,6 +22,13 @@ const REVISION: &[u8] = b"authRevision";
 
 type Roles = BTreeMap<Arc<str>, Vec<Permission>>;
 
+/// Further fields of an `authpb.User`, which etcd and earlier releases skip.
+#[derive(Message)]
+struct UserExtension {
+    #[prost(bytes = "vec", tag = "1000")]
+    verifiers: Vec<u8>,
+}
+
 pub fn write_state<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tree) -> io::Result<()> {
     bucket.push(pages, ENABLED, &[auth.is_enabled().into()])?;
     bucket.push(pages, REVISION, &auth.revision().to_be_bytes())
@@ -37,13 +44,15 @@ pub fn write_roles<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tre
 
 pub fn write_users<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tree) -> io::Result<()> {
     auth.users().try_for_each(|(name, user)| {
+        let password = user.password.clone().unwrap_or_default();
+        let extension = UserExtension { verifiers: password.verifiers().to_vec() };
         let user = authpb::User {
             name: name.to_owned().into(),
-            password: user.password.clone().unwrap_or_default().0,
+            password: password.without_verifiers().0,
             roles: user.roles.iter().map(ToString::to_string).collect(),
             options: Some(authpb::UserAddOptions { no_password: user.password.is_none() }),
         };
-        bucket.push(pages, name.as_bytes(), &user.encode_to_vec())
+        bucket.push(pages, name.as_bytes(), &[user.encode_to_vec(), extension.encode_to_vec()].concat())
     })
 }
 
@@ -69,7 +78,9 @@ pub fn read(database: &mut Database) -> Result<Auth, SnapshotError> {
     })?;
     let mut users = BTreeMap::new();
     database.visit_named("authUsers", "a user is malformed", &mut |name, value| {
-        let user = authpb::User::decode(value).ok()?;
+        let mut user = authpb::User::decode(value).ok()?;
+        user.password =
+            [user.password.to_vec(), UserExtension::decode(value).ok()?.verifiers].concat().into();
         users.insert(str::from_utf8(name).ok()?.into(), self::user(user, revision, &roles));
         Some(())
     })?;

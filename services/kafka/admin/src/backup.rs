@@ -2,6 +2,9 @@
 //! each call carries one page of offsets or one range of records: at most a megabyte, or a single larger
 //! batch.
 
+mod groups;
+mod settings;
+
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -12,8 +15,9 @@ use quorate_api::proto::quorate as pb;
 use quorate_protocol::codec::Writer;
 use quorate_streams::group::Offset;
 use quorate_streams::limits::{MAX_BATCH_BYTES, MAX_GROUP_NAME_BYTES, MAX_OFFSET_METADATA_BYTES};
-use quorate_streams::settings::{self, Edit, Settings};
-use quorate_streams::{Error, Exported, GroupOffset, Import, NewTopic, PartitionId, SHARDS, Streams, Topic};
+use quorate_streams::{
+    Catalog, Error, Exported, GroupOffset, Import, NewTopic, PartitionId, SHARDS, Streams, Topic,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
@@ -73,18 +77,19 @@ async fn by_id(streams: &Streams, id: &[u8]) -> Result<Arc<Topic>, Status> {
 
 pub async fn plan(streams: Streams, _: pb::TopicsPlanRequest) -> Result<pb::TopicsPlanResponse, Status> {
     let describe = |topic: &Arc<Topic>| {
-        let setting =
-            |(name, value): (&str, &str)| pb::SavedTopicSetting { name: name.into(), value: value.into() };
         let partitions = (0..topic.partitions).filter_map(|index| topic.partition(index));
         let saved = pb::SavedTopic {
             id: Bytes::copy_from_slice(&topic.uuid().to_be_bytes()),
             shards: partitions.map(|(shard, _)| shard.into()).collect(),
-            settings: topic.settings.iter().map(setting).collect(),
+            settings: settings::of_saved_topic(&topic.settings),
         };
         pb::SavedGroup { name: topic.name.clone(), kind: Some(pb::saved_group::Kind::Topic(saved)) }
     };
-    let topics = streams.catalog().await.map_err(status_of)?.topics().map(describe).collect();
-    Ok(pb::TopicsPlanResponse { topics, shards: SHARDS.into() })
+    let catalog = streams.catalog().await.map_err(status_of)?;
+    let mut broker_settings = settings::of_cluster(&catalog, &streams.limits().await.map_err(status_of)?);
+    broker_settings.extend(groups::save(&streams).await);
+    let topics = catalog.topics().map(describe).collect();
+    Ok(pb::TopicsPlanResponse { topics, shards: SHARDS.into(), broker_settings })
 }
 
 pub async fn save_offsets(
@@ -135,13 +140,9 @@ pub async fn save_segment(
     Ok(pb::SegmentSaveResponse { data })
 }
 
-fn new_topic(name: String, saved: &pb::SavedTopic) -> Result<NewTopic, Status> {
+fn new_topic(name: String, saved: &pb::SavedTopic, catalog: &Catalog) -> Result<NewTopic, Status> {
     quorate_streams::check_topic_name(&name).map_err(invalid)?;
-    let mut settings = Settings::default();
-    for pb::SavedTopicSetting { name, value } in &saved.settings {
-        settings::check(name, value).map_err(invalid)?;
-        settings.edit(name, &Edit::Set(value.clone()));
-    }
+    let settings = settings::of_restored_topic(&saved.settings, catalog).map_err(invalid)?;
     match u32::try_from(saved.shards.len()) {
         Ok(partitions @ 1..) => Ok(NewTopic { name, partitions, settings }),
         _ => Err(invalid("a topic needs at least one partition")),
@@ -178,8 +179,14 @@ pub async fn restore(
     }
     let topic = match step {
         Step::Begin => {
-            let topic = new_topic(name, &saved.unwrap_or_default())?;
+            let catalog = streams.catalog().await.map_err(status_of)?;
+            let topic = new_topic(name, &saved.unwrap_or_default(), &catalog)?;
             streams.begin_restore(topic, origin).await.map_err(status_of)?
+        }
+        Step::BrokerSettings => {
+            let others = groups::restore(&streams, saved.unwrap_or_default().settings).await?;
+            settings::restore(&streams, others).await?;
+            None
         }
         Step::Offsets | Step::Finish => target(&streams, &name, &origin).await?,
     };
@@ -195,6 +202,7 @@ pub async fn restore(
             let offsets = offsets.into_iter().map(|it| group_offset(&topic, it)).collect::<Result<_, _>>()?;
             streams.import_offsets(&topic, offsets).await.map_err(status_of)?;
         }
+        Step::BrokerSettings => {}
         Step::Finish => streams.finish_restore(&topic).await.map_err(status_of)?,
     }
     Ok(response)

@@ -42,6 +42,15 @@ const STREAMS: &[Route] = &[
         "group reset",
         detail!(|it: pb::ConsumerGroupResetRequest| format!("{} {}", it.name, it.topic)),
     ),
+    Route::new("TopicFollow", "topic/follow").write().event(
+        "topic follow",
+        detail!(|it: pb::TopicFollowRequest| format!("{} from {}", it.name, it.source)),
+    ),
+    Route::new("TopicFollowStatus", "topic/follow/status"),
+    Route::new("TopicCopy", ""),
+    Route::new("ConsumerGroupCopy", "topic/groups/copy").write(),
+    Route::new("TopicUnfollow", "topic/unfollow")
+        .event("topic unfollow", detail!(|it: pb::TopicUnfollowRequest| it.name.clone())),
     Route::new("OffsetsRewind", "topic/rewind")
         .event("topic rewind", detail!(|it: pb::OffsetsRewindRequest| it.apply.then(String::new))),
     Route::new("ShardsReset", "topic/reset-lost")

@@ -6,6 +6,7 @@
 //! useful during an outage.
 
 mod catalog;
+mod follow;
 mod groups;
 mod lost;
 mod records;
@@ -17,16 +18,17 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_admin::guards::is_forced;
+use quorate_admin::transfer::Answers;
 use quorate_admin::{Caller, Service};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
 use quorate_kafka_host::KafkaService;
-use quorate_kv::Auth;
 use quorate_kv::application::Resource;
-use quorate_streams::{Bounds, Error, PartitionId, Streams, Topic};
+use quorate_kv::{Auth, levels};
+use quorate_streams::{Answer, Bounds, Error, PartitionId, Query, Streams, Topic};
 use tokio::time::timeout;
-use tonic::{Code, Request, Response, Status, async_trait};
+use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 pub use transactions::transact;
 
 /// How long a call that reports on topics or consumer groups waits for one shard.
@@ -94,13 +96,37 @@ pub fn partitions(topic: &Topic) -> impl Iterator<Item = (u8, PartitionId)> {
 /// Returns the start and end offsets of the `wanted` partitions, each given with its shard number. Omits
 /// a partition if its shard does not answer in time.
 pub async fn bounds(streams: &Streams, wanted: Vec<(u8, PartitionId)>) -> BTreeMap<PartitionId, Bounds> {
-    let mut by_shard: BTreeMap<u8, Vec<(u8, PartitionId)>> = BTreeMap::new();
+    let at_end = wanted.into_iter().map(|(shard, id)| (shard, (id, i64::MAX))).collect();
+    counts(streams, at_end).await.into_iter().map(|((id, _), (bounds, _))| (id, bounds)).collect()
+}
+
+/// A partition, and an offset in it.
+type Position = (PartitionId, i64);
+
+/// Like [`bounds`], but also counts the records from each position on.
+async fn counts(streams: &Streams, wanted: Vec<(u8, Position)>) -> BTreeMap<Position, (Bounds, u64)> {
+    let mut by_shard: BTreeMap<u8, Vec<(u8, Position)>> = BTreeMap::new();
     wanted.into_iter().for_each(|item| by_shard.entry(item.0).or_default().push(item));
-    let ask = |items: Vec<(u8, PartitionId)>| async move {
-        let results = timeout(SHARD_TIMEOUT, streams.bounds(items.clone())).await.unwrap_or_default();
-        Vec::from_iter(items.into_iter().zip(results).filter_map(|((_, id), it)| Some((id, it.ok()?))))
+    let ask = |items: Vec<(u8, Position)>| async move {
+        let results = timeout(SHARD_TIMEOUT, count_in_shard(streams, &items)).await.unwrap_or_default();
+        Vec::from_iter(items.into_iter().zip(results).filter_map(|((_, at), it)| Some((at, it.ok()?))))
     };
     join_all(by_shard.into_values().map(ask)).await.into_iter().flatten().collect()
+}
+
+/// Counts for positions in one shard. The result is empty if the shard does not answer.
+async fn count_in_shard(streams: &Streams, items: &[(u8, Position)]) -> Vec<Result<(Bounds, u64), Error>> {
+    let query = match streams.volumes().host().level() >= levels::RECORD_COUNTS {
+        true => Query::Counts(items.iter().map(|(_, at)| *at).collect()),
+        false => Query::Bounds(items.iter().map(|(_, at)| at.0).collect()),
+    };
+    match streams.query(items[0].0, query).await {
+        Ok(Answer::Counts(all)) => all,
+        Ok(Answer::Bounds(all)) => {
+            all.into_iter().zip(items).map(|(it, (_, at))| it.map(|it| (it, it.offsets_from(at.1)))).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 impl<'s> Call<'s> {
@@ -137,7 +163,11 @@ impl<'s> Call<'s> {
             )),
             None => Status::not_found(format!("quorate: topic {name:.249} does not exist")),
         };
-        catalog.topic(name).cloned().ok_or_else(missing)
+        let topic = catalog.topic(name).cloned().ok_or_else(missing)?;
+        if right == Right::Produce && catalog.is_followed(topic.id) {
+            return Err(status_of(Error::TopicIsFollowed));
+        }
+        Ok(topic)
     }
 
     /// Runs a change that has several steps. The change [continues](Caller::run_in) even if the client
@@ -253,6 +283,48 @@ impl pb::streams_server::Streams for StreamsAdmin {
     ) -> Result<Response<pb::ConsumerGroupResetResponse>, Status> {
         let (call, request) = self.admit(request)?;
         call.reset_group(request).await.map(Response::new)
+    }
+
+    async fn topic_follow(
+        &self,
+        request: Request<pb::TopicFollowRequest>,
+    ) -> Result<Response<pb::TopicFollowResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.follow(request).await.map(Response::new)
+    }
+
+    async fn topic_follow_status(
+        &self,
+        request: Request<pb::TopicFollowStatusRequest>,
+    ) -> Result<Response<pb::TopicFollowStatusResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.follow_status(request).await.map(Response::new)
+    }
+
+    async fn consumer_group_copy(
+        &self,
+        request: Request<pb::ConsumerGroupCopyRequest>,
+    ) -> Result<Response<pb::ConsumerGroupCopyResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.copy_group(request).await.map(Response::new)
+    }
+
+    async fn topic_unfollow(
+        &self,
+        request: Request<pb::TopicUnfollowRequest>,
+    ) -> Result<Response<pb::TopicUnfollowResponse>, Status> {
+        let (call, request) = self.admit(request)?;
+        call.unfollow(request).await.map(Response::new)
+    }
+
+    type TopicCopyStream = Answers<pb::TopicCopyResponse>;
+
+    async fn topic_copy(
+        &self,
+        request: Request<Streaming<pb::TopicCopyRequest>>,
+    ) -> Result<Response<Self::TopicCopyStream>, Status> {
+        let (caller, parts) = self.0.admit_stream(request)?;
+        Ok(Response::new(Call::new(caller)?.copy(parts)?))
     }
 
     async fn offsets_rewind(

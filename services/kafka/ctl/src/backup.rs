@@ -28,6 +28,7 @@ struct Catalog {
     /// The number of shards, which hold topics and consumer groups.
     shards: u32,
     topics: Vec<pb::SavedTopic>,
+    broker_settings: Vec<pb::SavedTopicSetting>,
 }
 
 fn topic_of(group: &pb::SavedGroup) -> pb::SavedTopic {
@@ -61,9 +62,14 @@ impl Kind for TopicBackup {
     fn list(&self, session: &Session) -> Result<Vec<pb::BackupEntry>> {
         let entry = |group| pb::BackupEntry { group: Some(group), ..Default::default() };
         match session.call(&pb::TopicsPlanRequest {}) {
-            Ok(pb::TopicsPlanResponse { topics, shards }) => {
-                self.catalog
-                    .get_or_init(|| Catalog { shards, topics: topics.iter().map(topic_of).collect() });
+            Ok(pb::TopicsPlanResponse { topics, shards, mut broker_settings }) => {
+                // An entry without a name says which settings could not be read.
+                broker_settings.extract_if(.., |it| it.name.is_empty()).for_each(|it| session.warn(it.value));
+                self.catalog.get_or_init(|| Catalog {
+                    shards,
+                    broker_settings,
+                    topics: topics.iter().map(topic_of).collect(),
+                });
                 Ok(topics.into_iter().map(entry).collect())
             }
             Err(error @ ClientError::Unreachable(_)) => Err(error),
@@ -73,6 +79,14 @@ impl Kind for TopicBackup {
                 Ok(vec![pb::BackupEntry { failure, ..entry(all) }])
             }
         }
+    }
+
+    fn save_settings(&self, manifest: &mut pb::BackupManifest) {
+        manifest.broker_settings.clone_from(&self.catalog().broker_settings);
+    }
+
+    fn restore_settings(&self, session: &Session, manifest: &pb::BackupManifest) -> Result<()> {
+        restore::broker_settings(session, &manifest.broker_settings)
     }
 
     /// Any shard may hold committed offsets for any topic, so one unavailable shard delays all topics.

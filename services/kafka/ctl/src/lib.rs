@@ -8,6 +8,7 @@ use quorate_client::ClientError;
 use serde_json::json;
 
 mod backup;
+mod follow;
 mod groups;
 mod lost;
 mod read;
@@ -30,9 +31,9 @@ enum Action {
     Create {
         /// Up to 249 ASCII letters, digits, dots, underscores or hyphens
         name: String,
-        /// Number of partitions; it can grow later, but not shrink
-        #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-        partitions: u32,
+        /// Number of partitions; it can grow later, but not shrink [default: num.partitions, usually 1]
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+        partitions: Option<u32>,
         /// A setting under Kafka's name, such as retention.ms=86400000; may be repeated
         #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
         config: Vec<(String, String)>,
@@ -68,6 +69,11 @@ enum Action {
     Read(read::Read),
     Write(write::Write),
     Groups(groups::Groups),
+    Follow(follow::Follow),
+    /// Open a followed topic to producers without asking its source; the copy cannot be resumed afterwards
+    Unfollow {
+        name: String,
+    },
     Rewind(groups::Rewind),
     ResetLost(lost::ResetLost),
 }
@@ -132,6 +138,7 @@ impl Topics {
         };
         match self.action {
             Action::Create { name, partitions, config } => {
+                let partitions = partitions.unwrap_or(0);
                 let settings = settings(config, Vec::new());
                 context
                     .client
@@ -159,6 +166,11 @@ impl Topics {
             Action::Read(read) => read.run(context).await,
             Action::Write(write) => write.run(context).await,
             Action::Groups(groups) => groups.run(context).await,
+            Action::Follow(follow) => follow.run(context).await,
+            Action::Unfollow { name } => {
+                context.client.read(&pb::TopicUnfollowRequest { name: name.clone() }).await?;
+                done(&name, "now takes producers")
+            }
             Action::Rewind(rewind) => rewind.run(context).await,
             Action::ResetLost(reset) => reset.run(context).await,
         }

@@ -19,6 +19,7 @@ pub(super) async fn list(context: &Context) -> Result<(), ClientError> {
             "silent_partitions": topic.silent_partitions,
             "records": is_counted.then_some(topic.records),
             "bytes": is_counted.then_some(topic.bytes),
+            "is_followed": topic.is_followed,
         })
     };
     let row = |topic: &pb::TopicSummary| {
@@ -64,6 +65,7 @@ pub(super) async fn topic(context: &Context, name: String, shows_defaults: bool)
     };
     let json = json!({
         "name": name,
+        "is_followed": answer.is_followed,
         "partitions": Vec::from_iter(partitions().map(one)),
         "settings": Map::from_iter(settings().map(|it| (it.name.clone(), json!(it.value)))),
     });
@@ -72,6 +74,9 @@ pub(super) async fn topic(context: &Context, name: String, shows_defaults: bool)
     let rows = Vec::from_iter(settings().map(|it| vec![it.name.clone(), it.value.clone()]));
     if !rows.is_empty() {
         text += &format!("\n{}", context.output.rows(&["SETTING", "VALUE"], &rows, |row| row.join("=")));
+    }
+    if answer.is_followed {
+        text += "\nIt follows another cluster, and refuses producers until `quorate topic follow --switch`\n";
     }
     context.output.show(&(&answer, json), text)?;
     let silent = Vec::from_iter(partitions().filter(|(it, _)| !it.answers).map(|(_, number)| number));

@@ -51,7 +51,15 @@ impl Frontend for KafkaFrontend {
             socket.limit_unsent(MAX_UNSENT_BYTES);
             let ip = socket.peer_ip();
             let certificate_name = info.certificate_name.clone();
-            let peer = Peer { listener: self.listener, ip, certificate_name, client: client.clone() };
+            let settings = &self.node.config.kafka;
+            let needs_password = settings.password_urls.contains(&settings.listen_urls[self.listener]);
+            let peer = Peer {
+                listener: self.listener,
+                ip,
+                certificate_name,
+                client: client.clone(),
+                needs_password,
+            };
             let result = tokio::select! {
                 biased;
                 result = self.kafka.serve(Paced::new(socket, &client), peer, open.closing()) => result,

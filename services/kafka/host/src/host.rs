@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_kafka::Users;
 use quorate_kafka::records::Codecs;
 use quorate_kv::application::Applications;
-use quorate_kv::{Auth, GroupKind};
+use quorate_kv::{Auth, AuthChange, GroupKind, levels};
 use quorate_node::Cluster;
 use quorate_node::panics::contain;
 use quorate_node::replica::apply::KindHost;
@@ -142,6 +142,22 @@ impl ShardHost for MemberHost {
 impl Users for MemberHost {
     fn auth(&self) -> Option<Arc<Auth>> {
         self.cluster.upgrade()?.users()
+    }
+
+    fn confirm_read(&self) -> Task<'_, bool> {
+        Box::pin(async move {
+            let Some(cluster) = self.cluster.upgrade() else { return false };
+            cluster.first.confirm_read().await.is_ok()
+        })
+    }
+
+    fn can_change(&self) -> bool {
+        self.cluster.upgrade().is_some_and(|it| it.node.level.get() >= levels::KAFKA_SECURITY)
+    }
+
+    fn change(&self, change: AuthChange) -> Task<'_, Option<Result<(), quorate_kv::Error>>> {
+        let command = quorate_kv::Command::Auth(Box::new(change));
+        Box::pin(async move { Some(self.cluster.upgrade()?.propose(&command).await.ok()?.outcome.map(drop)) })
     }
 
     fn tenants(&self) -> Option<Arc<quorate_budget::Tenants>> {

@@ -7,6 +7,7 @@
 mod fetches;
 mod frontend;
 mod host;
+mod inspector;
 mod metrics;
 mod plan;
 mod service;
@@ -14,5 +15,6 @@ mod shard;
 mod shares;
 mod space;
 mod usage;
+mod warnings;
 
 pub use service::{KafkaBuilder, KafkaService};

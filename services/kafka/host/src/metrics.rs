@@ -81,9 +81,7 @@ pub fn of_usage(usage: &Usage) -> [Family; 3] {
     let lags = usage.lags.iter().map(|(name, lag)| (vec![("group", label(name))], number(*lag)));
     [
         by_topic("quorate_streams_topic_bytes", "Bytes in one copy of a large topic", |it| it.bytes),
-        by_topic("quorate_streams_topic_records", "Offsets from start to end of a large topic", |it| {
-            it.records
-        }),
+        by_topic("quorate_streams_topic_records", "Records in a large topic", |it| it.records),
         Family {
             name: "quorate_streams_group_lag_records",
             help: "Records after the committed offsets of the consumer groups that lag most",

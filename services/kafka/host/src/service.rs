@@ -25,6 +25,7 @@ use tokio::task::AbortHandle;
 
 use crate::frontend::{self, KafkaFrontend};
 use crate::host::{MemberHost, ShardCalls};
+use crate::inspector::SurveyInspector;
 use crate::metrics;
 use crate::shard::ShardReplica;
 use crate::space::{self, Allowances, SpaceCalls};
@@ -42,7 +43,7 @@ impl ServiceBuilder for KafkaBuilder {
             flag: "listen-kafka-urls",
             urls: vec![url.clone()],
             has_http2: false,
-            asks_for_certificates: true,
+            asks_for_certificates: !config.kafka.password_urls.contains(url),
         };
         config.kafka.listen_urls.iter().map(listener).collect()
     }
@@ -66,8 +67,8 @@ impl ServiceBuilder for KafkaBuilder {
             creates_topics: node.config.kafka.creates_topics,
             cluster_id: node.identity.cluster,
         };
-        let kafka =
-            Arc::new(quorate_kafka::Service::new(streams.clone(), host, options, node.memory.clone()));
+        let kafka = quorate_kafka::Service::new(streams.clone(), host, options, node.memory.clone());
+        let kafka = Arc::new(kafka.with_inspector(SurveyInspector(Arc::downgrade(cluster))));
         Arc::new(KafkaService {
             cluster: Arc::clone(cluster),
             streams,
@@ -211,7 +212,10 @@ impl Service for KafkaService {
 
     fn warnings(&self) -> Vec<String> {
         let auth = self.cluster.users().filter(|auth| auth.is_enabled() && self.streams.has_shards());
-        auth.and_then(|auth| quorate_kafka::warn_of_shared_rights(&auth)).into_iter().collect()
+        let catalog = self.streams.known_catalog().unwrap_or_default();
+        let mut warnings = crate::warnings::of_topics(&catalog, self.streams.replication_factor());
+        warnings.extend(auth.and_then(|auth| quorate_kafka::warn_of_shared_rights(&auth)));
+        warnings
     }
 
     fn metrics(&self) -> Vec<Family> {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_kv::GroupKind;
+use quorate_kv::levels::RECORD_COUNTS;
 use quorate_node::Cluster;
 use quorate_node::replica::apply::KindHost;
 use quorate_node::rpc::Interface;
@@ -57,8 +58,12 @@ pub struct TopicUsage {
 /// The name of a consumer group, and the offset that it has committed in each partition.
 type Committed = (String, Vec<(PartitionId, i64)>);
 
+/// For a partition and an offset, the partition's bounds and the number of records from that offset on.
+type Counts = BTreeMap<(PartitionId, i64), (Bounds, u64)>;
+
 #[derive(Clone)]
 pub enum Question {
+    Counts(Vec<(PartitionId, i64)>),
     Bounds(Vec<PartitionId>),
     /// Asks for a page of the consumer groups whose names follow `after`. The last page is empty.
     Groups {
@@ -67,12 +72,21 @@ pub enum Question {
 }
 
 pub enum Reply {
+    Counts(Vec<Result<(Bounds, u64), Error>>),
     Bounds(Vec<Result<Bounds, Error>>),
     Groups(Vec<Committed>),
 }
 
-layout!(enum Question "usage: unknown question" { 1 => Bounds(partitions), 2 => Groups { after } });
-layout!(enum Reply "usage: unknown reply" { 1 => Bounds(results), 2 => Groups(groups) });
+layout!(enum Question "usage: unknown question" {
+    1 => Bounds(partitions),
+    2 => Groups { after },
+    3 => Counts(positions),
+});
+layout!(enum Reply "usage: unknown reply" {
+    1 => Bounds(results),
+    2 => Groups(groups),
+    3 => Counts(results),
+});
 
 pub struct UsageCalls;
 
@@ -95,6 +109,13 @@ pub async fn serve(cluster: &Cluster, (id, question): (u32, Question)) -> Result
         Question::Bounds(partitions) => {
             let state = shard.state().read();
             Reply::Bounds(partitions.into_iter().map(|id| state.bounds(id)).collect())
+        }
+        Question::Counts(positions) => {
+            let count = |(id, offset): (PartitionId, i64)| -> Result<(Bounds, u64), Error> {
+                let state = shard.state().read();
+                Ok((state.bounds(id)?, state.records_from(id, offset)?))
+            };
+            Reply::Counts(positions.into_iter().map(count).collect())
         }
         Question::Groups { after } => Reply::Groups(page(&shard, after.as_ref())),
     };
@@ -150,17 +171,10 @@ struct Survey<'s> {
 
 impl Survey<'_> {
     async fn measure(&self, catalog: &Catalog) -> Usage {
-        let mut by_shard: BTreeMap<u8, Vec<PartitionId>> = BTreeMap::new();
-        for (number, id) in catalog.topics().flat_map(|topic| partitions(topic)) {
-            by_shard.entry(number).or_default().push(id);
-        }
-        let mut bounds = BTreeMap::new();
-        for (number, ids) in by_shard {
-            if let Some(Reply::Bounds(results)) = self.ask(number, Question::Bounds(ids.clone())).await {
-                bounds.extend(ids.into_iter().zip(results).filter_map(|(id, it)| Some((id, it.ok()?))));
-            }
-        }
-        let mut topics = Vec::from_iter(catalog.topics().filter_map(|topic| topic_usage(topic, &bounds)));
+        let starts = Vec::from_iter(catalog.topics().flat_map(|it| partitions(it)).map(|(_, id)| (id, 0)));
+        let mut silent = Vec::new();
+        let counts = self.count(catalog, starts, &mut silent).await;
+        let mut topics = Vec::from_iter(catalog.topics().filter_map(|topic| topic_usage(topic, &counts)));
         keep_greatest(&mut topics, |topic| topic.bytes);
         let mut lags = Vec::new();
         for number in 0..SHARDS {
@@ -168,15 +182,56 @@ impl Survey<'_> {
             while let Some(Reply::Groups(groups)) = self.ask(number, Question::Groups { after }).await {
                 let Some((last, _)) = groups.last() else { break };
                 after = Some(last.clone());
+                let positions = Vec::from_iter(groups.iter().flat_map(|(_, offsets)| offsets).copied());
+                let counts = self.count(catalog, positions, &mut silent).await;
                 let measure = |(name, mut offsets): Committed| {
                     offsets.retain(|(id, _)| catalog.by_id(id.topic).is_some());
-                    Some((name, lag(&offsets, &bounds)?))
+                    let lag = offsets
+                        .iter()
+                        .try_fold(0, |sum: u64, at| Some(sum.saturating_add(counts.get(at)?.1)));
+                    Some((name, lag?))
                 };
                 lags.extend(groups.into_iter().filter_map(measure));
                 keep_greatest(&mut lags, |(_, lag)| *lag);
             }
         }
         Usage { topics, lags }
+    }
+
+    /// Counts the records from each position on. A shard that does not answer is added to `silent`, and is
+    /// not asked again.
+    async fn count(
+        &self,
+        catalog: &Catalog,
+        positions: Vec<(PartitionId, i64)>,
+        silent: &mut Vec<u8>,
+    ) -> Counts {
+        let mut by_shard: BTreeMap<u8, Vec<(PartitionId, i64)>> = BTreeMap::new();
+        for (id, offset) in positions {
+            if let Some((number, _)) = catalog.by_id(id.topic).and_then(|topic| topic.partition(id.index))
+                && !silent.contains(&number)
+            {
+                by_shard.entry(number).or_default().push((id, offset));
+            }
+        }
+        let mut counts = Counts::new();
+        for (number, from) in by_shard {
+            let question = match self.streams.volumes().host().level() >= RECORD_COUNTS {
+                true => Question::Counts(from.clone()),
+                false => Question::Bounds(from.iter().map(|(id, _)| *id).collect()),
+            };
+            match self.ask(number, question).await {
+                Some(Reply::Counts(all)) => {
+                    counts.extend(from.into_iter().zip(all).filter_map(|(at, it)| Some((at, it.ok()?))))
+                }
+                Some(Reply::Bounds(all)) => {
+                    let known = from.into_iter().zip(all).filter_map(|(at, it)| Some((at, it.ok()?)));
+                    counts.extend(known.map(|(at, bounds)| (at, (bounds, bounds.offsets_from(at.1)))));
+                }
+                _ => silent.push(number),
+            }
+        }
+        counts
     }
 
     /// Asks the replicas of a shard in turn, until the leader answers.
@@ -203,23 +258,14 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = (u8, PartitionId)> {
     (0..topic.partitions).filter_map(|index| topic.partition(index))
 }
 
-fn topic_usage(topic: &Topic, bounds: &BTreeMap<PartitionId, Bounds>) -> Option<TopicUsage> {
+fn topic_usage(topic: &Topic, counts: &Counts) -> Option<TopicUsage> {
     let mut usage = TopicUsage { name: topic.name.clone(), bytes: 0, records: 0 };
     for (_, id) in partitions(topic) {
-        let Bounds { start_offset, end_offset, bytes, .. } = *bounds.get(&id)?;
+        let (Bounds { bytes, .. }, records) = *counts.get(&(id, 0))?;
         usage.bytes += bytes;
-        usage.records = usage.records.saturating_add(end_offset.abs_diff(start_offset));
+        usage.records = usage.records.saturating_add(records);
     }
     Some(usage)
-}
-
-/// Returns a consumer group's lag: the total number of records from its committed `offsets` to the ends of
-/// the partitions. Returns `None` if `bounds` lacks one of the partitions.
-fn lag(offsets: &[(PartitionId, i64)], bounds: &BTreeMap<PartitionId, Bounds>) -> Option<u64> {
-    offsets.iter().try_fold(0, |sum: u64, (id, offset)| {
-        let Bounds { start_offset, end_offset, .. } = *bounds.get(id)?;
-        Some(sum.saturating_add(end_offset.abs_diff(start_offset.max(*offset).min(end_offset))))
-    })
 }
 
 /// Keeps the `REPORTED` greatest items. The sort is stable, so among equal items the same ones are reported

@@ -37,6 +37,10 @@ pub(crate) struct Placement {
 pub(crate) struct Brokers {
     /// The brokers that have a live member, by id. If this member is cut off, all brokers are listed.
     pub alive: BTreeMap<i32, Address>,
+    /// The brokers without a live member.
+    pub fenced: BTreeMap<i32, Address>,
+    /// The broker of each member.
+    pub ids: BTreeMap<u64, i32>,
     /// The zone of each broker whose members are all in the same one.
     pub racks: BTreeMap<i32, String>,
     /// The id of this member's broker.
@@ -97,6 +101,8 @@ impl Call<'_> {
         if !self.rights.is_known() {
             return Brokers {
                 alive,
+                fenced: BTreeMap::new(),
+                ids: BTreeMap::new(),
                 racks: BTreeMap::new(),
                 own,
                 shards: vec![Placement::default(); SHARDS.into()],
@@ -123,7 +129,9 @@ impl Call<'_> {
             Placement { leader, replicas, offline }
         };
         let shards = placements.into_iter().map(place).collect();
-        Brokers { alive, racks: self.racks(&ids), own, shards, is_cut_off }
+        let all = listed.iter().map(|&(member, _, address)| (ids[&member], address));
+        let fenced = all.filter(|(id, _)| !alive.contains_key(id)).map(|(id, it)| (id, it.clone())).collect();
+        Brokers { alive, fenced, racks: self.racks(&ids), ids, own, shards, is_cut_off }
     }
 
     /// Returns [`Brokers::racks`]. `ids` has the broker of each member.

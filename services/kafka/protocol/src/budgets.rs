@@ -15,7 +15,7 @@ pub(crate) struct Budgets {
     pub requests: Budget,
     /// Their responses, until the client has read them.
     pub responses: Budget,
-    /// `Fetch` requests, which may wait for long.
+    /// `Fetch` requests, which may wait for long. Fetch sessions take what is spare of it.
     pub fetch_requests: Budget,
     pub fetch_responses: Budget,
     /// The decompression of producers' batches of the usual sizes.

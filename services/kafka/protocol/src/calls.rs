@@ -3,15 +3,24 @@
 //! As in Kafka, a request that is malformed or has an unknown call or version ends the connection: the layout
 //! of its response is unknown. The exception is `ApiVersions`, by which clients find the versions.
 
+mod abort;
+mod auto_create;
 mod cluster;
+mod config_resources;
 mod configs;
+mod consumers;
 mod fetch;
 mod groups;
 mod lookup;
 mod offsets;
+mod partitions;
 mod positions;
 mod produce;
+mod quorum;
+mod replicas;
 mod sasl;
+mod security;
+mod tokens;
 mod topics;
 mod transaction_tools;
 mod transactions;
@@ -71,6 +80,9 @@ impl<'a> Call<'a> {
         let rights = connection.rights();
         if rights.needs_new_login() {
             return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        if connection.peer.needs_password && !rights.auth().is_some_and(|auth| auth.is_enabled()) {
+            return Err(invalid("a port of --kafka-password-urls serves nobody while authentication is off"));
         }
         Ok((Call { service: connection.service, peer: &connection.peer, connection, rights, header }, reader))
     }
@@ -146,9 +158,17 @@ pub(crate) async fn serve(connection: &Connection<'_>, mut requests: Vec<Bytes>)
         custom: api_versions, metadata, fetch, join_group, sync_group, sasl_authenticate;
         describe_cluster, describe_log_dirs, describe_acls, init_producer_id, sasl_handshake,
         list_offsets, offset_for_leader_epoch, delete_records,
+        create_acls, delete_acls, describe_client_quotas, alter_client_quotas,
+        describe_user_scram_credentials, alter_user_scram_credentials,
+        write_txn_markers, alter_replica_log_dirs, create_delegation_token, renew_delegation_token,
+        expire_delegation_token, describe_delegation_token, elect_leaders, alter_partition_reassignments,
+        list_partition_reassignments, describe_quorum, update_features, unregister_broker,
+        list_config_resources, describe_topic_partitions, add_raft_voter, remove_raft_voter,
+        unregister_controller,
         create_topics, delete_topics, create_partitions,
         describe_configs, alter_configs, incremental_alter_configs,
         find_coordinator, heartbeat, leave_group, describe_groups, list_groups, delete_groups,
+        consumer_group_heartbeat, consumer_group_describe, share_group_heartbeat,
         offset_commit, offset_fetch, offset_delete,
         add_partitions_to_txn, add_offsets_to_txn, txn_offset_commit, end_txn,
         describe_producers, describe_transactions, list_transactions,

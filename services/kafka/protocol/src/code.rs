@@ -25,6 +25,7 @@ codes! {
     5 LEADER_NOT_AVAILABLE,
     6 NOT_LEADER_OR_FOLLOWER,
     7 REQUEST_TIMED_OUT,
+    9 REPLICA_NOT_AVAILABLE,
     10 MESSAGE_TOO_LARGE,
     12 OFFSET_METADATA_TOO_LARGE,
     14 COORDINATOR_LOAD_IN_PROGRESS,
@@ -64,23 +65,44 @@ codes! {
     54 SECURITY_DISABLED,
     55 OPERATION_NOT_ATTEMPTED,
     56 KAFKA_STORAGE_ERROR,
+    57 LOG_DIR_NOT_FOUND,
     58 SASL_AUTHENTICATION_FAILED,
+    61 DELEGATION_TOKEN_AUTH_DISABLED,
     68 NON_EMPTY_GROUP,
     69 GROUP_ID_NOT_FOUND,
     70 FETCH_SESSION_ID_NOT_FOUND,
+    71 INVALID_FETCH_SESSION_EPOCH,
+    73 TOPIC_DELETION_DISABLED,
     79 MEMBER_ID_REQUIRED,
+    80 PREFERRED_LEADER_NOT_AVAILABLE,
     81 GROUP_MAX_SIZE_REACHED,
     82 FENCED_INSTANCE_ID,
+    83 ELIGIBLE_LEADERS_NOT_AVAILABLE,
+    84 ELECTION_NOT_NEEDED,
+    85 NO_REASSIGNMENT_IN_PROGRESS,
     86 GROUP_SUBSCRIBED_TO_TOPIC,
     87 INVALID_RECORD,
     88 UNSTABLE_OFFSET_COMMIT,
     90 PRODUCER_FENCED,
+    91 RESOURCE_NOT_FOUND,
+    92 DUPLICATE_RESOURCE,
+    93 UNACCEPTABLE_CREDENTIAL,
+    95 INVALID_UPDATE_VERSION,
     100 UNKNOWN_TOPIC_ID,
+    102 BROKER_ID_NOT_REGISTERED,
+    104 INCONSISTENT_CLUSTER_ID,
     105 TRANSACTIONAL_ID_NOT_FOUND,
+    106 FETCH_SESSION_TOPIC_ID_ERROR,
+    110 FENCED_MEMBER_EPOCH,
+    111 UNRELEASED_INSTANCE_ID,
+    112 UNSUPPORTED_ASSIGNOR,
+    113 STALE_MEMBER_EPOCH,
     114 MISMATCHED_ENDPOINT_TYPE,
     115 UNSUPPORTED_ENDPOINT_TYPE,
     120 TRANSACTION_ABORTABLE,
+    128 INVALID_REGULAR_EXPRESSION,
     129 REBOOTSTRAP_REQUIRED,
+    136 CONTROLLER_ID_NOT_REGISTERED,
 }
 
 impl Code {
@@ -94,6 +116,8 @@ impl Code {
             Error::TooManyPartitions
             | Error::TooManyGroups
             | Error::TooManyProducers
+            | Error::TopicIsFollowed
+            | Error::FollowingHasEnded
             | Error::TooManyTransactions
             | Error::PartitionQuotaExceeded
             | Error::ApplicationFull
@@ -108,7 +132,7 @@ impl Code {
             Error::NotInTransaction => Code::INVALID_TXN_STATE,
             Error::TransactionIsEnding => Code::CONCURRENT_TRANSACTIONS,
             Error::TooManyPendingOffsets => Code::INVALID_COMMIT_OFFSET_SIZE,
-            Error::NoSuchGroup => Code::GROUP_ID_NOT_FOUND,
+            Error::NoSuchGroup | Error::GroupNotConvertible => Code::GROUP_ID_NOT_FOUND,
             Error::GroupNotEmpty => Code::NON_EMPTY_GROUP,
             Error::GroupSubscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
             Error::GroupTooLarge => Code::GROUP_MAX_SIZE_REACHED,
@@ -116,6 +140,10 @@ impl Code {
             Error::IllegalGeneration => Code::ILLEGAL_GENERATION,
             Error::RebalanceInProgress => Code::REBALANCE_IN_PROGRESS,
             Error::InconsistentProtocol => Code::INCONSISTENT_GROUP_PROTOCOL,
+            Error::FencedMemberEpoch => Code::FENCED_MEMBER_EPOCH,
+            Error::StaleMemberEpoch => Code::STALE_MEMBER_EPOCH,
+            Error::UnreleasedInstance => Code::UNRELEASED_INSTANCE_ID,
+            Error::PatternTooComplex => Code::INVALID_REGULAR_EXPRESSION,
             Error::FencedInstance => Code::FENCED_INSTANCE_ID,
             Error::Full | Error::Unreadable | Error::Overloaded => Code::KAFKA_STORAGE_ERROR,
             Error::NotHere | Error::Unavailable | Error::NotAllUpgraded => Code::NOT_LEADER_OR_FOLLOWER,

@@ -3,6 +3,7 @@
 //! A new batch must also be readable by the decoders of Java's client and of librdkafka, which accept less
 //! than the libraries used here. Stored batches are read without these checks, since release 0.4 made none.
 
+mod encode;
 mod frames;
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use quorate_streams::compaction::Compression;
 use ruzstd::decoding::BlockDecodingStrategy::{UptoBlocks, UptoBytes};
 use ruzstd::decoding::FrameDecoder;
 
+pub(crate) use encode::compress;
 use frames::{ZstdFrame, take};
 
 /// The maximum size of the records of one batch after decompression.
@@ -36,6 +38,10 @@ pub struct Codecs;
 impl Compression for Codecs {
     fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
         decompress(codec, data)
+    }
+
+    fn compress(&self, codec: i16, data: &[u8]) -> Option<Vec<u8>> {
+        compress(codec, None, Cow::Borrowed(data))
     }
 
     fn gzip(&self, data: &[u8]) -> Vec<u8> {

@@ -21,7 +21,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::budgets::{SMALL_REQUEST_BYTES, SMALL_RESPONSE_BYTES};
 use crate::calls::{self, Reply, Sasl};
-use crate::messages::{Request as _, fetch};
+use crate::fetch_session::FetchSession;
+use crate::messages::{Request as _, fetch, produce};
+use crate::oversized::{self, MAX_OVERSIZED_BYTES, Source};
 use crate::rights::{Login, Rights};
 use crate::service::Service;
 
@@ -51,6 +53,8 @@ pub struct Peer {
     /// The user that the client's certificate names.
     pub certificate_name: Option<String>,
     pub client: Client,
+    /// The listener asks for no certificate, although the member's other ports may rely on one.
+    pub needs_password: bool,
 }
 
 /// The state of a connection.
@@ -61,6 +65,7 @@ pub(crate) struct Connection<'a> {
     pub sasl: Mutex<Sasl>,
     /// The first partition whose records did not fit into the last response to a fetch.
     pub unserved: Mutex<Option<PartitionId>>,
+    pub fetch_session: Mutex<FetchSession>,
     /// The size of the requests that have been read but not answered.
     queued_bytes: watch::Sender<usize>,
     /// True once the client has closed the connection.
@@ -92,6 +97,7 @@ impl Service {
             login: login.into(),
             sasl: Mutex::default(),
             unserved: Mutex::default(),
+            fetch_session: Mutex::default(),
             queued_bytes: watch::Sender::new(0),
             is_closed: watch::Sender::new(false),
         };
@@ -150,12 +156,13 @@ impl Connection<'_> {
             _ = self.queued_bytes.subscribe().wait_for(has_room).await;
             let key = &mut [0; 2][..length.min(2)];
             read_exact(&mut input, key, &mut pace).await?;
-            let lease = self.reserve(key, length).await?;
-            let mut data = vec![0; length];
-            data[..key.len()].copy_from_slice(key);
-            read_exact(&mut input, &mut data[key.len()..], &mut pace).await?;
+            if length > MAX_REQUEST_BYTES && *key != produce::Request::API.key.to_be_bytes() {
+                return Err(oversized::too_large());
+            }
+            let lease = self.reserve(key, length.min(MAX_REQUEST_BYTES)).await?;
+            let data = PacedInput { input: &mut input, pace: &mut pace }.read_request(key, length).await?;
             self.service.received_bytes.fetch_add(length as u64, Ordering::Relaxed);
-            self.queued_bytes.send_modify(|queued| *queued += length);
+            self.queued_bytes.send_modify(|queued| *queued += data.len());
             if queue.send(Received { data: data.into(), _lease: lease, _busy: busy }).await.is_err() {
                 return Ok(());
             }
@@ -199,7 +206,7 @@ impl Connection<'_> {
 
     fn check_length(&self, length: [u8; 4], is_known: bool) -> io::Result<usize> {
         let why = match u32::from_be_bytes(length) as usize {
-            length if length <= if is_known { MAX_REQUEST_BYTES } else { MAX_STRANGER_BYTES } => {
+            length if length <= if is_known { MAX_OVERSIZED_BYTES } else { MAX_STRANGER_BYTES } => {
                 self.peer.client.set_standing(if is_known { Standing::Known } else { Standing::Stranger });
                 return Ok(length);
             }
@@ -268,6 +275,30 @@ impl Connection<'_> {
         }
         self.service.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         output.flush().await
+    }
+}
+
+struct PacedInput<'a, R> {
+    input: &'a mut R,
+    pace: &'a mut Pace,
+}
+
+impl<R: AsyncRead + Unpin> Source for PacedInput<'_, R> {
+    fn fill(&mut self, buffer: &mut [u8]) -> impl Future<Output = io::Result<()>> {
+        read_exact(self.input, buffer, self.pace)
+    }
+}
+
+impl<R: AsyncRead + Unpin> PacedInput<'_, R> {
+    /// Reads the rest of a request of `length` bytes, which begins with `key`.
+    async fn read_request(mut self, key: &[u8], length: usize) -> io::Result<Vec<u8>> {
+        if length > MAX_REQUEST_BYTES {
+            return Box::pin(oversized::shrink(self, length - key.len())).await;
+        }
+        let mut data = vec![0; length];
+        data[..key.len()].copy_from_slice(key);
+        self.fill(&mut data[key.len()..]).await?;
+        Ok(data)
     }
 }
 

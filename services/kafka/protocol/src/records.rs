@@ -1,19 +1,25 @@
 //! Record batches: checks those of producers, and reads the records of compressed ones.
 //!
-//! A batch is stored as it arrives, but its records are checked first, even if they are compressed. Otherwise
-//! one producer could stop all consumers at a malformed batch, or claim the offsets of later records.
+//! A batch is stored as it arrives, unless its topic has another `compression.type`. Its records are checked
+//! first, even if they are compressed. Otherwise one producer could stop all consumers at a malformed batch,
+//! or claim the offsets of later records.
 
 use bytes::Bytes;
 use quorate_protocol::codec::Malformed;
 pub use quorate_streams::batch::seal;
 use quorate_streams::batch::{self, APPEND_TIME, CHECKSUM_AT, CODEC, HEADER_BYTES, Header};
+use quorate_streams::limits::MAX_BATCH_BYTES;
 use quorate_streams::record::{self, NO_TIMESTAMP};
 pub use quorate_streams::record::{Record, Sequence, build, build_gap, build_transactional};
 use quorate_streams::settings::Settings;
 
 use crate::code::{Code, Refusal};
 pub use crate::compression::{Codecs, MAX_OPENED_BYTES};
-use crate::compression::{TOO_LARGE, decompress, decompress_portable};
+use crate::compression::{TOO_LARGE, compress, decompress, decompress_portable};
+use crate::oversized::DISCARDED;
+
+/// The maximum number of bad records that one reply names.
+pub(crate) const MAX_RECORD_ERRORS: usize = 10_000;
 
 /// Calls `visit` for each record of a batch. This decompresses the batch, which can take long.
 ///
@@ -35,11 +41,23 @@ pub fn is_compressed(batch: &[u8]) -> bool {
 /// # Errors
 /// Returns the code with which Kafka refuses such a batch.
 pub fn admit(batch: Bytes, settings: &Settings, now_ms: i64) -> Result<Bytes, Refusal> {
-    admit_within(batch, settings, now_ms, MAX_OPENED_BYTES)?.ok_or_else(too_large)
+    admit_within(batch, settings, now_ms, MAX_OPENED_BYTES).map_err(|it| it.refusal)?.ok_or_else(too_large)
 }
 
 pub(crate) fn too_large() -> Refusal {
     Refusal::new(Code::INVALID_RECORD, TOO_LARGE.to_string())
+}
+
+/// The refusal of a batch, with the position and the fault of each record that has caused it (KIP-467).
+pub(crate) struct Rejection {
+    pub refusal: Refusal,
+    pub records: Vec<(i32, &'static str)>,
+}
+
+impl<T: Into<Refusal>> From<T> for Rejection {
+    fn from(cause: T) -> Self {
+        Rejection { refusal: cause.into(), records: Vec::new() }
+    }
 }
 
 /// Like [`admit`], but returns `None` if the records exceed `max_bytes` after decompression.
@@ -48,32 +66,36 @@ pub(crate) fn admit_within(
     settings: &Settings,
     now_ms: i64,
     max_bytes: usize,
-) -> Result<Option<Bytes>, Refusal> {
+) -> Result<Option<Bytes>, Rejection> {
     let header = check_header(&batch, settings)?;
-    let (earliest, latest) =
-        match decompress_portable(header.attributes & CODEC, &batch[HEADER_BYTES..], max_bytes) {
-            Ok(opened) => check_records(&opened, &header, settings)?,
-            Err(TOO_LARGE) => return Ok(None),
-            Err(malformed) => return invalid(&malformed.to_string()),
-        };
-    let (attributes, max_timestamp) = match settings.has_append_time() {
-        true => (header.attributes | APPEND_TIME, now_ms),
-        false => (header.attributes, latest),
+    let opened = match decompress_portable(header.attributes & CODEC, &batch[HEADER_BYTES..], max_bytes) {
+        Ok(opened) if opened.len() <= max_bytes => opened,
+        Ok(_) | Err(TOO_LARGE) => return Ok(None),
+        Err(malformed) => invalid(&malformed.to_string())?,
     };
-    let allowed = settings.allowed_timestamps(now_ms);
-    let is_refused =
-        |time: &i64| *time != NO_TIMESTAMP && !allowed.contains(time) && !settings.has_append_time();
-    if let Some(time) = [earliest, latest].into_iter().find(is_refused) {
-        let message = format!(
-            "the timestamp {time} is too far from the cluster's time {now_ms}: see the topic's settings \
-             message.timestamp.before.max.ms and message.timestamp.after.max.ms"
-        );
-        return Err(Refusal::new(Code::INVALID_TIMESTAMP, message));
+    let latest = check_records(&opened, &header, settings, now_ms)?;
+    let stored = match settings.has_append_time() {
+        true => Header { attributes: header.attributes | APPEND_TIME, max_timestamp: now_ms, ..header },
+        false => Header { max_timestamp: latest, ..header },
+    };
+    if let Some(codec) = settings.codec().filter(|codec| *codec != header.attributes & CODEC)
+        && let Some(records) = compress(codec, settings.gzip_level(), opened)
+    {
+        check_size("in the topic's compression.type, the batch", HEADER_BYTES + records.len(), settings)?;
+        let attributes = stored.attributes & !CODEC | codec;
+        return Ok(Some(batch::assemble(&Header { attributes, ..stored }, &records)));
     }
-    if (attributes, max_timestamp) == (header.attributes, header.max_timestamp) {
-        return Ok(Some(batch));
+    Ok(Some(if stored == header { batch } else { batch::assemble(&stored, &batch[HEADER_BYTES..]) }))
+}
+
+fn check_size(subject: &str, bytes: usize, settings: &Settings) -> Result<(), Refusal> {
+    let limit = settings.max_batch_bytes();
+    if bytes <= limit {
+        return Ok(());
     }
-    Ok(Some(batch::assemble(&Header { attributes, max_timestamp, ..header }, &batch[HEADER_BYTES..])))
+    let note = if limit == MAX_BATCH_BYTES { ", which is its maximum" } else { "" };
+    let message = format!("{subject} has {bytes} bytes, but max.message.bytes allows {limit}{note}");
+    Err(Refusal::new(Code::MESSAGE_TOO_LARGE, message))
 }
 
 fn invalid<T>(message: &str) -> Result<T, Refusal> {
@@ -81,14 +103,14 @@ fn invalid<T>(message: &str) -> Result<T, Refusal> {
 }
 
 fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
+    if batch == DISCARDED {
+        let message = "the batch exceeds 8 MiB, or its request 16 MiB: lower max.request.size";
+        return Err(Refusal::new(Code::MESSAGE_TOO_LARGE, message));
+    }
     let Some(header) = Header::parse(batch).filter(|header| header.bytes == batch.len()) else {
         return invalid("a partition's data must be exactly one batch in format 2, with at least one record");
     };
-    if batch.len() > settings.max_batch_bytes() {
-        let limit = settings.max_batch_bytes();
-        let message = format!("the batch has {} bytes, but max.message.bytes allows {limit}", batch.len());
-        return Err(Refusal::new(Code::MESSAGE_TOO_LARGE, message));
-    }
+    check_size("the batch", batch.len(), settings)?;
     if quorate_crc::crc32c(&batch[CHECKSUM_AT.end..]).to_be_bytes() != batch[CHECKSUM_AT] {
         return Err(Refusal::new(Code::CORRUPT_MESSAGE, "the batch fails its checksum"));
     }
@@ -110,27 +132,49 @@ fn check_header(batch: &[u8], settings: &Settings) -> Result<Header, Refusal> {
     }
 }
 
-/// Checks the records of a batch. Returns their least and their greatest timestamp.
-fn check_records(opened: &[u8], header: &Header, settings: &Settings) -> Result<(i64, i64), Refusal> {
-    let mut times: Option<(i64, i64)> = None;
-    let mut next_offset = header.base_offset;
-    let mut is_consecutive = true;
-    let mut has_keys = true;
-    let read = record::for_each_portable(header, opened, |record, _| {
-        if record.timestamp != NO_TIMESTAMP {
-            let (earliest, latest) = times.unwrap_or((record.timestamp, record.timestamp));
-            times = Some((earliest.min(record.timestamp), latest.max(record.timestamp)));
+/// Checks the records of a batch. Returns their greatest timestamp.
+fn check_records(opened: &[u8], header: &Header, settings: &Settings, now_ms: i64) -> Result<i64, Rejection> {
+    let needs_keys = settings.is_compacted();
+    let allowed =
+        if settings.has_append_time() { i64::MIN..=i64::MAX } else { settings.allowed_timestamps(now_ms) };
+    let max_bytes = if header.attributes & CODEC == 0 { usize::MAX } else { settings.max_record_bytes() };
+    let mut latest = None;
+    let mut refused_time = None;
+    let mut index: i32 = 0;
+    let mut records = Vec::new();
+    let read = record::for_each_portable(header, opened, |record, mut encoded| {
+        let time = Some(record.timestamp).filter(|time| *time != NO_TIMESTAMP);
+        latest = latest.max(time);
+        // The length in front of a record does not count towards its size.
+        record::take_varint(&mut encoded);
+        let fault = if record.offset != header.base_offset.wrapping_add(i64::from(index)) {
+            Some("the offsets of the batch's records are not consecutive")
+        } else if needs_keys && record.key.is_none() {
+            Some("a compacted topic takes only records with keys")
+        } else if encoded.len() > max_bytes {
+            Some("a record exceeds the topic's max.decompressed.message.bytes")
+        } else if time.is_some_and(|time| !allowed.contains(&time)) {
+            refused_time = refused_time.or(time);
+            Some("the record's timestamp is too far from the cluster's time")
+        } else {
+            None
+        };
+        if let Some(fault) = fault.filter(|_| records.len() < MAX_RECORD_ERRORS) {
+            records.push((index, fault));
         }
-        is_consecutive &= record.offset == next_offset;
-        has_keys &= record.key.is_some();
-        next_offset = next_offset.wrapping_add(1);
+        index += 1;
     });
-    match read {
-        Err(malformed) => invalid(&malformed.to_string()),
-        Ok(()) if !is_consecutive => invalid("the offsets of the batch's records are not consecutive"),
-        Ok(()) if !has_keys && settings.is_compacted() => {
-            invalid("a compacted topic takes only records with keys")
+    read.or_else(|malformed| invalid(&malformed.to_string()))?;
+    let refusal = match (refused_time, records.first()) {
+        (Some(time), _) => {
+            let message = format!(
+                "the timestamp {time} is too far from the cluster's time {now_ms}: see the topic's settings \
+                 message.timestamp.before.max.ms and message.timestamp.after.max.ms"
+            );
+            Refusal::new(Code::INVALID_TIMESTAMP, message)
         }
-        Ok(()) => Ok(times.unwrap_or((NO_TIMESTAMP, NO_TIMESTAMP))),
-    }
+        (None, Some((_, fault))) => Refusal::new(Code::INVALID_RECORD, *fault),
+        (None, None) => return Ok(latest.unwrap_or(NO_TIMESTAMP)),
+    };
+    Err(Rejection { refusal, records })
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_budget::Tenants;
 use quorate_kv::application::{Application, Privilege, Resource};
-use quorate_kv::{Auth, KeyRange, Principal};
+use quorate_kv::{Auth, AuthChange, KeyRange, Principal};
 use quorate_streams::Task;
 
 /// The users of the cluster, as this member knows them.
@@ -26,6 +26,21 @@ pub trait Users: Send + Sync {
     /// Returns what counts the connections and requests of applications, if anything does.
     fn tenants(&self) -> Option<Arc<Tenants>> {
         None
+    }
+
+    /// Waits until [`auth`](Self::auth) has all committed changes. Returns false if no majority answers.
+    fn confirm_read(&self) -> Task<'_, bool> {
+        Box::pin(async { true })
+    }
+
+    /// Returns true if the cluster's level allows [`change`](Self::change).
+    fn can_change(&self) -> bool {
+        false
+    }
+
+    /// Makes a change with the member's own rights. Returns `None` if its outcome is unknown.
+    fn change(&self, _change: AuthChange) -> Task<'_, Option<Result<(), quorate_kv::Error>>> {
+        Box::pin(async { Some(Err(quorate_kv::Error::PermissionDenied)) })
     }
 
     /// Records an administrative change, which a user has made from an address.
@@ -42,7 +57,7 @@ pub enum Right {
     Produce,
     /// Change, trim or delete a topic. Requires write permission on the key `kafka/admin/NAME`.
     Manage,
-    /// See that a topic exists, with its offsets and settings. Requires `Consume`, `Produce` or `Manage`.
+    /// See that a topic exists, with its offsets and settings. Requires any permission on one of these keys.
     Describe,
     /// Do anything with a consumer group. Requires write permission on the key `kafka/group/NAME`.
     Group,
@@ -50,6 +65,10 @@ pub enum Right {
     Transaction,
     /// Create a topic. A user requires `Produce` or `Manage`, and an application `Manage`.
     Create,
+    /// See a consumer group, with its members, offsets and settings. Requires any permission on its key.
+    DescribeGroup,
+    /// See a transactional id. Requires any permission on its key.
+    DescribeTransaction,
 }
 
 impl Right {
@@ -59,6 +78,8 @@ impl Right {
             Right::Consume | Right::Describe => (Resource::Topic, Privilege::Read),
             Right::Produce => (Resource::Topic, Privilege::Write),
             Right::Manage | Right::Create => (Resource::Topic, Privilege::Admin),
+            Right::DescribeGroup => (Resource::Group, Privilege::Read),
+            Right::DescribeTransaction => (Resource::Transaction, Privilege::Read),
             Right::Group => (Resource::Group, Privilege::Write),
             Right::Transaction => (Resource::Transaction, Privilege::Write),
         }
@@ -72,6 +93,7 @@ impl Right {
             return application.privilege(resource, name) >= Some(least);
         }
         let key = |folder: &str| KeyRange::single(format!("kafka/{folder}/{name}"));
+        let has_any = |key: KeyRange| access.read(&key).or(access.write(&key)).is_ok();
         match self {
             _ if !auth.is_enabled() => true,
             Right::Consume => access.read(&key("topic")).is_ok(),
@@ -80,9 +102,9 @@ impl Right {
             Right::Group => access.write(&key("group")).is_ok(),
             Right::Transaction => access.write(&key("transaction")).is_ok(),
             Right::Create => access.write(&key("topic")).or(access.write(&key("admin"))).is_ok(),
-            Right::Describe => [Right::Consume, Right::Produce, Right::Manage]
-                .into_iter()
-                .any(|right| right.is_granted(auth, principal, name)),
+            Right::Describe => has_any(key("topic")) || has_any(key("admin")),
+            Right::DescribeGroup => has_any(key("group")),
+            Right::DescribeTransaction => has_any(key("transaction")),
         }
     }
 }
@@ -141,6 +163,10 @@ impl Rights {
     /// Returns true if the caller is authenticated, or if authentication is off.
     pub fn is_known(&self) -> bool {
         self.auth.as_ref().is_some_and(|auth| auth.access(&self.principal).is_ok())
+    }
+
+    pub fn auth(&self) -> Option<&Arc<Auth>> {
+        self.auth.as_ref()
     }
 
     pub fn application(&self) -> Option<&Arc<Application>> {

@@ -8,8 +8,11 @@ use quorate_budget::{Budget, Memory};
 use quorate_streams::{Address, Streams};
 
 use crate::budgets::Budgets;
+use crate::inspector::Inspector;
 use crate::messages::{APIS, Api};
+use crate::patterns::Matches;
 use crate::rights::Users;
+use crate::verifiers::Verifiers;
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -31,12 +34,18 @@ pub struct CallCounts {
 pub struct Service {
     pub(crate) streams: Streams,
     pub(crate) users: Arc<dyn Users>,
+    pub(crate) verifiers: Arc<Verifiers>,
+    /// Held while a change of ACLs, quotas or credentials is planned and applied.
+    pub(crate) security_changes: tokio::sync::Mutex<()>,
+    pub(crate) inspector: Option<Box<dyn Inspector>>,
     pub(crate) options: Options,
     pub(crate) budgets: Budgets,
+    pub(crate) matches: parking_lot::Mutex<Matches>,
     /// The counts of each call, in the order of [`APIS`].
     counts: Vec<CallCounts>,
     pub received_bytes: AtomicU64,
     pub sent_bytes: AtomicU64,
+    pub(crate) next_creation_warning_ms: AtomicU64,
     /// These two flags ensure that each warning is logged only once, although clients repeat the requests
     /// that cause it.
     pub(crate) has_warned_of_loopback: AtomicBool,
@@ -48,14 +57,24 @@ impl Service {
         Service {
             streams,
             users,
+            verifiers: Verifiers::new(),
+            security_changes: Default::default(),
+            inspector: None,
             budgets: Budgets::new(&memory, !options.addresses.is_empty()),
             options,
+            matches: Default::default(),
             counts: APIS.iter().map(|_| CallCounts::default()).collect(),
             received_bytes: 0.into(),
             sent_bytes: 0.into(),
+            next_creation_warning_ms: 0.into(),
             has_warned_of_loopback: false.into(),
             has_warned_of_shards: false.into(),
         }
+    }
+
+    #[must_use]
+    pub fn with_inspector(self, inspector: impl Inspector + 'static) -> Self {
+        Service { inspector: Some(Box::new(inspector)), ..self }
     }
 
     /// Returns the budget for the decompression of stored batches.

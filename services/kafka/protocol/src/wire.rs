@@ -284,7 +284,7 @@ impl Writer {
     }
 }
 
-macro_rules! integers {
+macro_rules! numbers {
     ($($Type:ty),*) => {$(
         impl Field for $Type {
             fn read(input: &mut Reader) -> Result<Self, Malformed> {
@@ -300,7 +300,7 @@ macro_rules! integers {
     )*};
 }
 
-integers!(i8, i16, i32, i64, u128);
+numbers!(i8, i16, u16, i32, i64, u128, f64);
 
 impl Field for bool {
     fn read(input: &mut Reader) -> Result<Self, Malformed> {
@@ -385,6 +385,21 @@ impl Field for Records {
                 out.pieces.push(piece.clone());
             }
         }
+    }
+}
+
+/// A struct that may be null.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Nullable<T>(pub Option<T>);
+
+impl<T: Field> Field for Nullable<T> {
+    fn read(input: &mut Reader) -> Result<Self, Malformed> {
+        (i8::read(input)? >= 0).then(|| T::read(input)).transpose().map(Nullable)
+    }
+
+    fn write(&self, out: &mut Writer) {
+        out.tail.put_i8(if self.0.is_some() { 1 } else { -1 });
+        self.0.iter().for_each(|value| value.write(out));
     }
 }
 

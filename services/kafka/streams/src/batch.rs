@@ -91,6 +91,11 @@ impl Header {
         self.first_sequence.wrapping_add(self.last_offset_delta) & i32::MAX
     }
 
+    /// Returns the number of records, not counting a marker.
+    pub fn data_records(&self) -> u64 {
+        if self.is_control() { 0 } else { self.records.max(0) as u64 }
+    }
+
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }

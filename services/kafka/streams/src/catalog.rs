@@ -5,6 +5,8 @@
 //! with a stale catalog cannot get a batch acknowledged for the old topic once there is a new one. The
 //! [`trash`] keeps the same rule with fences, which can be lifted.
 
+mod defaults;
+mod follow;
 mod quota;
 mod trash;
 
@@ -20,6 +22,7 @@ use quorate_protocol::layout;
 
 use crate::error::Error;
 use crate::limits::MAX_PARTITIONS;
+use crate::settings::cluster::ClusterSettings;
 use crate::settings::{Edit, Settings};
 use crate::topic::{SHARDS, Topic, TopicId};
 pub use quota::PartitionQuota;
@@ -28,6 +31,9 @@ pub use trash::{Fence, TrashChange};
 
 /// Stands in place of the number of topics if an encoded catalog begins with moves, which level 6 lacks.
 const MOVES_MARKER: u32 = u32::MAX;
+
+/// Likewise for the cluster's settings, which precede the moves.
+const SETTINGS_MARKER: u32 = u32::MAX - 70;
 
 /// Where clients reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +79,13 @@ pub enum CatalogChange {
     },
     Delete(TopicId),
     Forget(TopicId),
+    /// Like `Create`, but the topic refuses producers and has no retention until `Unfollow`.
+    Follow {
+        topic: NewTopic,
+        salt: u64,
+        source: String,
+    },
+    Unfollow(TopicId),
     /// Records the addresses of a member. A member without addresses is not a broker.
     Announce {
         member: u64,
@@ -112,9 +125,12 @@ pub struct Catalog {
     pub(crate) counters: Counters,
     /// The latest move of each topic that has been in the trash. It must be set before its topic is inserted.
     pub(crate) moves: BTreeMap<TopicId, Move>,
+    pub settings: Arc<ClusterSettings>,
+    /// What `settings` give a topic that has none of its own.
+    defaults: Settings,
 }
 
-/// Omits the field of level 7 while it is not in use, because recorded encodings include this text.
+/// Omits the fields of level 7 while they are not in use, because recorded encodings include this text.
 impl fmt::Debug for Catalog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Catalog");
@@ -122,6 +138,9 @@ impl fmt::Debug for Catalog {
         out.field("brokers", &self.brokers).field("counters", &self.counters);
         if !self.moves.is_empty() {
             out.field("moves", &self.moves);
+        }
+        if self.settings.version > 0 {
+            out.field("settings", &self.settings);
         }
         out.finish()
     }
@@ -131,7 +150,7 @@ impl fmt::Debug for Catalog {
 pub(crate) struct Entry {
     pub topic: Arc<Topic>,
     pub is_deleted: bool,
-    /// Identifies the backup from which the topic comes, if any.
+    /// Identifies the backup or the [source](follow) from which the topic comes, if any.
     pub origin: Option<Bytes>,
     pub is_restoring: bool,
 }
@@ -220,7 +239,8 @@ impl Catalog {
         self.topics.get(&id)
     }
 
-    pub(crate) fn insert(&mut self, entry: Entry) {
+    pub(crate) fn insert(&mut self, mut entry: Entry) {
+        Arc::make_mut(&mut entry.topic).settings.inherited = Arc::clone(&self.defaults.inherited);
         self.remove(entry.topic.id);
         self.partitions = self.partitions.saturating_add(entry.topic.partitions);
         if self.deletion(entry.topic.id).is_none() {
@@ -248,6 +268,7 @@ impl Catalog {
         let copy = |id| self.by_id(id).map(|topic| Topic::clone(topic)).ok_or(Error::NoSuchTopic);
         let even_hidden = |id| self.undeleted(id).map(|it| Topic::clone(&it.topic)).ok_or(Error::NoSuchTopic);
         let is_deleted = matches!(change, CatalogChange::Delete(_));
+        let is_restoring = matches!(change, CatalogChange::BeginRestore { .. });
         let mut new_origin = None;
         let topic = match change {
             CatalogChange::Create { topic, salt } => self.create(topic, salt, time_ms)?,
@@ -268,6 +289,11 @@ impl Catalog {
                 new_origin = Some(origin);
                 self.create(topic, salt, time_ms)?
             }
+            CatalogChange::Follow { topic, salt, source } => {
+                new_origin = Some(follow::origin(&source));
+                self.create(topic, salt, time_ms)?
+            }
+            CatalogChange::Unfollow(id) => return self.unfollow(id),
             CatalogChange::Delete(id) | CatalogChange::FinishRestore(id) => even_hidden(id)?,
             CatalogChange::Forget(id) => {
                 if self.entry(id).is_some_and(|entry| entry.is_deleted) {
@@ -287,7 +313,6 @@ impl Catalog {
         if self.entry(id).is_none() {
             touched.extend(self.note_successor(&topic.name));
         }
-        let is_restoring = new_origin.is_some();
         let origin = new_origin.or_else(|| self.entry(id)?.origin.clone());
         self.insert(Entry { topic: Arc::new(topic), is_deleted, origin, is_restoring });
         Ok(Touched::Topics(touched))
@@ -313,6 +338,10 @@ impl Catalog {
 
 impl Encode for Catalog {
     fn encode(&self, out: &mut Writer) {
+        if self.settings.version > 0 {
+            out.u32(SETTINGS_MARKER);
+            self.settings.encode(out);
+        }
         if !self.moves.is_empty() {
             out.u32(MOVES_MARKER);
             self.moves.encode(out);
@@ -326,6 +355,10 @@ impl Decode for Catalog {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         let mut catalog = Catalog::default();
         let mut count = input.u32()?;
+        if count == SETTINGS_MARKER {
+            catalog.set_settings(Decode::decode(input)?);
+            count = input.u32()?;
+        }
         if count == MOVES_MARKER {
             (catalog.moves, count) = Decode::decode(input)?;
         }
@@ -366,4 +399,6 @@ layout!(enum CatalogChange "catalog: unknown change" {
     6 => Announce { member, addresses },
     7 => BeginRestore { topic, salt, origin },
     8 => FinishRestore(topic),
+    90 => Follow { topic, salt, source },
+    91 => Unfollow(topic),
 });

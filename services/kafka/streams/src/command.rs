@@ -4,15 +4,19 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_consumers::{Changes, GroupSetting};
+use quorate_kv::levels::{RECORD_COUNTS, TOPIC_FOLLOWING};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::Blob;
 
 use crate::catalog::{CatalogChange, Fence, PartitionQuota, TrashChange};
 use crate::compaction::{Due, Replacement};
+use crate::copied::{CopiedOffset, CopiedRange};
 use crate::error::Error;
 use crate::group::{GroupRecord, Offset};
-use crate::limits::{LIMITS_LEVEL, Limit, TRASH_LEVEL};
+use crate::limits::{LIMITS_LEVEL, Limit, SETTINGS_LEVEL, TRASH_LEVEL};
+use crate::settings::cluster::ClusterSettings;
 use crate::topic::{PartitionId, TopicId};
 use crate::transaction::{Marker, Step, Ticket, Transaction};
 
@@ -76,6 +80,14 @@ pub struct GroupOffset {
     pub offset: Offset,
 }
 
+/// A topic in which a consumer group has offsets, although none of its members subscribes to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unsubscribed {
+    pub group: String,
+    pub topic: TopicId,
+    pub topic_name: String,
+}
+
 /// A command for a shard or the catalog. If it has a list, each item succeeds or fails independently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -105,6 +117,10 @@ pub enum Command {
     /// Sets a consumer group's offsets, or deletes those that are `None`. If a topic is fenced, nothing
     /// changes, and the outcome is [`Outcome::Each`] with one error.
     SetOffsets { group: String, offsets: Vec<(PartitionId, Option<Offset>)> },
+    /// Saves changes of a group in the consumer protocol. A classic group of this name is replaced.
+    StoreConsumers { name: String, changes: Changes },
+    /// Changes settings of a group, or resets those that are `None`.
+    ConfigureGroup { name: String, edits: Vec<(GroupSetting, Option<u32>)> },
     /// Deletes a consumer group with all its offsets.
     DeleteGroup(String),
     /// Adds records to a topic that is being restored. Idempotent. The outcome is [`Outcome::Each`].
@@ -113,6 +129,14 @@ pub enum Command {
     ImportOffsets(Vec<GroupOffset>),
     /// Aborts the transactions that are still open in the records that a topic has imported from a backup.
     FinishImports(TopicId),
+    /// Adds records to a followed topic. The outcome is [`Outcome::Each`].
+    Copy(CopiedRange),
+    /// Sets a consumer group's offsets to those in another cluster, except where it has committed here.
+    CopyOffsets { group: String, offsets: Vec<CopiedOffset> },
+    /// Like `FinishImports`, and refuses each later `Copy` for the topic.
+    EndCopies(TopicId),
+    /// Like `Replace`, with the number of records in the new segment.
+    ReplaceCounted { replacement: Replacement, records: u64 },
     /// Applies `step` to the coordinator's state for the transactional id `id`. The outcome is
     /// [`Outcome::Transaction`].
     Transact { id: String, step: Step },
@@ -129,6 +153,11 @@ pub enum Command {
     /// Changes these limits. The first such command, even an empty one, also switches the shard to the rules
     /// of [`LIMITS_LEVEL`], which the cluster must have reached.
     SetLimits(Vec<(Limit, u64)>),
+    /// Replaces the cluster's settings, or a shard's copy of them. It is refused unless the present ones have
+    /// the version `expected`. The outcome is [`Outcome::Each`].
+    SetSettings { expected: u64, settings: ClusterSettings },
+    /// Begins or ends the expiry of offsets whose topics are still unsubscribed. `now_ms` is as in `Sweep`.
+    ExpireOffsets { now_ms: u64, unsubscribed: Vec<Unsubscribed> },
     /// Changes the catalog's trash. The outcome is [`Outcome::Each`].
     Trash(Vec<TrashChange>),
     /// Fences or unfences topics in a shard. A fence is ignored unless its version is new.
@@ -154,6 +183,8 @@ pub enum Outcome {
     /// One entry for each item of the command: its error, or `None` if it succeeded.
     Each(Vec<Option<Error>>),
     Producer(i64),
+    /// For each item of `CopyOffsets`, the group's offset now, and true if the group consumes here.
+    CopiedOffsets(Result<Vec<(i64, bool)>, Error>),
     /// The state of the transaction after a `Command::Transact`.
     Transaction(Result<Transaction, Error>),
 }
@@ -162,6 +193,19 @@ impl Command {
     /// Returns true if a member whose highest level is `level` can apply the command.
     pub(crate) fn is_known_at(&self, level: u32) -> bool {
         match self {
+            Command::Copy(_) | Command::CopyOffsets { .. } | Command::EndCopies(_) => {
+                level >= TOPIC_FOLLOWING
+            }
+            Command::Catalog(all)
+                if matches!(all[..], [CatalogChange::Follow { .. } | CatalogChange::Unfollow(_)]) =>
+            {
+                level >= TOPIC_FOLLOWING
+            }
+            Command::ReplaceCounted { .. } => level >= RECORD_COUNTS,
+            Command::SetSettings { .. } | Command::ExpireOffsets { .. } => level >= SETTINGS_LEVEL,
+            Command::StoreConsumers { .. } | Command::ConfigureGroup { .. } => {
+                level >= quorate_kv::levels::CONSUMER_PROTOCOL
+            }
             Command::SetLimits(_) => level >= LIMITS_LEVEL,
             Command::Trash(_) | Command::Fence(_) | Command::CatalogWithQuotas(_) => level >= TRASH_LEVEL,
             _ => true,
@@ -173,10 +217,12 @@ impl Command {
     pub fn needs_time(&self) -> bool {
         match self {
             Command::Append(appends) => !appends.is_empty(),
+            Command::Copy(_) | Command::EndCopies(_) => true,
             Command::Import(_) | Command::Trash(_) | Command::CatalogWithQuotas(_) => true,
             Command::Catalog(_)
             | Command::NewProducer
             | Command::Sweep { .. }
+            | Command::ExpireOffsets { .. }
             | Command::FinishImports(_) => true,
             Command::Transact { .. } | Command::Mark(_) | Command::Compacted { .. } => true,
             _ => false,
@@ -188,6 +234,7 @@ impl Command {
         match self {
             Command::Append(appends) => appends.iter().map(|append| append.batch.len()).sum(),
             Command::Import(import) => import.batches.len(),
+            Command::Copy(range) => range.batches.len(),
             _ => 0,
         }
     }
@@ -219,6 +266,7 @@ layout!(struct Append { partition, batch, first_new_producer, ticket });
 layout!(struct Offload { partition, base_offset, end_offset, blob });
 layout!(struct Import { partition, first_offset, end_offset, is_start, batches });
 layout!(struct GroupOffset { group, partition, offset });
+layout!(struct Unsubscribed { group, topic, topic_name });
 layout!(struct Appended { base_offset, start_offset });
 layout!(enum Command "shard: unknown command" {
     1 => Append(appends),
@@ -243,6 +291,14 @@ layout!(enum Command "shard: unknown command" {
     20 => Trash(changes),
     21 => Fence(fences),
     22 => CatalogWithQuotas(changes),
+    50 => StoreConsumers { name, changes },
+    51 => ConfigureGroup { name, edits },
+    70 => SetSettings { expected, settings },
+    71 => ExpireOffsets { now_ms, unsubscribed },
+    90 => Copy(range),
+    91 => CopyOffsets { group, offsets },
+    92 => EndCopies(topic),
+    93 => ReplaceCounted { replacement, records },
 });
 layout!(enum Outcome "shard: unknown outcome" {
     1 => Done,
@@ -251,4 +307,5 @@ layout!(enum Outcome "shard: unknown outcome" {
     4 => Each(errors),
     5 => Producer(id),
     6 => Transaction(result),
+    90 => CopiedOffsets(result),
 });

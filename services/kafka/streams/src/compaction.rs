@@ -84,6 +84,11 @@ pub trait Compression {
     fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed>;
 
     fn gzip(&self, data: &[u8]) -> Vec<u8>;
+
+    /// Compresses with any codec. After `None`, gzip is used.
+    fn compress(&self, _codec: i16, _data: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// The part of a compaction that looks into batches. It can take long, so the
@@ -94,6 +99,8 @@ pub struct Cleaner {
     pub(crate) due: Due,
     /// A tombstone or a transaction marker has been kept only because it is too young.
     pub(crate) has_tombstones: bool,
+    /// Superseded records are removed even if their batch grows, because the topic has a maximum lag.
+    pub(crate) is_thorough: bool,
     /// The newest record of each key, among those that no earlier compaction has seen.
     newest: BTreeMap<Box<[u8]>, Newest>,
     /// The memory that `newest` may still take.
@@ -165,7 +172,14 @@ fn open<'a>(
 
 impl Cleaner {
     pub(crate) fn new(due: Due, room_bytes: usize) -> Self {
-        Cleaner { due, has_tombstones: false, newest: BTreeMap::new(), room_bytes, unmarked: BTreeSet::new() }
+        Cleaner {
+            due,
+            has_tombstones: false,
+            is_thorough: false,
+            newest: BTreeMap::new(),
+            room_bytes,
+            unmarked: BTreeSet::new(),
+        }
     }
 
     fn note_keys(
@@ -221,8 +235,8 @@ impl Cleaner {
         self.unmarked.remove(&marker.producer) || self.keeps_tombstone(marker.base_offset)
     }
 
-    /// Returns what is left of a batch. If the batch was compressed, its remaining records are compressed
-    /// with gzip, which every client reads. If the result is larger, the original batch is kept, unless it
+    /// Returns what is left of a batch. It keeps its codec unless it would grow, and otherwise gets gzip,
+    /// which every client reads. If the result is still larger, the original batch is kept, unless it
     /// has a record of a deleted key: that record would bring the key back once the tombstone is gone.
     fn clean(
         &mut self,
@@ -250,10 +264,13 @@ impl Cleaner {
             return Ok(Some((header, batch)));
         }
         if header.attributes & CODEC != 0 {
-            rest.attributes = header.attributes & !CODEC | GZIP;
-            records = compression.gzip(&records);
+            let alike = compression.compress(header.attributes & CODEC, &records);
+            records = alike.filter(|it| HEADER_BYTES + it.len() <= batch.len()).unwrap_or_else(|| {
+                rest.attributes = header.attributes & !CODEC | GZIP;
+                compression.gzip(&records)
+            });
         }
-        if HEADER_BYTES + records.len() > batch.len() && !has_deleted {
+        if HEADER_BYTES + records.len() > batch.len() && !has_deleted && !self.is_thorough {
             return Ok(Some((header, batch)));
         }
         let batch = batch::assemble(&rest, &records);

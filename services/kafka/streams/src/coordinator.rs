@@ -7,7 +7,11 @@
 //! When a consumer commits offsets, the coordinator checks the consumer's generation, and then proposes the
 //! offsets as a command of the leader. The log orders that command before the `GroupRecord` of any later
 //! generation, so the next consumer to own a partition finds the offset. A deposed leader can commit nothing.
+//!
+//! That is the classic protocol. [`consumers`] hosts the groups that use the consumer protocol.
 
+mod consumer_calls;
+mod consumers;
 mod membership;
 mod rebalance;
 
@@ -15,6 +19,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use quorate_consumers::Now;
 use quorate_group::{Context, Replicated};
 use quorate_kv::Storage;
 use quorate_kv::application::{Application, Resource};
@@ -26,6 +31,7 @@ use crate::group::{GroupAnswer, GroupCall, GroupRequest, GroupState, Identity, L
 use crate::limits::{Limit, MAX_GROUP_BYTES, usable_bytes};
 use crate::shard::{Output, ShardState};
 use crate::topic::PartitionId;
+use consumers::{Hosted, Scope};
 use membership::{Answers, Group};
 
 /// The maximum number of commands that have been proposed but not applied.
@@ -39,12 +45,18 @@ enum InFlight {
     Request(u64, GroupAnswer),
     /// The command stores the `GroupRecord` of this consumer group, as of this generation.
     Record(String, i32),
+    /// The command stores the changes of this group in the consumer protocol.
+    Changes(String),
 }
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     /// The consumer groups that have members, or whose last `GroupRecord` is not applied yet.
     groups: BTreeMap<String, Group>,
+    /// Likewise, the groups in the consumer protocol. No name is in both maps.
+    consumers: BTreeMap<String, Hosted>,
+    /// The [stamp](Now::stamp) of the latest call.
+    stamp: u64,
     in_flight: BTreeMap<u64, InFlight>,
     /// The request numbers of the commands that the orderer has dropped since the last tick.
     dropped: Vec<u64>,
@@ -60,9 +72,13 @@ impl Coordinator {
             Some((name, Group::new(record, now_ms)))
         };
         let groups: BTreeMap<String, Group> = state.group_names().into_iter().filter_map(load).collect();
+        let stamp = state.store().meta().applied_index << 20;
+        let consumers = Hosted::load_all(state, Now { ms: now_ms, stamp });
         Coordinator {
-            bytes: groups.values().map(Group::bytes).sum(),
+            bytes: bytes_of(&groups, &consumers, |_| true),
             groups,
+            consumers,
+            stamp,
             in_flight: BTreeMap::new(),
             dropped: Vec::new(),
             // All commands of earlier leaders are applied by now, but the orderer's notice that one was
@@ -71,19 +87,24 @@ impl Coordinator {
         }
     }
 
+    fn group_count(&self) -> u64 {
+        (self.groups.len() + self.consumers.len()) as u64
+    }
+
     pub fn is_active(&self) -> bool {
-        !self.groups.is_empty() || !self.in_flight.is_empty()
+        self.group_count() > 0 || !self.in_flight.is_empty()
     }
 
     pub fn bytes(&self) -> usize {
         // A coordinator without consumer groups gets no ticks, so `bytes` may still include removed groups.
-        if self.groups.is_empty() { 0 } else { self.bytes }
+        if self.group_count() == 0 { 0 } else { self.bytes }
     }
 
     /// Fails all requests that wait, because this replica no longer leads.
     pub fn resign(self, context: &mut Context<Output>) {
         let mut answers = Answers::new();
         self.groups.into_values().for_each(|mut group| group.answer_all(Error::NotHere, &mut answers));
+        self.consumers.into_values().for_each(|hosted| hosted.resign(&mut answers));
         for command in self.in_flight.into_values() {
             if let InFlight::Request(token, _) = command {
                 answers.push((token, Err(Error::OutcomeUnknown)));
@@ -96,7 +117,7 @@ impl Coordinator {
         &mut self,
         state: &ShardState<S>,
         token: u64,
-        GroupRequest { group: name, mut call }: GroupRequest,
+        GroupRequest { group: name, call }: GroupRequest,
         owner: Option<&Application>,
         context: &mut Context<Output>,
     ) {
@@ -104,12 +125,16 @@ impl Coordinator {
             return send([(token, Ok(GroupAnswer::Listed(self.list(state))))].into(), context);
         }
         let now_ms = context.now.monotonic_ms;
+        self.stamp = self.stamp.saturating_add(1);
+        let scope = Scope { state, name: &name, owner, now: Now { ms: now_ms, stamp: self.stamp } };
+        let Some(mut call) = self.route(&scope, token, call, context) else { return };
         let mut answers = Answers::new();
         let stored = || state.group(&name).map(|record| Group::new(record, now_ms));
         let found = self.groups.remove(&name).or_else(stored);
         let admitted = self.admit(state, found.as_ref(), owner, &call);
         let result = admitted.and_then(|()| fit_offsets(state, &name, owner, &mut call));
         let mut group = found.unwrap_or_default();
+        group.settings.clone_from(state.cluster_settings());
         let bytes_before = matches!(call, GroupCall::Join(_) | GroupCall::Sync(_)).then(|| group.bytes());
         let served = result.and_then(|partial| {
             let served = serve(&name, &mut group, token, call, now_ms, &mut answers)?;
@@ -152,40 +177,42 @@ impl Coordinator {
             GroupCall::Leave(_) => (Some(Error::UnknownMember), 0),
             _ => (Some(Error::NoSuchGroup), 0),
         };
-        if group.is_none() {
-            let may_create = state.group_count().max(self.groups.len() as u64) < state.limit(Limit::Groups);
-            missing.or((!may_create).then_some(Error::TooManyGroups)).map_or(Ok(()), Err)?;
-        }
-        if more_bytes > 0 {
-            let held = group.map_or(0, Group::bytes) + more_bytes;
-            let room = usable_bytes(state.limit(Limit::MembershipBytes), held as u64);
-            if held > MAX_GROUP_BYTES || (self.bytes() + more_bytes) as u64 > room {
-                return Err(Error::GroupTooLarge);
-            }
-        }
-        if let Some(owner) = owner {
-            self.check_shares(state, group, owner, more_bytes as u64)?;
-        }
+        missing.filter(|_| group.is_none()).map_or(Ok(()), Err)?;
+        self.check_room(state, owner, group.is_none(), &|| group.map_or(0, Group::bytes), more_bytes)?;
         let is_heartbeat = matches!(call, GroupCall::Heartbeat { .. });
         if self.in_flight.len() < MAX_IN_FLIGHT || is_heartbeat { Ok(()) } else { Err(Error::Overloaded) }
     }
 
-    /// Checks an application's shares of consumer groups and of their members. `group` is not in `groups`.
-    fn check_shares<S: Storage>(
+    /// Checks the limits, and an application's shares of them, before a group is created or grows.
+    /// `group_bytes` returns the size of that group, which the caller has taken out of its map.
+    fn check_room<S: Storage>(
         &self,
         state: &ShardState<S>,
-        group: Option<&Group>,
-        owner: &Application,
-        more_bytes: u64,
+        owner: Option<&Application>,
+        is_new: bool,
+        group_bytes: &dyn Fn() -> usize,
+        more_bytes: usize,
     ) -> Result<(), Error> {
-        let owned = self.groups.iter().filter(|(name, _)| owner.owns(Resource::Group, name));
-        if group.is_none() {
-            let used = state.group_count().max(self.groups.len() as u64);
-            let held = || state.group_count_of(owner).max(owned.clone().count() as u64);
-            state.check_share(Limit::Groups, used, 1, held)?;
+        let groups = || state.group_count().max(self.group_count());
+        if is_new && groups() >= state.limit(Limit::Groups) {
+            return Err(Error::TooManyGroups);
         }
-        let held = || owned.map(|(_, it)| it).chain(group).map(Group::bytes).sum::<usize>() as u64;
-        state.check_share(Limit::MembershipBytes, self.bytes() as u64, more_bytes, held)
+        if more_bytes > 0 {
+            let held = group_bytes() + more_bytes;
+            let room = usable_bytes(state.limit(Limit::MembershipBytes), held as u64);
+            if held > MAX_GROUP_BYTES || (self.bytes() + more_bytes).max(held) as u64 > room {
+                return Err(Error::GroupTooLarge);
+            }
+        }
+        let Some(owner) = owner else { return Ok(()) };
+        let is_owned = |name: &str| owner.owns(Resource::Group, name);
+        if is_new {
+            let owned = self.groups.keys().chain(self.consumers.keys()).filter(|name| is_owned(name));
+            let held = || state.group_count_of(owner).max(owned.count() as u64);
+            state.check_share(Limit::Groups, groups(), 1, held)?;
+        }
+        let held = || (bytes_of(&self.groups, &self.consumers, is_owned) + group_bytes()) as u64;
+        state.check_share(Limit::MembershipBytes, self.bytes() as u64, more_bytes as u64, held)
     }
 
     /// Advances a consumer group's rebalance, and proposes its `GroupRecord` if it has changed. Then puts the
@@ -236,6 +263,7 @@ impl Coordinator {
                     self.settle(name, group, &mut answers, context);
                 }
             }
+            Some(InFlight::Changes(name)) => self.on_saved(name, result.is_ok(), context),
             None => {}
         }
         send(answers, context);
@@ -250,22 +278,38 @@ impl Coordinator {
             group.expire(context.now.monotonic_ms, &mut answers);
             self.settle(name, group, &mut answers, context);
         }
-        self.bytes = self.groups.values().map(Group::bytes).sum();
+        self.expire_consumers(context);
+        self.bytes = bytes_of(&self.groups, &self.consumers, |_| true);
         send(answers, context);
     }
 
     fn list<S: Storage>(&self, state: &ShardState<S>) -> Vec<Listed> {
-        let names: BTreeSet<String> =
-            state.group_names().into_iter().chain(self.groups.keys().cloned()).collect();
-        let listed = |name: String| match self.groups.get(&name) {
-            Some(group) => Listed { protocol_type: group.protocol_type().into(), state: group.state(), name },
-            None => {
+        let names: BTreeSet<String> = state
+            .group_names()
+            .into_iter()
+            .chain(self.groups.keys().chain(self.consumers.keys()).cloned())
+            .collect();
+        let listed = |name: String| match (self.groups.get(&name), self.consumers.get(&name)) {
+            (_, Some(hosted)) => hosted.listed(name),
+            (Some(group), None) => {
+                Listed { protocol_type: group.protocol_type().into(), state: group.state(), name }
+            }
+            (None, None) => {
                 let protocol_type = state.group(&name).unwrap_or_default().protocol_type;
                 Listed { name, protocol_type, state: GroupState::Empty }
             }
         };
         names.into_iter().map(listed).collect()
     }
+}
+
+fn bytes_of(
+    classic: &BTreeMap<String, Group>,
+    consumers: &BTreeMap<String, Hosted>,
+    is_counted: impl Fn(&str) -> bool,
+) -> usize {
+    let classic = classic.iter().filter(|(name, _)| is_counted(name)).map(|(_, it)| it.bytes());
+    classic.chain(consumers.iter().filter(|(name, _)| is_counted(name)).map(|(_, it)| it.group.bytes())).sum()
 }
 
 /// Removes the offsets of a commit that the shard has no room for, and then returns the answer that says so.
@@ -331,11 +375,13 @@ fn serve(
             let command = Command::HoldOffsets { ticket, group: name.into(), offsets };
             return Ok(Some((command, GroupAnswer::Done)));
         }
-        GroupCall::DeleteOffsets(partitions) => return delete_offsets(name, group, &partitions).map(Some),
+        GroupCall::DeleteOffsets(partitions) => {
+            return delete_offsets(name, group.subscriptions(), &partitions).map(Some);
+        }
         GroupCall::Describe => GroupAnswer::Described { state: group.state(), group: group.record() },
         GroupCall::Delete if group.state() != GroupState::Empty => return Err(Error::GroupNotEmpty),
         GroupCall::Delete => return Ok(Some((Command::DeleteGroup(name.into()), GroupAnswer::Done))),
-        GroupCall::List => return Err(Error::Internal),
+        _ => return Err(Error::Internal),
     };
     answers.push((token, Ok(answer)));
     Ok(None)
@@ -343,10 +389,10 @@ fn serve(
 
 fn delete_offsets(
     name: &str,
-    group: &Group,
+    subscribed: Option<BTreeSet<&[u8]>>,
     partitions: &[(String, PartitionId)],
 ) -> Result<(Command, GroupAnswer), Error> {
-    let subscribed = group.subscriptions().ok_or(Error::GroupNotEmpty)?;
+    let subscribed = subscribed.ok_or(Error::GroupNotEmpty)?;
     let is_subscribed = |topic: &String| subscribed.contains(topic.as_bytes());
     let free = partitions.iter().filter(|(topic, _)| !is_subscribed(topic));
     let command =

@@ -15,6 +15,8 @@ pub enum Error {
     TopicIsBeingDeleted,
     /// The topic's name is taken by a restore that has not finished.
     TopicIsBeingRestored,
+    TopicIsFollowed,
+    FollowingHasEnded,
     TooManyPartitions,
     /// The topic already has at least as many partitions as the request asks for.
     PartitionsCannotShrink,
@@ -79,6 +81,13 @@ pub enum Error {
     ApplicationFull,
     /// The application that owns the name holds too much of what is left of a shard's limit.
     ShareExceeded(Limit),
+    /// The consumer must give up its partitions and join again.
+    FencedMemberEpoch,
+    /// The consumer can repeat its request once a heartbeat has told it the current epoch.
+    StaleMemberEpoch,
+    UnreleasedInstance,
+    GroupNotConvertible,
+    PatternTooComplex,
 }
 
 impl From<quorate_volumes::Error> for Error {
@@ -98,6 +107,11 @@ impl From<quorate_volumes::Error> for Error {
     }
 }
 
+const NO_ROOM_FOR_SHARDS: &str = "\
+    the groups for topics cannot be created: the cluster has too many groups, or a member is at \
+    its limit of open files or threads";
+const TOPIC_IS_FOLLOWED: &str = "\
+    the topic follows another cluster, and refuses producers until `quorate topic follow --switch`";
 const TOO_MANY_TRANSACTIONS: &str = "\
     there are too many transactional ids: reuse them, or raise shard.max.transactional.ids";
 const TOO_MANY_PENDING_OFFSETS: &str = "\
@@ -106,6 +120,9 @@ const TOO_MANY_PENDING_OFFSETS: &str = "\
 const GROUP_TOO_LARGE: &str = "\
     the consumer group has too many members, or their subscriptions are too large for a group \
     or for shard.max.membership.bytes";
+const GROUP_NOT_CONVERTIBLE: &str = "\
+    the classic group cannot change its protocol while it has members: they are not consumers, their \
+    assignor has data of its own, or group.consumer.migration.policy forbids it";
 const TOO_MANY_GROUPS: &str = "\
     there are too many consumer groups or offsets: delete some groups, or raise \
     shard.max.groups or shard.max.offset.bytes";
@@ -128,6 +145,8 @@ impl fmt::Display for Error {
             Error::TopicIsBeingRestored => {
                 "a topic with this name is being restored: let `quorate restore` finish, or delete the topic"
             }
+            Error::TopicIsFollowed => TOPIC_IS_FOLLOWED,
+            Error::FollowingHasEnded => "the copying has been ended: `quorate topic unfollow` completes that",
             Error::TooManyPartitions => "a cluster can have at most 20,000 partitions",
             Error::PartitionsCannotShrink => "the number of partitions of a topic can only grow",
             Error::OffsetOutOfRange => "the partition has no such offset",
@@ -161,16 +180,17 @@ impl fmt::Display for Error {
             Error::RebalanceInProgress => "the consumer group is rebalancing",
             Error::InconsistentProtocol => "the member has no protocol in common with its consumer group",
             Error::FencedInstance => "another member of the consumer group has the same instance id",
+            Error::FencedMemberEpoch | Error::StaleMemberEpoch => "the member has another epoch",
+            Error::UnreleasedInstance => "a member with the same instance id has not left the consumer group",
+            Error::GroupNotConvertible => GROUP_NOT_CONVERTIBLE,
+            Error::PatternTooComplex => "the regular expression is too complex for the names of the topics",
             Error::Full => "the disks are full: delete topics or objects, or add members",
             Error::Unreadable => "no member that answers has the records: see `quorate files status`",
             Error::Unavailable | Error::NotHere => "too few members answer: try again",
             Error::Overloaded => "too many requests are in progress: try again",
             Error::OutcomeUnknown => "no answer came in time; the change may have been made",
             Error::NotAllUpgraded => "topics need release 0.4 on all members: see `quorate upgrade`",
-            Error::NoRoomForShards => {
-                "the groups for topics cannot be created: the cluster has too many groups, or a member is at \
-                 its limit of open files or threads"
-            }
+            Error::NoRoomForShards => NO_ROOM_FOR_SHARDS,
             Error::Internal => "a member's answer does not match the request, or a record is damaged",
         })
     }
@@ -221,4 +241,11 @@ layout!(enum Error "error: unknown kind" {
     40 => PartitionQuotaExceeded,
     41 => ApplicationFull,
     42 => ShareExceeded(limit),
+    50 => FencedMemberEpoch,
+    51 => StaleMemberEpoch,
+    52 => UnreleasedInstance,
+    53 => GroupNotConvertible,
+    54 => PatternTooComplex,
+    90 => TopicIsFollowed,
+    91 => FollowingHasEnded,
 });

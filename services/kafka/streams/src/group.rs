@@ -1,13 +1,16 @@
-//! Consumer groups in Kafka's classic protocol: what is stored of them, and the requests to their
-//! coordinator.
+//! Consumer groups in Kafka's classic protocol, and the requests to the coordinator of all groups. The
+//! variants for the [consumer protocol](crate::consumer) are sent only from its level on.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_consumers::{Description, GroupSetting, GroupSettings, Lookup, Progress};
 use quorate_protocol::layout;
 
+use crate::consumer::MemberRequest;
 use crate::error::Error;
 use crate::topic::PartitionId;
 use crate::transaction::Ticket;
@@ -71,6 +74,10 @@ pub enum GroupState {
     /// The coordinator waits until the leading consumer's assignment has arrived and is committed.
     CompletingRebalance,
     Stable,
+    /// In the consumer protocol: the coordinator has yet to assign the partitions.
+    Assigning,
+    /// In the consumer protocol: some members do not have their partitions yet.
+    Reconciling,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +134,20 @@ pub enum GroupCall {
     Delete,
     /// Lists all consumer groups of the shard. The request's group name is ignored.
     List,
+    /// See [`Streams::coordinate_member`](crate::Streams::coordinate_member).
+    Member(Box<MemberRequest>),
+    /// Checks that a member has this epoch, if its group uses the consumer protocol.
+    CheckEpoch {
+        id: String,
+        epoch: i32,
+    },
+    /// Like `List`, with the answer [`GroupAnswer::Typed`].
+    ListTyped,
+    Settings,
+    /// Changes settings of a group, or resets those that are `None`. The caller has checked the values.
+    Configure(Vec<(GroupSetting, Option<u32>)>),
+    /// Lists the settings of all groups of the shard.
+    ListConfigured,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +195,18 @@ pub enum GroupAnswer {
         group: GroupRecord,
     },
     Listed(Vec<Listed>),
+    /// The caller repeats its [`MemberRequest`] with a resolution.
+    Lookup(Lookup),
+    Progress(Progress),
+    /// Stands for `Described` if the group uses the consumer protocol.
+    Consumers {
+        state: GroupState,
+        group: Description,
+    },
+    /// Beside each group is true if it uses the consumer protocol.
+    Typed(Vec<(Listed, bool)>),
+    Settings(GroupSettings),
+    Configured(Vec<(String, GroupSettings)>),
 }
 
 impl Member {
@@ -199,8 +232,30 @@ impl GroupState {
             GroupState::PreparingRebalance => "PreparingRebalance",
             GroupState::CompletingRebalance => "CompletingRebalance",
             GroupState::Stable => "Stable",
+            GroupState::Assigning => "Assigning",
+            GroupState::Reconciling => "Reconciling",
         }
     }
+}
+
+/// Returns the topics that `members` subscribe to, if their metadata is that of the `consumer` protocol.
+pub(crate) fn subscriptions<'a>(
+    protocol_type: &str,
+    members: impl Iterator<Item = &'a Member>,
+) -> Option<BTreeSet<&'a [u8]>> {
+    let mut topics = BTreeSet::new();
+    for (_, metadata) in members.flat_map(|member| &member.protocols) {
+        // A consumer's metadata always begins with a two-byte version, followed by the list of topics.
+        let list = metadata.get(2..).filter(|_| protocol_type == "consumer")?;
+        let (count, mut rest) = list.split_first_chunk()?;
+        for _ in 0..u32::from_be_bytes(*count) {
+            let (length, after) = rest.split_first_chunk()?;
+            let (name, after) = after.split_at_checked(u16::from_be_bytes(*length).into())?;
+            topics.insert(name);
+            rest = after;
+        }
+    }
+    Some(topics)
 }
 
 layout!(struct Offset { offset, leader_epoch, metadata });
@@ -218,6 +273,8 @@ layout!(enum GroupState "group: unknown state" {
     2 => PreparingRebalance,
     3 => CompletingRebalance,
     4 => Stable,
+    50 => Assigning,
+    51 => Reconciling,
 });
 layout!(enum GroupCall "group: unknown call" {
     1 => Join(join),
@@ -230,6 +287,12 @@ layout!(enum GroupCall "group: unknown call" {
     8 => Delete,
     9 => List,
     10 => CommitInTransaction { identity, generation, offsets, ticket },
+    50 => Member(request),
+    51 => CheckEpoch { id, epoch },
+    52 => ListTyped,
+    53 => Settings,
+    54 => Configure(edits),
+    55 => ListConfigured,
 });
 layout!(enum GroupAnswer "group: unknown answer" {
     1 => Done,
@@ -240,4 +303,10 @@ layout!(enum GroupAnswer "group: unknown answer" {
     6 => Each(errors),
     7 => Described { state, group },
     8 => Listed(groups),
+    50 => Lookup(lookup),
+    51 => Progress(progress),
+    52 => Consumers { state, group },
+    53 => Typed(groups),
+    54 => Settings(settings),
+    55 => Configured(groups),
 });

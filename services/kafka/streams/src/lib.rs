@@ -30,7 +30,9 @@ pub mod batch;
 mod catalog;
 mod command;
 pub mod compaction;
+pub mod consumer;
 mod coordinator;
+mod copied;
 mod error;
 pub mod group;
 mod host;
@@ -46,7 +48,8 @@ mod topic;
 pub mod transaction;
 
 pub use catalog::{Address, Broker, Catalog, CatalogChange, Fence, NewTopic, PartitionQuota, TrashChange};
-pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal};
+pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outcome, Proposal, Unsubscribed};
+pub use copied::{CopiedOffset, CopiedRange};
 pub use error::Error;
 pub use host::{Call, ShardHost};
 pub use member::{Counted, Exported, Fetched, Options, SegmentCache, Streams};
@@ -54,4 +57,6 @@ pub use message::{Request, Response};
 pub use query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Segment, Tail};
 pub use quorate_volumes::Task;
 pub use shard::{Entry, Input, Output, ShardKind, ShardSite, ShardState};
-pub use topic::{CATALOG, PartitionId, SHARDS, Topic, TopicId, check_topic_name, shard_of_group};
+pub use topic::{
+    CATALOG, PartitionId, SHARDS, Topic, TopicId, check_new_topic_name, check_topic_name, shard_of_group,
+};

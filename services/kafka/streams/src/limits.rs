@@ -1,5 +1,7 @@
 //! The limits of topics and consumer groups. `docs/kafka/reference.md` lists them for users.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use quorate_kv::levels;
@@ -17,13 +19,13 @@ pub const MAX_APPEND_BYTES: usize = 1 << 20;
 /// Below [`LIMITS_LEVEL`], the maximum number of idempotent producers that a partition remembers.
 pub const MAX_PRODUCERS: usize = 1_000;
 
-/// How long a partition remembers a producer that no longer writes to it.
+/// The default of `producer.id.expiration.ms`.
 pub const PRODUCER_EXPIRY_MS: u64 = DAY_MS;
 
 /// The minimum time for which a partition remembers a producer, however short of room its shard is.
 pub const EARLY_PRODUCER_EXPIRY_MS: u64 = DAY_MS / 24;
 
-/// How long the offsets of a consumer group are kept after its last member has left.
+/// The default of `offsets.retention.minutes`.
 pub const OFFSET_EXPIRY_MS: u64 = 7 * DAY_MS;
 
 /// The default of [`Limit::Groups`].
@@ -47,7 +49,7 @@ pub const MAX_GROUP_NAME_BYTES: usize = 1_024;
 /// The maximum length of the text that a consumer commits with an offset.
 pub const MAX_OFFSET_METADATA_BYTES: usize = 4_096;
 
-/// The range of session timeouts that a consumer may ask for. These are Kafka's defaults.
+/// The defaults of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
 pub const SESSION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 6_000..=1_800_000;
 
 /// The default of [`Limit::TransactionalIds`].
@@ -56,14 +58,14 @@ pub const MAX_TRANSACTIONAL_IDS: u64 = 20_000;
 /// The maximum length of a transactional id.
 pub const MAX_TRANSACTIONAL_ID_BYTES: usize = 1_024;
 
-/// How long a transactional id is kept after its last use.
+/// The default of `transactional.id.expiration.ms`.
 pub const TRANSACTIONAL_ID_EXPIRY_MS: u64 = 7 * DAY_MS;
 
 /// The minimum time for which an unused transactional id is kept once a shard holds more than three quarters
 /// of [`Limit::TransactionalIds`].
 pub const EARLY_TRANSACTIONAL_ID_EXPIRY_MS: u64 = DAY_MS / 24;
 
-/// The range of timeouts that a transaction may have. The maximum is Kafka's default.
+/// The range of timeouts that a transaction may have, unless `transaction.max.timeout.ms` is set.
 pub const TRANSACTION_TIMEOUT_MS: core::ops::RangeInclusive<u32> = 1..=900_000;
 
 /// The maximum size of the offsets that one transaction commits in one shard.
@@ -76,6 +78,9 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The level from which shards store their [`Limits`], and never forget a producer to make room for another.
 pub const LIMITS_LEVEL: u32 = levels::SHARD_LIMITS;
+
+/// The level from which the cluster has [settings](crate::settings::cluster).
+pub const SETTINGS_LEVEL: u32 = levels::BROKER_SETTINGS;
 
 /// The level from which topics can be in the trash, and applications have quotas of partitions.
 pub const TRASH_LEVEL: u32 = levels::TOPIC_TRASH;
@@ -114,6 +119,13 @@ impl Limit {
             Limit::TransactionalIds => "shard.max.transactional.ids",
             Limit::PendingOffsetBytes => "shard.max.pending.offset.bytes",
         }
+    }
+
+    /// # Errors
+    /// Returns a message that names the limit and what it accepts.
+    pub fn parse(self, text: &str) -> Result<u64, String> {
+        let value = text.trim().parse().ok().filter(|it| (1..=i64::MAX as u64).contains(it));
+        value.ok_or_else(|| format!("{} must be a positive number", self.name()))
     }
 
     /// Replicas apply commands by these values, so changing one needs a new level.

@@ -8,14 +8,17 @@
 //! | `trash` | moves topics into and out of the trash |
 //! | `admission` | makes appends wait until all replicas have room |
 //! | `limits` | reads and changes the limits of shards |
+//! | `settings` | reads and changes the cluster's settings |
 //! | `records` | appends, fetches and trims |
 //! | `cache` | keeps the segments that were written or read last |
 //! | `groups` | reaches the coordinators of consumer groups |
+//! | `consumers` | looks up the topics of groups in the consumer protocol |
 //! | `transactions` | takes transactions through their steps, and ends abandoned transactions |
 //! | `backup` | reads topics for a backup, and restores them |
 //! | `offload` | moves tails into segments |
 //! | `derivation` | builds a segment from a follower's own tail |
 //! | `compaction` | compacts partitions by key |
+//! | `schedule` | decides when they are compacted |
 //! | `upkeep` | runs retention and sweeps, and finishes deletions |
 //! | `sweep` | sweeps all shards for an operator |
 //! | `losses` | finds the records whose blocks are lost |
@@ -36,6 +39,7 @@ mod admission;
 mod backup;
 mod cache;
 mod compaction;
+mod consumers;
 mod derivation;
 mod groups;
 mod limits;
@@ -44,6 +48,8 @@ mod offload;
 mod owner;
 mod records;
 mod routing;
+mod schedule;
+mod settings;
 mod sweep;
 mod topics;
 mod transactions;

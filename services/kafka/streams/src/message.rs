@@ -43,7 +43,10 @@ impl Request {
         matches!(
             self,
             Request::Query { query: Query::Read { .. } | Query::Seek(_), .. }
-                | Request::Execute { command: Command::Append(_) | Command::Import(_), .. }
+                | Request::Execute {
+                    command: Command::Append(_) | Command::Import(_) | Command::Copy(_),
+                    ..
+                }
         )
     }
 }

@@ -9,7 +9,7 @@ use quorate_protocol::layout;
 use quorate_volumes::{Blob, BlobId};
 
 use crate::catalog::{Catalog, Fence, take_shared};
-use crate::command::GroupOffset;
+use crate::command::{GroupOffset, Unsubscribed};
 use crate::compaction::{Due, Rule};
 use crate::error::Error;
 use crate::group::GroupOffsets;
@@ -59,6 +59,10 @@ pub enum Query {
     /// Searches a partition by timestamp. The answer is [`Answer::Data`].
     Seek(Seek),
     Bounds(Vec<PartitionId>),
+    /// Asks for the bounds and the [cursors](crate::CopiedRange::cursor) of partitions.
+    Cursors(Vec<PartitionId>),
+    /// Asks for the bounds of partitions, and for the number of their records from these offsets on.
+    Counts(Vec<(PartitionId, i64)>),
     /// Asks for the new start offsets that partitions would have after applying these retention limits. The
     /// answer is [`Answer::Expired`].
     Expired(Vec<Retention>),
@@ -108,6 +112,17 @@ pub enum Query {
     OpenTransactions,
     Producers(PartitionId),
     DueCompactions(Vec<Rule>),
+    /// Asks for some tails that begin with a batch as old as a rule says, in partitions that are as dirty as
+    /// it says if the tail counts. The answer is [`Answer::Tails`].
+    OldTails {
+        rules: Vec<Rule>,
+        segment_bytes: u64,
+    },
+    /// Asks for the input of the next [`ExpireOffsets`](crate::Command::ExpireOffsets).
+    Unsubscribed {
+        catalog: Arc<Catalog>,
+        now_ms: u64,
+    },
     /// Asks for the limits, which are `None` before the first [`SetLimits`](crate::Command::SetLimits).
     Limits,
     /// Asks for the latest fence of each topic that has been in the trash.
@@ -126,6 +141,11 @@ pub struct Bounds {
 }
 
 impl Bounds {
+    /// Returns the number of offsets from `offset` to the end, which is at least the number of records there.
+    pub fn offsets_from(&self, offset: i64) -> u64 {
+        self.end_offset.abs_diff(self.start_offset.max(offset).min(self.end_offset))
+    }
+
     /// Returns the offset at which a read ends: the stable offset for a [committed](Read::is_committed) read,
     /// and otherwise the end offset.
     pub fn readable_offset(&self, is_committed: bool) -> i64 {
@@ -184,6 +204,8 @@ pub enum Answer {
     Catalog(Arc<Catalog>),
     Data(Vec<Result<Found, Error>>),
     Bounds(Vec<Result<Bounds, Error>>),
+    Cursors(Vec<Result<(Bounds, Bytes), Error>>),
+    Counts(Vec<Result<(Bounds, u64), Error>>),
     Expired(Vec<(PartitionId, i64)>),
     Tails(Vec<Tail>),
     Summary { tail_bytes: u64, epoch: u32, changes: u64 },
@@ -197,6 +219,7 @@ pub enum Answer {
     Tickets(Vec<Ticket>),
     Producers(Result<Vec<ActiveProducer>, Error>),
     DueCompactions(Vec<Due>),
+    Unsubscribed(Vec<Unsubscribed>),
     Limits(Option<Limits>),
     Fences(Vec<Fence>),
 }
@@ -230,6 +253,10 @@ layout!(enum Query "shard: unknown query" {
     18 => DueCompactions(rules),
     19 => Limits,
     20 => Fences,
+    70 => OldTails { rules, segment_bytes },
+    71 => Unsubscribed { catalog <- take_shared, now_ms },
+    90 => Cursors(partitions),
+    91 => Counts(positions),
 });
 layout!(enum Answer "shard: unknown answer" {
     1 => Catalog(catalog <- take_shared),
@@ -250,4 +277,7 @@ layout!(enum Answer "shard: unknown answer" {
     16 => DueCompactions(all),
     17 => Limits(limits),
     18 => Fences(fences),
+    70 => Unsubscribed(all),
+    90 => Cursors(results),
+    91 => Counts(results),
 });

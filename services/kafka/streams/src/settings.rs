@@ -1,15 +1,25 @@
 //! The settings of a topic, under Kafka's names.
 //!
-//! All of Kafka's settings are accepted, checked and reported, because frameworks set them automatically. A
-//! setting has an effect only if [`Settings`] has a method for it.
+//! All of Kafka's settings are accepted, because frameworks set them automatically. Each one has a method of
+//! [`Settings`], or always holds, or tunes Kafka's files, or is [reported](Settings::reported) with the value
+//! that holds instead. A setting that a topic lacks is inherited from the [`cluster`].
+
+pub mod cluster;
+mod unmet;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
+use core::fmt;
 
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
 use crate::limits::MAX_BATCH_BYTES;
+pub use crate::topic::is_internal_topic;
+pub use unmet::true_value;
+pub(crate) use unmet::unmet_in_sync;
 
 const MAX_VALUE_BYTES: usize = 256;
 
@@ -103,35 +113,55 @@ pub fn words(list: &str) -> impl Iterator<Item = &str> {
 /// # Errors
 /// Returns a message that names the setting and what it accepts.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
-    let setting = find(name).ok_or_else(|| format!("a topic has no setting `{name:.100}`"))?;
-    let value = value.trim();
-    let (is_valid, expected) = match setting.values {
-        Values::Boolean => {
-            (["true", "false"].contains(&&*value.to_ascii_lowercase()), "true or false".into())
+    find(name).ok_or_else(|| format!("a topic has no setting `{name:.100}`"))?.check(value)
+}
+
+impl Setting {
+    /// Returns the value after an edit, unchecked.
+    fn edited(&self, old: &str, edit: &Edit) -> String {
+        let old = || words(old);
+        match edit {
+            Edit::Reset => self.default.into(),
+            Edit::Set(value) => canonical(self.values, value.trim()),
+            Edit::Append(more) => {
+                join(old().chain(words(more).filter(|word| !old().any(|other| other == *word))))
+            }
+            Edit::Subtract(less) => join(old().filter(|word| !words(less).any(|other| other == *word))),
         }
-        Values::Int(least) => (
-            value.parse::<i32>().is_ok_and(|number| number >= least),
-            format!("an integer from {least} to {}", i32::MAX),
-        ),
-        Values::Long(least) => (
-            value.parse::<i64>().is_ok_and(|number| number >= least),
-            format!("an integer from {least} to {}", i64::MAX),
-        ),
-        Values::Ratio => {
-            (value.parse().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)), "a number from 0 to 1".into())
+    }
+
+    fn check(&self, value: &str) -> Result<(), String> {
+        let name = self.name;
+        let value = value.trim();
+        let (is_valid, expected) = match self.values {
+            Values::Boolean => {
+                (["true", "false"].contains(&&*value.to_ascii_lowercase()), "true or false".into())
+            }
+            Values::Int(least) => (
+                value.parse::<i32>().is_ok_and(|number| number >= least),
+                format!("an integer from {least} to {}", i32::MAX),
+            ),
+            Values::Long(least) => (
+                value.parse::<i64>().is_ok_and(|number| number >= least),
+                format!("an integer from {least} to {}", i64::MAX),
+            ),
+            Values::Ratio => {
+                (value.parse().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)), "a number from 0 to 1".into())
+            }
+            Values::OneOf(allowed) => (allowed.contains(&value), allowed.join(" or ")),
+            Values::ListOf([]) => (true, "a list".into()),
+            Values::ListOf(allowed) => (
+                words(value).all(|word| allowed.contains(&word)),
+                format!("a list of {}", allowed.join(" and ")),
+            ),
+        };
+        match is_valid {
+            true if value.len() > MAX_VALUE_BYTES => {
+                Err(format!("{name} can have at most {MAX_VALUE_BYTES} bytes"))
+            }
+            true => Ok(()),
+            false => Err(format!("{name} must be {expected}, not `{value:.100}`")),
         }
-        Values::OneOf(allowed) => (allowed.contains(&value), allowed.join(" or ")),
-        Values::ListOf([]) => (true, "a list".into()),
-        Values::ListOf(allowed) => {
-            (words(value).all(|word| allowed.contains(&word)), format!("a list of {}", allowed.join(" and ")))
-        }
-    };
-    match is_valid {
-        true if value.len() > MAX_VALUE_BYTES => {
-            Err(format!("{name} can have at most {MAX_VALUE_BYTES} bytes"))
-        }
-        true => Ok(()),
-        false => Err(format!("{name} must be {expected}, not `{value:.100}`")),
     }
 }
 
@@ -165,38 +195,56 @@ impl Edit {
 }
 
 /// The settings of a topic that do not have their default. Each value has passed [`check`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<String, String>);
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Settings {
+    own: BTreeMap<String, String>,
+    /// The cluster's defaults. The catalog fills them in, so they are as current as the topic's own settings.
+    pub(crate) inherited: Arc<BTreeMap<String, String>>,
+}
 
 impl Settings {
     /// Changes a setting. An edit whose result does not pass [`check`] is ignored.
     pub fn edit(&mut self, name: &str, edit: &Edit) {
-        let old = || words(self.get(name));
-        let value = match edit {
-            Edit::Reset => return drop(self.0.remove(name)),
-            Edit::Set(value) => canonical(name, value.trim()),
-            Edit::Append(more) => {
-                join(old().chain(words(more).filter(|word| !old().any(|other| other == *word))))
-            }
-            Edit::Subtract(less) => join(old().filter(|word| !words(less).any(|other| other == *word))),
-        };
-        if check(name, &value).is_ok() {
-            self.0.insert(name.into(), value);
+        let Some(setting) = find(name) else { return };
+        let value = setting.edited(self.get(name), edit);
+        if *edit == Edit::Reset {
+            self.own.remove(name);
+        } else if setting.check(&value).is_ok() {
+            self.own.insert(name.into(), value);
         }
+    }
+
+    /// Sets the values of `former` wherever these settings could remove records that `former` keeps.
+    pub fn keep_as_much_as(&mut self, former: &Settings) {
+        let kept = |settings: &Settings, name| settings.limit(name).unwrap_or(u64::MAX);
+        for name in ["retention.ms", "retention.bytes", "min.compaction.lag.ms", "delete.retention.ms"] {
+            if kept(self, name) < kept(former, name) {
+                self.own.insert(name.into(), former.get(name).into());
+            }
+        }
+        if self.get("cleanup.policy") != former.get("cleanup.policy") {
+            self.own.insert("cleanup.policy".into(), former.get("cleanup.policy").into());
+        }
+    }
+
+    /// Returns the settings whose values have been set for the cluster, and not for the topic.
+    pub fn inherited(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.inherited.iter().map(|(name, value)| (&name[..], &value[..])).filter(|it| !self.is_set(it.0))
     }
 
     /// Returns the settings that have been set, with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (&name[..], &value[..]))
+        self.own.iter().map(|(name, value)| (&name[..], &value[..]))
     }
 
     pub fn is_set(&self, name: &str) -> bool {
-        self.0.contains_key(name)
+        self.own.contains_key(name)
     }
 
     /// Returns the value of a setting or its default, or the empty string for an unknown name.
     pub fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or_else(|| find(name).map_or("", |setting| setting.default), String::as_str)
+        let set = self.own.get(name).or_else(|| self.inherited.get(name));
+        set.map_or_else(|| find(name).map_or("", |setting| setting.default), String::as_str)
     }
 
     /// Returns the value of the numeric setting `name`, or `None` if it is negative, which means "no limit".
@@ -230,6 +278,32 @@ impl Settings {
         self.limit("min.compaction.lag.ms").unwrap_or(0)
     }
 
+    pub fn max_compaction_lag_ms(&self) -> Option<u64> {
+        self.limit("max.compaction.lag.ms").filter(|ms| *ms < i64::MAX as u64 && self.is_compacted())
+    }
+
+    pub fn segment_ms(&self) -> u64 {
+        self.limit("segment.ms").unwrap_or(u64::MAX)
+    }
+
+    /// Returns the codec in which batches are stored, as in their attributes. `None` keeps the producer's.
+    pub fn codec(&self) -> Option<i16> {
+        let wanted = self.get("compression.type");
+        ["uncompressed", "gzip", "snappy", "lz4", "zstd"]
+            .iter()
+            .position(|it| *it == wanted)
+            .map(|at| at as i16)
+    }
+
+    pub fn gzip_level(&self) -> Option<u32> {
+        self.get("compression.gzip.level").parse().ok().filter(|level| (1..=9).contains(level))
+    }
+
+    /// Returns the maximum size of one record in a compressed batch.
+    pub fn max_record_bytes(&self) -> usize {
+        self.limit("max.decompressed.message.bytes").map_or(usize::MAX, |bytes| bytes as usize)
+    }
+
     pub fn delete_retention_ms(&self) -> u64 {
         self.limit("delete.retention.ms").unwrap_or(u64::MAX)
     }
@@ -257,14 +331,14 @@ impl Settings {
 }
 
 /// Normalizes a setting's value to Kafka's spelling, such as `true` for `TRUE`. Tools compare values as text.
-fn canonical(name: &str, value: &str) -> String {
-    let parsed = find(name).and_then(|setting| match setting.values {
+fn canonical(values: Values, value: &str) -> String {
+    let parsed = match values {
         Values::Boolean => Some(value.to_ascii_lowercase()),
         Values::Int(_) | Values::Long(_) => value.parse().ok().map(|number: i64| format!("{number}")),
         Values::Ratio => value.parse().ok().map(|ratio: f64| format!("{ratio:?}")),
         Values::ListOf(_) => Some(join(words(value))),
         Values::OneOf(_) => None,
-    });
+    };
     parsed.unwrap_or_else(|| value.into())
 }
 
@@ -272,5 +346,23 @@ fn join<'a>(words: impl Iterator<Item = &'a str>) -> String {
     words.collect::<alloc::vec::Vec<_>>().join(",")
 }
 
-layout!(struct Settings { 0 });
+/// Shows only what is encoded, because recorded encodings include this text.
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Settings").field(&self.own).finish()
+    }
+}
+
+impl Encode for Settings {
+    fn encode(&self, out: &mut Writer) {
+        self.own.encode(out);
+    }
+}
+
+impl Decode for Settings {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        Ok(Settings { own: Decode::decode(input)?, inherited: Arc::default() })
+    }
+}
+
 layout!(enum Edit "setting: unknown edit" { 1 => Set(value), 2 => Reset, 3 => Append(words), 4 => Subtract(words) });

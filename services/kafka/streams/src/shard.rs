@@ -6,7 +6,11 @@
 mod aborted;
 mod apply;
 mod compaction;
+mod consumer_keys;
+mod consumers;
+mod counts;
 mod fences;
+mod follow;
 mod groups;
 mod import;
 mod keys;
@@ -16,10 +20,12 @@ mod partition;
 mod producers;
 mod read;
 mod recovery;
+mod settings;
 mod shares;
 mod site;
 mod state;
 mod transactions;
+mod unsubscribed;
 mod writes;
 
 use alloc::sync::Arc;
@@ -147,6 +153,7 @@ impl<S: Storage> Kind for ShardKind<S> {
             Command::Append(appends) => {
                 Some(Output::Appended(appends.iter().map(|it| it.partition).collect()))
             }
+            Command::Copy(range) => Some(Output::Appended([range.partition].into())),
             Command::Mark(marker) => Some(Output::Appended(state.written_by(marker.producer.id))),
             _ => None,
         });

@@ -84,6 +84,22 @@ pub fn check_topic_name(name: &str) -> Result<(), &'static str> {
     }
 }
 
+/// Returns true for the names under which Kafka keeps its own state.
+pub fn is_internal_topic(name: &str) -> bool {
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"].contains(&name)
+}
+
+/// Like [`check_topic_name`], for a topic that a client creates.
+///
+/// # Errors
+/// Also refuses Kafka's internal names: tools would take such a topic for the cluster's state.
+pub fn check_new_topic_name(name: &str) -> Result<(), &'static str> {
+    if is_internal_topic(name) {
+        return Err("the name is reserved for one of Kafka's internal topics");
+    }
+    check_topic_name(name)
+}
+
 layout!(struct TopicId { 0 });
 layout!(struct PartitionId { topic, index });
 layout!(struct Topic { id, name, salt, partitions, first_shard, first_new_producer, settings });

@@ -83,7 +83,7 @@ const SECTIONS: [(&str, &[&str]); 14] = [
             "files-dir",
         ],
     ),
-    ("Topics", &["advertise-kafka-urls", "kafka-auto-create"]),
+    ("Topics", &["advertise-kafka-urls", "kafka-password-urls", "kafka-auto-create"]),
     ("Caches", &["cache-memory"]),
     (
         "Repair",

@@ -191,6 +191,7 @@ impl Values {
         Ok(KafkaSettings {
             listen_urls: Vec::new(),
             advertise_urls: self.optional_urls("advertise-kafka-urls")?,
+            password_urls: self.optional_urls("kafka-password-urls")?,
             creates_topics: self.truth("kafka-auto-create"),
         })
     }

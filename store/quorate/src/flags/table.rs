@@ -91,6 +91,7 @@ const TABLE: &[Flag] = &[
         "",
         "the address that Kafka's clients are told, for each listener",
     ),
+    honoured("kafka-password-urls", Urls, "", "those of --listen-kafka-urls that need no client certificate"),
     honoured("kafka-auto-create", Bool, "true", "create a topic when a Kafka client first asks for it"),
     honoured(
         "memory-limit",

@@ -219,6 +219,7 @@ const REFUSALS: &[(&str, u8, &str)] = &[
         1,
         "--advertise-kafka-urls has http://0.0.0.0:1, where",
     ),
+    ("--kafka-password-urls=https://127.0.0.1:1", 1, "not one of the https URLs of --listen-kafka-urls"),
     ("--kafka-auto-create=maybe", 2, "--kafka-auto-create"),
     ("--data-dir=/d --files-dir=/d/", 1, "--files-dir is the same as --data-dir"),
     ("--config-file=/nonexistent/a.yaml", 1, "--config-file=/nonexistent/a.yaml"),

@@ -2,8 +2,11 @@
 //! its checksum are computed here.
 
 use std::io::Write;
+use std::pin::pin;
+use std::task::{Context, Waker};
 
 use bytes::{Bytes, BytesMut};
+use quorate_kafka::oversized;
 use quorate_kafka::records::{self, Record};
 use quorate_streams::batch::{HEADER_BYTES, Header};
 use quorate_streams::settings::{Edit, Settings};
@@ -28,13 +31,19 @@ fn count(batch: &[u8]) -> Option<i32> {
 
 pub fn run(data: &[u8]) {
     _ = records::admit(Bytes::copy_from_slice(data), &Settings::default(), NOW_MS);
+    // The parser of oversized requests gets the same bytes. It never waits for a slice.
+    _ = pin!(oversized::shrink(data, data.len())).poll(&mut Context::from_waker(Waker::noop()));
     if data.len() < HEADER_BYTES {
         return;
     }
     let batch = records::seal(BytesMut::from(data));
     let readable = count(&batch);
     let compacted = settings("cleanup.policy", "compact");
-    for settings in [Settings::default(), settings("message.timestamp.type", "LogAppendTime"), compacted] {
+    let codec = ["uncompressed", "gzip", "snappy", "lz4", "zstd"][data.len() % 5];
+    let recompressed = settings("compression.type", codec);
+    for settings in
+        [Settings::default(), settings("message.timestamp.type", "LogAppendTime"), compacted, recompressed]
+    {
         let Ok(admitted) = records::admit(batch.clone(), &settings, NOW_MS) else { continue };
         let header = Header::parse(&admitted).expect("a shard accepts what is admitted");
         assert_eq!(records::seal(BytesMut::from(&admitted[..])), admitted);

@@ -70,7 +70,8 @@ impl Leader {
         let mut engine = Engine::new(Table::new(HASH_SEED), Box::new(Host(Cell::new(0))), Random::new(1));
         engine.lead(1, 0);
         engine.attach(CLIENT, Bytes::copy_from_slice(session), 0).ok()?;
-        let conditions = Conditions { memory_limit: 1 << 20, ..Conditions::default() };
+        let conditions =
+            Conditions { memory_limit: 1 << 20, has_field_expiry: true, ..Conditions::default() };
         Some(Leader { engine, conditions, log: Vec::new(), session: session.into() })
     }
 
@@ -143,9 +144,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
         }
     });
     let with_options = [
+        "CONFIG SET timeout 1 latency-tracking-info-percentiles '1 99.9'\nINFO all\nLATENCY HISTOGRAM\n",
+        "COMMANDLOG GET 1 slow\nEVAL 'cjson.encode_sparse_array(true, 1) return cjson.new().encode(0.1)' 0\n",
         "EVAL \"return redis.call('incr', KEYS[1])\" 1 k\n",
         "ZUNIONSTORE d 2 z s WEIGHTS 1 2\nZRANGESTORE d z 0 9 BYSCORE LIMIT 1 1\nLMPOP 1 l LEFT COUNT 2\n",
         "XAUTOCLAIM x 1 d 0 0 COUNT 1\nXTRIM x MAXLEN ~ 1 LIMIT 1\nXINFO STREAM x FULL COUNT 1\n",
+        "HSETEX h FNX PX 1 FIELDS 1 c 1\nHEXPIRE h 9 LT FIELDS 2 a c\nHGETEX h PERSIST FIELDS 1 a\nDUMP h\n",
+        "MSETEX 1 k 1 XX EX 1\nSET k 2 IFEQ 1\nGEOSEARCH z BYPOLYGON 3 0 0 9 0 0 9\nHSCAN h 0 NOVALUES\n",
         "SRANDMEMBER s -2\nHRANDFIELD h -2 WITHVALUES\nSCAN 0 MATCH * COUNT 1\nLPOS l a RANK -1\n",
     ];
     let sessions = SESSIONS.map(|requests| format!("{requests}EXEC\n"));

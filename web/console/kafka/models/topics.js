@@ -15,7 +15,7 @@ const MAX_READS = 4;
 /** Pages of consumer groups that are read at a time. */
 const GROUP_PAGES = 4;
 
-/** @typedef {{ name: string, partitions: number, answers: boolean, records: number, bytes: number }} Summary */
+/** @typedef {{ name: string, partitions: number, answers: boolean, records: number, bytes: number, isFollowed: boolean }} Summary */
 
 /**
  * Offsets have 64 bits.
@@ -142,8 +142,8 @@ export class Topic {
  */
 async function readTopics(api, pages) {
   const [{ topics = [] }, groups] = await Promise.all([api.call("topic/list"), readGroups(api, "", pages)]);
-  const toSummary = (/** @type {Answer} */ { name, partitions = 0, silent_partitions: silent = 0, records = 0, bytes = 0 }) =>
-    ({ name, partitions, answers: silent === 0, records: Number(records), bytes: Number(bytes) });
+  const toSummary = (/** @type {Answer} */ { name, partitions = 0, silent_partitions: silent = 0, records = 0, bytes = 0, is_followed: isFollowed = false }) =>
+    ({ name, partitions, answers: silent === 0, records: Number(records), bytes: Number(bytes), isFollowed });
   return { topics: topics.map(toSummary), groups };
 }
 

@@ -42,10 +42,11 @@ function topicsView(words, model, action) {
   const remove = (/** @type {string} */ name) =>
     askDeletion(words, api, action, words.edit.sureDelete(name), () => api.change("topic/delete", { name }).then(() => all.load()));
   const heads = [text.name, text.partitions, text.records, text.size, ""];
-  const row = (/** @type {import('../models/topics.js').Summary} */ { name, partitions, answers, records, bytes }) => ({
+  const row = (/** @type {import('../models/topics.js').Summary} */ { name, partitions, answers, records, bytes, isFollowed }) => ({
     key: name,
     cells: [
-      ...[link(name, name), count(words, partitions), count(words, answers ? records : null), answers ? size(bytes) : "–"],
+      [link(name, name), isFollowed && [" ", h("span.badge.moving", {}, text.followed)]],
+      ...[count(words, partitions), count(words, answers ? records : null), answers ? size(bytes) : "–"],
       rowButton(words.delete, name, () => void remove(name)),
     ],
   });

@@ -28,6 +28,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("duration", &[]),
     ("egress", &["api", "budget", "kv"]),
     ("etcd-memory", &["api", "budget", "kv", "node"]),
+    ("scram", &["kv"]),
     ("lenient", &[]),
     ("jwt", &["api", "config", "group", "tls"]),
     (
@@ -51,11 +52,14 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "storage",
             "volumes",
             "wire",
+            "pool",
+            "scram",
         ],
     ),
     ("s3-host", &["budget", "config", "files", "kv", "node", "protocol", "s3", "storage", "volumes", "wire"]),
-    ("streams", &["protocol", "commit", "kv", "group", "volumes"]),
-    ("kafka", &["crc", "budget", "kv", "pool", "protocol", "streams"]),
+    ("consumers", &["protocol"]),
+    ("streams", &["protocol", "commit", "consumers", "kv", "group", "volumes"]),
+    ("kafka", &["crc", "budget", "kv", "pool", "protocol", "streams", "scram"]),
     (
         "kafka-host",
         &[
@@ -68,7 +72,8 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("table", &["protocol"]),
     ("rdb", &["table"]),
     ("algorithms", &[]),
-    ("commands", &["algorithms", "protocol", "rdb", "resp", "table"]),
+    ("data", &["algorithms", "protocol", "rdb", "resp", "table"]),
+    ("commands", &["algorithms", "data", "protocol", "rdb", "resp", "table"]),
     ("scripts", &["commands", "resp"]),
     ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
     (
@@ -96,7 +101,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("keyspace", &["protocol", "commit", "kv", "group"]),
     ("files", &["protocol", "kv", "group", "volumes"]),
     ("golden", &["protocol"]),
-    ("harness", &["protocol", "api", "client", "checker", "wire", "kafka", "streams", "resp"]),
+    ("harness", &["protocol", "api", "client", "checker", "wire", "kafka", "streams", "resp", "scram"]),
     ("chaos", &["protocol", "api", "client", "checker", "harness", "kafka", "resp", "tls"]),
     (
         "server",
@@ -137,6 +142,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "wal",
             "wire",
             "zab",
+            "scram",
         ],
     ),
     (
@@ -232,7 +238,8 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "volumes",
         ],
     ),
-    ("kafka-ctl", &["api", "backup", "cli", "client"]),
+    ("kafka-ctl", &["api", "backup", "cli", "client", "kafka-transfer"]),
+    ("kafka-transfer", &["api", "cli", "client", "crc", "kafka", "protocol", "scram", "streams", "tls"]),
     (
         "s3-admin",
         &[

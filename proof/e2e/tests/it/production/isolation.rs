@@ -1,6 +1,8 @@
 //! Sends transactions and the requests of Kafka, S3 and Redis for an application's data: without credentials,
 //! as another application, and then as the owner, which shows that only the right was missing.
 
+mod kafka;
+
 use quorate_harness::kafka::Connection;
 use quorate_harness::redis::{self, Redis};
 use quorate_harness::s3::{Failure, Request, Response};
@@ -76,6 +78,7 @@ fn no_protocol_reaches_the_data_of_another_application() {
     check_every_redis_command(&owner);
     check_kafka_calls(&machine, &owner, &other);
     check_kafka_names(&owner, &other);
+    kafka::check(&machine, &owner, &other);
     check_redis(&owner, &other);
     check_s3_sources(&owner, &other);
     check_s3_forms(&owner, &other);
@@ -105,7 +108,8 @@ fn check_kafka_calls(machine: &Machine, owner: &App, other: &App) {
             let oldest = if sample.api == m::describe_log_dirs::Request::API { 3 } else { 0 };
             for version in [oldest.max(*sample.api.versions.start()), *sample.api.versions.end()] {
                 let code = sample.ask(&mut connection, version);
-                let is_allowed = allowed.is_none_or(|needs| needs.contains(&sample.need));
+                let is_allowed =
+                    allowed.map_or(sample.need != Need::Root, |needs| needs.contains(&sample.need));
                 let is_right = if is_allowed { code == sample.code } else { REFUSALS.contains(&code) };
                 assert!(is_right, "{} in version {version} with {allowed:?}: {code:?}", sample.api.name);
             }
@@ -128,6 +132,9 @@ fn check_kafka_names(owner: &App, other: &App) {
         for list in [
             connection.call(12, &m::metadata::Request::default()).map(describe),
             connection.call(1, &m::describe_log_dirs::Request::default()).map(describe),
+            connection.call(0, &m::describe_topic_partitions::Request::default()).map(describe),
+            connection.call(1, &m::list_config_resources::Request::default()).map(describe),
+            connection.call(2, &m::elect_leaders::Request::default()).map(describe),
             connection.call(5, &m::list_groups::Request::default()).map(describe),
             connection.call(1, &m::list_transactions::Request::default()).map(describe),
         ] {

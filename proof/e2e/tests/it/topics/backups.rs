@@ -146,6 +146,10 @@ fn an_interrupted_restore_is_hidden_and_goes_on(target: &Cluster, folder: &str) 
     target.ok(0, &[&renamed[..], &["--skip-damaged"]].concat());
     let (after_gap, end) = client.fetch("gap", 0, 12).expect("records");
     assert_eq!((after_gap[0].offset, &after_gap[0].value[..], end), (13, &b"last"[..], 14));
+    let stored = target.ok(0, &["topic", "read", "gap", "-w", "json"]).lines().count();
+    let listed = super::commands::shown(target, 0, "topic list");
+    let gap = listed["topics"].as_array().expect("a list").iter().find(|it| it["name"] == "gap");
+    assert_eq!(gap.expect("listed")["records"], stored);
 
     fs::write(&path, whole).expect("written");
     assert!(target.ok(0, &["restore", folder]).contains("3 topics"));

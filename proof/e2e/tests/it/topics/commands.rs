@@ -20,7 +20,7 @@ fn run(cluster: &Cluster, at: usize, line: &str) -> Output {
     cluster.run(&[at], &words(&format!("{line} --command-timeout=30s")))
 }
 
-fn ok(cluster: &Cluster, at: usize, line: &str) -> String {
+pub(super) fn ok(cluster: &Cluster, at: usize, line: &str) -> String {
     let output = run(cluster, at, line);
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
@@ -30,7 +30,7 @@ fn said(cluster: &Cluster, at: usize, line: &str) -> String {
     String::from_utf8_lossy(&run(cluster, at, line).stderr).into()
 }
 
-fn assert_refused(cluster: &Cluster, at: usize, line: &str, why: &str) {
+pub(super) fn assert_refused(cluster: &Cluster, at: usize, line: &str, why: &str) {
     let output = run(cluster, at, line);
     assert!(
         !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why),
@@ -39,7 +39,7 @@ fn assert_refused(cluster: &Cluster, at: usize, line: &str, why: &str) {
 }
 
 /// Returns a command's output as JSON, whatever its exit code.
-fn shown(cluster: &Cluster, at: usize, line: &str) -> Value {
+pub(super) fn shown(cluster: &Cluster, at: usize, line: &str) -> Value {
     serde_json::from_slice(&run(cluster, at, &format!("{line} -w json")).stdout).unwrap_or_default()
 }
 

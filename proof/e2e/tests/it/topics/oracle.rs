@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_harness::Cluster;
 use quorate_kafka::messages::APIS;
 
 use self::answers::Answers;
@@ -58,7 +59,7 @@ fn every_version_of_every_call_gets_kafkas_answer() {
         fs::write(path("answers.txt"), answers.format(&scenes, &layouts)).expect("written");
     }
     let recorded = Answers::parse(&read("answers.txt"), &scenes, &layouts);
-    let cluster = super::start(1);
+    let cluster = Cluster::start(super::setup(1).at_highest_level());
     super::client(&cluster, &[0]).create_topic("p000-first", 12, &[]);
     let own = play::all(&scenes, &layouts, cluster.kafka_port(0), false);
 

@@ -59,7 +59,7 @@ fn bad_requests_end_only_their_connection(port: u16, samples: &[Sample]) {
     let mut stalled = Connection::open(port).expect("a connection");
     stalled.socket.write_all(&framed(&samples[0].encoded)[..20]).expect("sent");
 
-    assert_ends_connection(port, &(MAX_REQUEST_BYTES as u32 + 1).to_be_bytes());
+    assert_ends_connection(port, &[&(MAX_REQUEST_BYTES as u32 + 1).to_be_bytes()[..], b"\0\x03"].concat());
     assert_ends_connection(port, &(-1_i32).to_be_bytes());
     assert_ends_connection(port, b"GET / HTTP/1.1\r\n\r\n");
     // An unknown call; `Metadata` in an unknown version; and `Metadata` that claims 2^31 - 1 topics.

@@ -20,10 +20,13 @@ const PRODUCE: Grant = ("write", "kafka/topic/");
 const MANAGE: Grant = ("write", "kafka/admin/");
 const JOIN: Grant = ("write", "kafka/group/");
 const TRANSACT: Grant = ("write", "kafka/transaction/");
+const SEE_TOPICS: Grant = ("read", "kafka/admin/");
+const SEE_GROUPS: Grant = ("read", "kafka/group/");
+const SEE_TRANSACTIONS: Grant = ("read", "kafka/transaction/");
 
 /// Permissions that must not authorize any of the sample requests.
 const USELESS: [Grant; 3] =
-    [("read", "kafka/admin/"), ("read", "kafka/group/"), ("readwrite", "kafka/topic/x")];
+    [("read", "kafka/admin/x"), ("read", "kafka/group/x"), ("readwrite", "kafka/topic/x")];
 
 const REFUSALS: [Code; 4] = [
     Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -36,13 +39,16 @@ fn is_allowed(need: Need, grants: &[Grant]) -> bool {
     let has_any = |wanted: &[Grant]| wanted.iter().any(|grant| grants.contains(grant));
     match need {
         Need::Nothing | Need::Login => true,
-        Need::Describe => has_any(&[CONSUME, PRODUCE, MANAGE]),
+        Need::Describe => has_any(&[CONSUME, PRODUCE, MANAGE, SEE_TOPICS]),
+        Need::Root => false,
+        Need::DescribeGroup => has_any(&[JOIN, SEE_GROUPS]),
+        Need::DescribeTransaction => has_any(&[TRANSACT, SEE_TRANSACTIONS]),
         Need::Consume => has_any(&[CONSUME]),
         Need::Produce => has_any(&[PRODUCE]),
         Need::Create => has_any(&[PRODUCE, MANAGE]),
         Need::Manage => has_any(&[MANAGE]),
         Need::Group => has_any(&[JOIN]),
-        Need::GroupAndDescribe => has_any(&[JOIN]) && is_allowed(Need::Describe, grants),
+        Need::GroupAndDescribe => has_any(&[JOIN, SEE_GROUPS]) && is_allowed(Need::Describe, grants),
         Need::GroupAndConsume => has_any(&[JOIN]) && has_any(&[CONSUME]),
         Need::Transaction => has_any(&[TRANSACT]),
         Need::TransactionAndProduce => has_any(&[TRANSACT]) && has_any(&[PRODUCE]),
@@ -74,9 +80,9 @@ fn check(connection: &mut Connection, samples: &[Sample], grants: Option<&[Grant
     let folders = connection.call(1, &describe_log_dirs::Request::default()).expect("an answer").results;
     assert_eq!(folders.iter().any(|it| !it.topics.is_empty()), may(Need::Describe), "{grants:?}");
     let groups = connection.call(5, &list_groups::Request::default()).expect("an answer").groups;
-    assert_eq!(groups.iter().any(|it| it.group == GROUP), may(Need::Group), "{grants:?}");
+    assert_eq!(groups.iter().any(|it| it.group == GROUP), may(Need::DescribeGroup), "{grants:?}");
     let listed = connection.call(1, &list_transactions::Request::default()).expect("an answer");
-    assert_eq!(listed.transaction_states.len(), usize::from(may(Need::Transaction)), "{grants:?}");
+    assert_eq!(listed.transaction_states.len(), usize::from(may(Need::DescribeTransaction)), "{grants:?}");
     let code = connection.call(4, &initialization("known")).expect("an answer").error;
     assert_eq!(code == Code::NONE, may(Need::Transaction), "{code:?} with {grants:?}");
     let mut request = production(TOPIC, 0, transactional_batch(&[("key", Some("value"))], (0, 0, 0)));
@@ -147,6 +153,7 @@ fn every_call_needs_its_right() {
         &[TRANSACT, JOIN],
         &[TRANSACT, PRODUCE],
         &[TRANSACT, JOIN, CONSUME],
+        &[SEE_TOPICS, SEE_GROUPS, SEE_TRANSACTIONS],
         &USELESS,
     ] {
         grants.iter().for_each(grant);

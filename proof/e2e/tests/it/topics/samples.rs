@@ -22,6 +22,9 @@ const TOPIC_RESOURCE: i8 = 2;
 pub enum Need {
     Nothing,
     Login,
+    Root,
+    DescribeGroup,
+    DescribeTransaction,
     Describe,
     Consume,
     Produce,
@@ -92,6 +95,9 @@ pub fn all(topic_id: u128) -> Vec<Sample> {
     let mut all = of_records(topic_id);
     all.extend(of_topics().into_iter().chain(of_groups(topic_id)).chain(of_cluster()));
     all.extend(of_transactions(topic_id));
+    all.extend(of_consumers());
+    all.extend(of_security());
+    all.extend(of_replicas().into_iter().chain(of_controllers()));
     all.sort_by_key(|sample| sample.api.key);
     assert_eq!(Vec::from_iter(all.iter().map(|sample| sample.api)), APIS, "each call needs a sample");
     all
@@ -140,6 +146,52 @@ fn of_topics() -> Vec<Sample> {
     ]
 }
 
+fn of_replicas() -> Vec<Sample> {
+    let described = with!(describe_topic_partitions::RequestTopic { name: TOPIC });
+    let elected = with!(elect_leaders::RequestTopic { name: TOPIC, indexes: [0] });
+    let partitions = vec![Default::default()];
+    let cancelled = m::alter_partition_reassignments::RequestTopic { name: TOPIC.into(), partitions };
+    let moved = with!(alter_replica_log_dirs::RequestTopic { name: TOPIC, indexes: [0] });
+    let dir = with!(alter_replica_log_dirs::RequestDir { path: "/missing", topics: [moved] });
+    let aborted = with!(write_txn_markers::RequestTopic { name: TOPIC, indexes: [0] });
+    let marker = with!(write_txn_markers::RequestMarker { topics: [aborted] });
+    vec![
+        Sample::new(Need::Describe, with!(describe_topic_partitions::Request { topics: [described] })),
+        Sample::new(Need::Manage, with!(elect_leaders::Request { topics: vec![elected] }))
+            .failing(Code::ELECTION_NOT_NEEDED),
+        Sample::new(Need::Manage, with!(alter_partition_reassignments::Request { topics: [cancelled] }))
+            .failing(Code::NO_REASSIGNMENT_IN_PROGRESS),
+        Sample::new(Need::Login, m::list_partition_reassignments::Request::default()),
+        Sample::new(Need::Manage, with!(alter_replica_log_dirs::Request { dirs: [dir] }))
+            .failing(Code::LOG_DIR_NOT_FOUND),
+        Sample::new(Need::Manage, with!(write_txn_markers::Request { markers: [marker] })),
+    ]
+}
+
+fn of_controllers() -> Vec<Sample> {
+    let partitions = vec![Default::default()];
+    let log = m::describe_quorum::RequestTopic { name: "__cluster_metadata".into(), partitions };
+    let of_tokens = [
+        Sample::new(Need::Nothing, m::create_delegation_token::Request::default()),
+        Sample::new(Need::Nothing, m::renew_delegation_token::Request::default()),
+        Sample::new(Need::Nothing, m::expire_delegation_token::Request::default()),
+        Sample::new(Need::Nothing, m::describe_delegation_token::Request::default()),
+    ];
+    let mut all = vec![
+        Sample::new(Need::Login, m::describe_quorum::Request { topics: vec![log] }),
+        Sample::new(Need::Login, m::list_config_resources::Request::default()),
+        Sample::new(Need::Root, m::update_features::Request::default()),
+        Sample::new(Need::Root, m::add_raft_voter::Request::default()).failing(Code::UNSUPPORTED_VERSION),
+        Sample::new(Need::Root, m::remove_raft_voter::Request::default()).failing(Code::UNSUPPORTED_VERSION),
+        Sample::new(Need::Root, m::unregister_broker::Request { broker_id: 1 })
+            .failing(Code::POLICY_VIOLATION),
+        Sample::new(Need::Root, m::unregister_controller::Request::default())
+            .failing(Code::CONTROLLER_ID_NOT_REGISTERED),
+    ];
+    all.extend(of_tokens.map(|sample| sample.failing(Code::DELEGATION_TOKEN_AUTH_DISABLED)));
+    all
+}
+
 fn of_groups(topic_id: u128) -> Vec<Sample> {
     let mut commit = commitment(GROUP, TOPIC, 0, 1);
     commit.topics[0].topic_id = topic_id;
@@ -177,14 +229,26 @@ fn of_groups(topic_id: u128) -> Vec<Sample> {
             Need::GroupAndConsume,
             m::offset_delete::Request { group: GROUP.into(), topics: vec![deleted] },
         ),
-        Sample::new(Need::Group, find),
-        Sample::new(Need::Group, with!(describe_groups::Request { groups: [GROUP.into()] })),
+        Sample::new(Need::DescribeGroup, find),
+        Sample::new(Need::DescribeGroup, with!(describe_groups::Request { groups: [GROUP.into()] })),
         Sample::new(Need::Nothing, m::list_groups::Request::default()),
         Sample::new(Need::Group, m::delete_groups::Request { groups: vec!["missing".into()] })
             .failing(Code::GROUP_ID_NOT_FOUND),
     ];
     all.extend(of_stranger.map(|sample| sample.failing(Code::UNKNOWN_MEMBER_ID)));
     all
+}
+
+fn of_consumers() -> Vec<Sample> {
+    let heartbeat =
+        with!(consumer_group_heartbeat::Request { group: GROUP, member_id: "stranger", member_epoch: 1 });
+    let describe = with!(consumer_group_describe::Request { groups: [GROUP.into()] });
+    vec![
+        Sample::new(Need::Group, heartbeat).failing(Code::UNKNOWN_MEMBER_ID),
+        Sample::new(Need::DescribeGroup, describe).failing(Code::GROUP_ID_NOT_FOUND),
+        Sample::new(Need::Nothing, m::share_group_heartbeat::Request::default())
+            .failing(Code::UNSUPPORTED_VERSION),
+    ]
 }
 
 /// Returns sample requests for Kafka's transaction calls. They use an unknown transactional id, so any call
@@ -213,13 +277,39 @@ fn of_transactions(topic_id: u128) -> Vec<Sample> {
     let mut all = vec![
         Sample::new(Need::Consume, with!(describe_producers::Request { topics: [described] })),
         Sample::new(
-            Need::Transaction,
+            Need::DescribeTransaction,
             with!(describe_transactions::Request { transactional_ids: [ID.into()] }),
         )
         .failing(Code::TRANSACTIONAL_ID_NOT_FOUND),
         Sample::new(Need::Nothing, m::list_transactions::Request::default()),
     ];
     all.extend(of_stranger.map(|sample| sample.failing(Code::INVALID_PRODUCER_ID_MAPPING)));
+    all
+}
+
+/// The expected codes are those of a cluster without authentication.
+fn of_security() -> Vec<Sample> {
+    let disabled = [
+        Sample::new(Need::Root, m::describe_acls::Request::default()),
+        Sample::new(Need::Root, m::create_acls::Request { creations: vec![Default::default()] }),
+        Sample::new(Need::Root, m::delete_acls::Request { filters: vec![Default::default()] }),
+        Sample::new(
+            Need::Root,
+            m::alter_client_quotas::Request { entries: vec![Default::default()], validate_only: false },
+        ),
+        Sample::new(
+            Need::Root,
+            m::alter_user_scram_credentials::Request {
+                deletions: vec![Default::default()],
+                upsertions: vec![],
+            },
+        ),
+    ];
+    let mut all = vec![
+        Sample::new(Need::Root, m::describe_client_quotas::Request::default()),
+        Sample::new(Need::Root, m::describe_user_scram_credentials::Request::default()),
+    ];
+    all.extend(disabled.map(|sample| sample.failing(Code::SECURITY_DISABLED)));
     all
 }
 
@@ -230,7 +320,6 @@ fn of_cluster() -> Vec<Sample> {
         Sample::new(Need::Nothing, versions),
         Sample::new(Need::Nothing, m::describe_cluster::Request::default()),
         Sample::new(Need::Login, m::describe_log_dirs::Request::default()),
-        Sample::new(Need::Nothing, m::describe_acls::Request::default()).failing(Code::SECURITY_DISABLED),
         Sample::new(Need::Nothing, m::sasl_handshake::Request { mechanism: "GSSAPI".into() })
             .failing(Code::UNSUPPORTED_SASL_MECHANISM),
         Sample::new(Need::Nothing, m::sasl_authenticate::Request::default())

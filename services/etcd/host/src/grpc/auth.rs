@@ -16,7 +16,8 @@ use quorate_api::ApiError;
 use quorate_api::convert::auth::root_permission;
 use quorate_api::proto::etcdserverpb as pb;
 use quorate_kv::{
-    Applied, Auth, AuthChange, Command, Error, KeyRange, Outcome, Permission, Principal, ROOT, Secret,
+    Applied, Auth, AuthChange, Command, Error, GroupKind, KeyRange, Outcome, Permission, Principal, ROOT,
+    Secret, levels,
 };
 use tonic::{Request, Response, Status, async_trait};
 
@@ -141,10 +142,22 @@ impl Caller<'_> {
         }
     }
 
+    /// Returns true if new passwords get SCRAM verifiers. A stolen verifier allows faster guessing than a
+    /// bcrypt hash, so only the users of a cluster that serves Kafka have them.
+    fn serves_scram(&self) -> bool {
+        let group = self.as_node();
+        let has_shards = group.cluster.directory().of_kind(GroupKind::Shard).next().is_some();
+        group.default_keyspace().is_none()
+            && group.node.level.get() >= levels::KAFKA_SECURITY
+            && (has_shards || !group.node.config.kafka.listen_urls.is_empty())
+    }
+
     /// Returns the hash of a new password, computed here or supplied by the client.
     async fn password_hash(&mut self, user: &str, password: String, hashed: &str) -> Result<Secret, Status> {
         if !password.is_empty() || hashed.is_empty() {
-            let hash = self.patiently(self.authenticator().passwords.hash(user, password)).await?;
+            let hash = self
+                .patiently(self.authenticator().passwords.store(user, password, self.serves_scram()))
+                .await?;
             self.renew_deadline();
             return hash;
         }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret};
+use quorate_kv::{Command, Load, Principal, ROOT, Revision, Secret, levels};
 use quorate_snapshot::SnapshotError;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, Sender};
@@ -189,7 +189,12 @@ impl Loading {
         })
     }
 
-    fn load(&mut self, load: Load) -> Result<(), ApiError> {
+    fn load(&mut self, mut load: Load) -> Result<(), ApiError> {
+        if let Load::Finish(loaded) = &mut load
+            && self.group.node.level.get() < levels::KAFKA_SECURITY
+        {
+            Arc::make_mut(&mut loaded.auth).remove_verifiers();
+        }
         // Without a certificate, nobody could log in afterwards.
         if let Load::Finish(loaded) = &load
             && loaded.auth.user(ROOT).is_some_and(|root| root.password == Some(Secret::LOCKED))

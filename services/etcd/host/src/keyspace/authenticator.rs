@@ -13,7 +13,6 @@
 //! While authentication is off, identifying a caller costs one atomic load. A token takes precedence over a
 //! certificate. This rule and the errors are the same as in etcd (`AuthInfoFromCtx`).
 
-mod fair_semaphore;
 mod passwords;
 mod tokens;
 

@@ -88,7 +88,8 @@ fn declared(users: usize, is_enabled: bool) -> (Arc<Auth>, Option<Arc<Maintenanc
         let held = roles.keys().take(at % 7).cloned().collect();
         (Arc::from(format!("user {at}")), User::new(password, 77, held))
     };
-    let root = (ROOT.into(), User::new(None, 77, [Arc::from(ROOT)].into()));
+    let root =
+        (ROOT.into(), User::new(Some(Secret("hash\nSCRAM-SHA-256$".into())), 77, [Arc::from(ROOT)].into()));
     let users = (0..users).map(user).chain([root]).collect();
     let auth = Auth::from_parts(is_enabled, 77, users, roles).expect("sound parts");
     let alarm = |(member, kind)| (Alarm { kind, member }, false);

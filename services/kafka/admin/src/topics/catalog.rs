@@ -4,7 +4,7 @@ use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
 use quorate_kv::GroupKind;
 use quorate_streams::settings::{self, Edit, Setting, Settings};
-use quorate_streams::{CatalogChange, NewTopic, PartitionId, Streams, check_topic_name};
+use quorate_streams::{CatalogChange, NewTopic, PartitionId, Streams, check_new_topic_name};
 use tonic::Status;
 
 use super::{Call, invalid, only, partitions, status_of};
@@ -22,13 +22,15 @@ impl Call<'_> {
     pub async fn create(&self, request: pb::TopicCreateRequest) -> Result<pb::TopicCreateResponse, Status> {
         let pb::TopicCreateRequest { name, partitions, settings: asked } = request;
         self.check(Right::Create, &name)?;
-        check_topic_name(&name).map_err(invalid)?;
+        check_new_topic_name(&name).map_err(invalid)?;
         let mut settings = Settings::default();
         edits(asked)?.iter().for_each(|(name, edit)| settings.edit(name, edit));
-        let topic = NewTopic { name, partitions: partitions.max(1), settings };
+        let catalog = self.streams.catalog().await.map_err(status_of)?;
+        let partitions = if partitions == 0 { catalog.settings.default_partitions() } else { partitions };
+        let topic = NewTopic { name, partitions, settings };
         // Check the topic early, although the catalog checks it again. Otherwise `create_topics` could create
         // the shards for a topic that is then refused.
-        self.streams.catalog().await.and_then(|catalog| catalog.check_create(&topic)).map_err(status_of)?;
+        catalog.check_create(&topic).map_err(status_of)?;
         only(self.run(|streams| async move { streams.create_topics(vec![topic]).await }).await?)?;
         Ok(pb::TopicCreateResponse {})
     }
@@ -40,15 +42,17 @@ impl Call<'_> {
             visible.extend(self.has(Right::Describe, &topic.name)?.then_some(topic));
         }
         let asked = visible.iter().filter(|_| !request.without_offsets).flat_map(|topic| partitions(topic));
-        let bounds = super::bounds(&self.streams, Vec::from_iter(asked)).await;
+        let asked = Vec::from_iter(asked.map(|(shard, id)| (shard, (id, 0))));
+        let counts = super::counts(&self.streams, asked).await;
         let topics = visible.into_iter().map(|topic| {
-            let known = || partitions(topic).filter_map(|(_, id)| bounds.get(&id));
+            let known = || partitions(topic).filter_map(|(_, id)| counts.get(&(id, 0)));
             pb::TopicSummary {
                 name: topic.name.clone(),
                 partitions: topic.partitions,
                 silent_partitions: topic.partitions - known().count() as u32,
-                records: known().map(|it| it.end_offset.abs_diff(it.start_offset)).sum(),
-                bytes: known().map(|it| it.bytes).sum(),
+                records: known().map(|(_, records)| records).sum(),
+                bytes: known().map(|(bounds, _)| bounds.bytes).sum(),
+                is_followed: catalog.is_followed(topic.id),
             }
         });
         Ok(pb::TopicListResponse { topics: topics.collect() })
@@ -56,6 +60,7 @@ impl Call<'_> {
 
     pub async fn get(&self, request: pb::TopicGetRequest) -> Result<pb::TopicGetResponse, Status> {
         let topic = self.topic(Right::Describe, &request.name).await?;
+        let is_followed = self.streams.catalog().await.map_err(status_of)?.is_followed(topic.id);
         let asked = if request.without_offsets { Vec::new() } else { partitions(&topic).collect() };
         let bounds = super::bounds(&self.streams, asked).await;
         let directory = self.caller.cluster().directory();
@@ -74,10 +79,11 @@ impl Call<'_> {
         };
         let setting = |Setting { name, .. }: &Setting| pb::TopicSetting {
             name: (*name).into(),
-            value: topic.settings.get(name).into(),
+            value: topic.settings.reported(name, self.streams.replication_factor()),
             is_default: !topic.settings.is_set(name),
         };
         Ok(pb::TopicGetResponse {
+            is_followed,
             partitions: partitions(&topic).map(describe).collect(),
             settings: settings::ALL.iter().map(setting).collect(),
         })
@@ -107,9 +113,15 @@ impl Call<'_> {
 
     pub async fn delete(&self, request: pb::TopicDeleteRequest) -> Result<pb::TopicDeleteResponse, Status> {
         self.check(Right::Manage, &request.name)?;
+        let catalog = self.streams.catalog().await.map_err(status_of)?;
         // A partly restored topic can be deleted too, which abandons its restore.
-        let id = match self.streams.catalog().await.map_err(status_of)?.unfinished(&request.name) {
+        let id = match catalog.unfinished(&request.name) {
             Some(topic) => topic.id,
+            None if !catalog.settings.can_delete_topics() => {
+                return Err(Status::failed_precondition(
+                    "quorate: the cluster has delete.topic.enable=false",
+                ));
+            }
             None => self.topic(Right::Manage, &request.name).await?.id,
         };
         only(self.run(|streams| async move { streams.delete_topics(&[id]).await }).await?)?;

@@ -92,7 +92,7 @@ impl Call<'_> {
     }
 
     /// Returns the consumer groups whose names sort after `after`, ordered by name. Omits groups that the
-    /// caller may not use. Also returns the numbers of the shards that do not answer.
+    /// caller may not see. Also returns the numbers of the shards that do not answer.
     async fn groups_after(&self, after: &str) -> Result<(Vec<Listed>, Vec<u32>), Status> {
         let list = |shard: u8| timeout(SHARD_TIMEOUT, self.streams.groups_of(vec![shard]));
         let mut groups = Vec::new();
@@ -103,7 +103,7 @@ impl Call<'_> {
                 continue;
             };
             for group in listed.into_iter().filter(|group| after.is_empty() || *group.name > *after) {
-                groups.extend(self.has(Right::Group, &group.name)?.then_some(group));
+                groups.extend(self.has(Right::DescribeGroup, &group.name)?.then_some(group));
             }
         }
         groups.sort_by(|a, b| a.name.cmp(&b.name));
@@ -111,12 +111,11 @@ impl Call<'_> {
     }
 
     async fn describe(&self, name: &str) -> Result<Described, Error> {
-        let GroupAnswer::Described { state, group } =
-            self.streams.coordinate(name, GroupCall::Describe).await?
-        else {
-            return Err(Error::Internal);
+        let (state, members) = match self.streams.coordinate(name, GroupCall::Describe).await? {
+            GroupAnswer::Described { state, group } => (state, group.members.len() as u32),
+            GroupAnswer::Consumers { state, group } => (state, group.members.len() as u32),
+            _ => return Err(Error::Internal),
         };
-        let members = group.members.len() as u32;
         let group =
             pb::ConsumerGroup { name: name.into(), state: state.name().into(), members, offsets: vec![] };
         Ok((group, self.streams.offsets(name, None).await?.committed))
@@ -208,15 +207,16 @@ impl Call<'_> {
     /// Fills in the end offset and the lag for each committed offset. The end offsets are read after the
     /// committed offsets, so that the lag is never too low.
     async fn add_lag(&self, groups: &mut [pb::ConsumerGroup], partitions: Vec<(u8, PartitionId)>) {
-        let mut distinct = partitions.clone();
+        let offsets = groups.iter().flat_map(|group| &group.offsets).zip(&partitions);
+        let mut distinct = Vec::from_iter(offsets.map(|(it, &(shard, id))| (shard, (id, it.offset))));
         distinct.sort_unstable();
         distinct.dedup();
-        let bounds = super::bounds(&self.streams, distinct).await;
+        let counts = super::counts(&self.streams, distinct).await;
         for (committed, (_, id)) in groups.iter_mut().flat_map(|group| &mut group.offsets).zip(partitions) {
-            let Some(bounds) = bounds.get(&id) else { continue };
+            let Some((bounds, records)) = counts.get(&(id, committed.offset)) else { continue };
             committed.answers = true;
             committed.end_offset = bounds.end_offset;
-            committed.lag = (bounds.end_offset - committed.offset.max(bounds.start_offset)).max(0) as u64;
+            committed.lag = *records;
         }
     }
 }

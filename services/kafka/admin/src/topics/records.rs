@@ -160,6 +160,28 @@ impl Call<'_> {
         opened.map_err(|_| status_of(Error::Unavailable))?.0
     }
 
+    /// Checks an uncompressed batch, and compresses it on another thread if its topic has a codec. The inner
+    /// error says why the batch is refused.
+    pub async fn admit_batch(
+        &self,
+        batch: Bytes,
+        topic: &Topic,
+        now_ms: i64,
+    ) -> Result<Result<Bytes, String>, Status> {
+        let bytes = 2 * batch.len();
+        let settings = topic.settings.clone();
+        let admit = move || records::admit(batch, &settings, now_ms).map_err(|refusal| refusal.message);
+        if topic.settings.codec().is_none() {
+            return Ok(admit());
+        }
+        let client = Client::default();
+        client.set_standing(Standing::Known);
+        let lease = super::kafka(&self.caller)?.decompression_budget().acquire(&client, bytes).await;
+        let lease = lease.map_err(|_| status_of(Error::Overloaded))?;
+        let admitted = tokio::task::spawn_blocking(move || (admit(), lease)).await;
+        Ok(admitted.map_err(|_| status_of(Error::Unavailable))?.0)
+    }
+
     pub async fn write(&self, request: pb::TopicWriteRequest) -> Result<pb::TopicWriteResponse, Status> {
         let topic = self.topic(Right::Produce, &request.name).await?;
         let (shard, partition) = partition(&topic, request.partition)?;
@@ -169,8 +191,7 @@ impl Call<'_> {
         let now_ms = self.streams.volumes().stamp_ms().await.map_err(|error| status_of(error.into()))? as i64;
         let batch =
             records::build(&Vec::from_iter(request.records.iter().map(|it| from_message(it, now_ms))), None);
-        let batch =
-            records::admit(batch, &topic.settings, now_ms).map_err(|refusal| invalid(refusal.message))?;
+        let batch = self.admit_batch(batch, &topic, now_ms).await?.map_err(invalid)?;
         let append = Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None };
         let appended = only(self.streams.append(vec![(shard, append)]).await)?;
         Ok(pb::TopicWriteResponse { offset: appended.base_offset })

@@ -46,7 +46,13 @@ fn to_record(message: &pb::TransactionRecord, timestamp: i64) -> Record<'_> {
 impl<'r> Plan<'r> {
     /// Adds the `success_records` or `failure_records` of one topic's part of a transaction to the plan, as
     /// one batch for each partition.
-    fn add(&mut self, topic: &Topic, part: &'r pb::TransactionPart, is_success: bool) -> Result<(), Status> {
+    async fn add(
+        &mut self,
+        call: &Call<'_>,
+        topic: &Topic,
+        part: &'r pb::TransactionPart,
+        is_success: bool,
+    ) -> Result<(), Status> {
         let now_ms = self.time_ms as i64;
         let keyless = quorate_node::entropy() as u32;
         let places = self.places.entry((&part.keyspace, is_success)).or_default();
@@ -63,8 +69,10 @@ impl<'r> Plan<'r> {
             batch.push(record);
         }
         for ((shard, partition), records) in batches {
-            let batch = records::admit(records::build(&records, None), &topic.settings, now_ms)
-                .map_err(|refusal| invalid(format!("topic {}: {}", topic.name, refusal.message)))?;
+            let batch = call
+                .admit_batch(records::build(&records, None), topic, now_ms)
+                .await?
+                .map_err(|why| invalid(format!("topic {}: {why}", topic.name)))?;
             let (part, keys) = self.shards.entry(shard).or_default();
             part.time_ms = self.time_ms;
             keys.extend(records.iter().filter_map(|record| Some((partition, record.key?))));
@@ -94,8 +102,8 @@ impl Call<'_> {
             let topic = self.topic(Right::Produce, &part.keyspace[PART_PREFIX.len()..]).await?;
             plan.time_ms =
                 self.streams.volumes().stamp_ms().await.map_err(|error| status_of(error.into()))?;
-            plan.add(&topic, part, true)?;
-            plan.add(&topic, part, false)?;
+            plan.add(self, &topic, part, true).await?;
+            plan.add(self, &topic, part, false).await?;
         }
         Ok(plan)
     }

@@ -7,10 +7,31 @@ use prost::Message;
 use quorate_api::proto::quorate as pb;
 use quorate_api::proto::quorate::topic_restore_request::Step;
 use quorate_backup::pool::PART_BYTES;
+use quorate_backup::session::Session;
 use quorate_backup::{Result, Task, explain, is_damage, sealed};
 use quorate_cli::incomplete;
 use quorate_client::{ClientError, Connection};
 use sha2::{Digest, Sha256};
+
+/// Restores the cluster's broker settings, and warns of those that the cluster does not take.
+pub(super) fn broker_settings(session: &Session, saved: &[pb::SavedTopicSetting]) -> Result<()> {
+    if saved.is_empty() {
+        return Ok(());
+    }
+    session.call(&pb::TopicRestoreRequest {
+        step: Step::BrokerSettings.into(),
+        saved: Some(pb::SavedTopic { settings: saved.into(), ..Default::default() }),
+        ..Default::default()
+    })?;
+    let present = session.call(&pb::TopicsPlanRequest {})?.broker_settings;
+    for pb::SavedTopicSetting { name, value, .. } in saved.iter().filter(|it| !present.contains(it)) {
+        session.warn(format_args!(
+            "the broker setting {name}={value} is not restored, because the cluster has topics or another \
+             value: set it with kafka-configs"
+        ));
+    }
+    Ok(())
+}
 
 pub(super) fn topic(task: &Task<'_>, saved: &pb::SavedTopic) -> Result<()> {
     let failure = &task.entry.failure;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use quorate_streams::{NewTopic, Topic, check_topic_name};
+use quorate_streams::{Topic, check_topic_name};
 
-use super::lookup::{Key, Topics};
+use super::lookup::Key;
+use super::replicas::LOG_DIR;
 use super::{Call, Reply, decode};
 use crate::brokers::Brokers;
 use crate::code::Code;
 use crate::messages::{
-    APIS, Api, Request as _, api_versions, describe_acls, describe_cluster, describe_log_dirs, metadata,
-    produce,
+    APIS, Api, Request as _, api_versions, describe_cluster, describe_log_dirs, metadata, produce,
 };
 use crate::rights::Right;
 use crate::wire::Reader;
@@ -20,13 +20,14 @@ use crate::wire::Reader;
 const BROKER_ENDPOINTS: i8 = 1;
 const CONTROLLER_ENDPOINTS: i8 = 2;
 
-/// The maximum number of topics that one `Metadata` request creates. Clients ask again for the others.
-const MAX_CREATED: usize = 1_000;
-
 /// The Kafka features that the cluster announces, each with its feature level. Clients use the transaction
 /// protocol of KIP-890 if `transaction.version` is 2. Tools infer Kafka's release from `metadata.version`, in
 /// which 29 stands for Kafka 4.2.
-const FEATURES: [(&str, i16); 2] = [("metadata.version", 29), ("transaction.version", 2)];
+pub(super) const FEATURES: [(&str, i16); 3] =
+    [(GROUP_VERSION, 1), ("metadata.version", 29), ("transaction.version", 2)];
+
+/// The feature whose level 1 is the consumer protocol (KIP-848).
+const GROUP_VERSION: &str = "group.version";
 
 /// Maps each right to a bit set of Kafka's ACL operations on a topic. Row by row: read; write and create;
 /// delete, alter and alter configs; describe and describe configs.
@@ -61,10 +62,14 @@ impl Call<'_> {
         let mut response = Response {
             api_keys: APIS.iter().map(range).collect(),
             supported_features: FEATURES.map(supported).into(),
-            finalized_features_epoch: 0,
+            finalized_features_epoch: 1,
             finalized_features: FEATURES.map(finalized).into(),
             ..Response::default()
         };
+        if !self.service.streams.has_consumer_protocol() {
+            response.finalized_features.retain(|feature| feature.name != GROUP_VERSION);
+            response.finalized_features_epoch = 0;
+        }
         if Request::API.versions.contains(&self.version()) {
             if let Err(error) = self.check_client(&decode(reader)?) {
                 response = Response { error, ..Response::default() };
@@ -111,8 +116,10 @@ impl Call<'_> {
         let keys: Option<BTreeSet<Key<'_>>> = asked.map(|topics| {
             topics.iter().map(|it| Key::of(it.name.as_deref().unwrap_or_default(), it.topic_id)).collect()
         });
-        let may_create = request.allow_auto_topic_creation && self.service.options.creates_topics;
-        if may_create && self.create_missing(&known, keys.iter().flatten().copied().collect()).await {
+        let may_create = request.allow_auto_topic_creation && self.can_create_on_use(&known.catalog.settings);
+        let wanted = keys.iter().filter(|_| may_create).flatten().copied().collect();
+        let created = self.create_missing(&known, wanted).await;
+        if !created.is_empty() {
             known = self.recent_topics().await;
         }
         let brokers = self.brokers(&known.catalog).await;
@@ -122,7 +129,9 @@ impl Call<'_> {
             Some(keys) => {
                 let answer = |key| match known.topic(key, Right::Describe) {
                     Ok(topic) => describe(topic),
-                    Err(code) => self.missing_topic(key, code),
+                    Err(code) => {
+                        self.missing_topic(key, created.get(&key).copied().flatten().unwrap_or(code))
+                    }
                 };
                 keys.into_iter().map(answer).collect()
             }
@@ -148,32 +157,7 @@ impl Call<'_> {
         (response, brokers.is_cut_off)
     }
 
-    /// Creates the missing topics in `keys` that the caller may create, up to `MAX_CREATED`. Returns true if
-    /// any creation was attempted.
-    async fn create_missing(&self, known: &Topics<'_>, keys: Vec<Key<'_>>) -> bool {
-        let new = |key| {
-            let Key::Name(name) = key else { return None };
-            let is_missing = known.topic(key, Right::Produce) == Err(Code::UNKNOWN_TOPIC_OR_PARTITION)
-                && self.rights.has(Right::Create, name);
-            let topic = NewTopic { name: name.into(), partitions: 1, settings: Default::default() };
-            (is_missing && check_topic_name(name).is_ok() && known.catalog.check_create(&topic).is_ok())
-                .then_some(topic)
-        };
-        let missing: Vec<NewTopic> = keys.into_iter().filter_map(new).take(MAX_CREATED).collect();
-        if missing.is_empty() {
-            return false;
-        }
-        for (topic, result) in missing.iter().zip(self.service.streams.create_topics(missing.clone()).await) {
-            self.record(
-                "topic create",
-                &format!("{} on first use", topic.name),
-                result.map_or_else(Code::of, |()| Code::NONE),
-            );
-        }
-        true
-    }
-
-    fn missing_topic(&self, key: Key<'_>, code: Code) -> metadata::ResponseTopic {
+    pub(super) fn missing_topic(&self, key: Key<'_>, code: Code) -> metadata::ResponseTopic {
         let error = match (key, code) {
             (_, Code::TOPIC_AUTHORIZATION_FAILED) => code,
             (Key::Name(name), _) if check_topic_name(name).is_err() => Code::INVALID_TOPIC_EXCEPTION,
@@ -190,7 +174,17 @@ impl Call<'_> {
         metadata::ResponseTopic { error, name, topic_id, ..Default::default() }
     }
 
-    fn describe(&self, topic: &Topic, brokers: &Brokers, has_operations: bool) -> metadata::ResponseTopic {
+    /// Returns the caller's rights to a topic as a bit set of Kafka's operations.
+    pub(super) fn topic_operations(&self, name: &str) -> i32 {
+        OPERATIONS.iter().filter(|(right, _)| self.rights.has(*right, name)).map(|(_, bits)| bits).sum()
+    }
+
+    pub(super) fn describe(
+        &self,
+        topic: &Topic,
+        brokers: &Brokers,
+        has_operations: bool,
+    ) -> metadata::ResponseTopic {
         let partition = |(shard, id): (u8, quorate_streams::PartitionId)| {
             let placement = &brokers.shards[usize::from(shard)];
             let in_sync = placement.replicas.iter().filter(|id| !placement.offline.contains(id));
@@ -204,13 +198,12 @@ impl Call<'_> {
                 offline_replicas: placement.offline.clone(),
             }
         };
-        let granted = OPERATIONS.iter().filter(|(right, _)| self.rights.has(*right, &topic.name));
         metadata::ResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.uuid(),
             partitions: (0..).map_while(|index| topic.partition(index)).map(partition).collect(),
             topic_authorized_operations: if has_operations {
-                granted.map(|(_, bits)| bits).sum()
+                self.topic_operations(&topic.name)
             } else {
                 i32::MIN
             },
@@ -234,12 +227,13 @@ impl Call<'_> {
         self.prepare().await;
         let brokers = self.brokers(&self.recent_topics().await.catalog).await;
         let controller_id = brokers.controller();
-        let brokers = brokers.alive.into_iter().map(|(broker_id, address)| ResponseBroker {
+        let fenced = brokers.fenced.iter().filter(|_| request.include_fenced_brokers);
+        let brokers = brokers.alive.iter().chain(fenced).map(|(&broker_id, address)| ResponseBroker {
             broker_id,
-            host: address.host,
+            host: address.host.clone(),
             port: address.port as i32,
             rack: brokers.racks.get(&broker_id).cloned(),
-            ..ResponseBroker::default()
+            is_fenced: brokers.fenced.contains_key(&broker_id),
         });
         let cluster_id = self.service.cluster_id();
         Response { cluster_id, controller_id, brokers: brokers.collect(), ..Response::default() }
@@ -255,6 +249,11 @@ impl Call<'_> {
         if !self.rights.is_known() {
             return Response { error: Code::CLUSTER_AUTHORIZATION_FAILED, ..Response::default() };
         }
+        // The use of the disk would tell an application about the others.
+        let disk = match &self.service.inspector {
+            Some(inspector) if self.rights.application().is_none() => inspector.disk().await,
+            _ => None,
+        };
         let known = self.recent_topics().await;
         let brokers = self.brokers(&known.catalog).await;
         let asked: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
@@ -285,13 +284,13 @@ impl Call<'_> {
             let name = known.catalog.by_id(sizes[0].0.topic)?.name.clone();
             Some(ResponseTopic { name, partitions: partitions.collect() })
         });
-        let result =
-            ResponseResult { log_dir: "quorate".into(), topics: topics.collect(), ..Default::default() };
+        let result = ResponseResult {
+            log_dir: LOG_DIR.into(),
+            topics: topics.collect(),
+            total_bytes: disk.map_or(-1, |disk| disk.total_bytes as i64),
+            usable_bytes: disk.map_or(-1, |disk| disk.free_bytes as i64),
+            ..Default::default()
+        };
         Response { results: vec![result], ..Response::default() }
-    }
-
-    pub(super) async fn describe_acls(&self, _: describe_acls::Request) -> describe_acls::Response {
-        let message = Some("there are no ACLs: rights are given with `quorate role`".into());
-        describe_acls::Response { error: Code::SECURITY_DISABLED, message, ..Default::default() }
     }
 }

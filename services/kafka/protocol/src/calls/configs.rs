@@ -1,8 +1,11 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`. Topics have settings that can be changed.
-//! Brokers report the few settings that tools ask for, and the limits of shards. Those are changed like
-//! Kafka's cluster-wide defaults, at the broker with the empty name.
+//! So has the cluster, at the broker with the empty name: see [`brokers`].
 
-use quorate_streams::limits::{Limit, Limits};
+mod brokers;
+mod diagnostics;
+mod groups;
+
+use quorate_streams::limits::Limits;
 use quorate_streams::settings::{self, Edit, Settings, Values};
 use quorate_streams::{CatalogChange, check_topic_name};
 
@@ -13,6 +16,8 @@ use crate::code::{Code, Refusal, report};
 use crate::messages::describe_configs::{ResponseConfig, ResponseResult, ResponseSynonym};
 use crate::messages::{alter_configs, describe_configs, incremental_alter_configs};
 use crate::rights::Right;
+use diagnostics::{BROKER_LOGGER, CLIENT_METRICS};
+use groups::GROUP;
 
 /// Kafka's codes for the type of resource whose settings a request reads or changes.
 const TOPIC: i8 = 2;
@@ -24,10 +29,9 @@ const SET_FOR_BROKERS: i8 = 3;
 const DEFAULT: i8 = 5;
 
 /// The memory that the description of one topic takes until it is encoded.
-const DESCRIPTION_BYTES: usize = 8 << 10;
+const DESCRIPTION_BYTES: usize = 16 << 10;
 
-const UNCHANGEABLE: &str =
-    "only the settings of topics, and shard.max.* as a default of all brokers, can be changed";
+const UNCHANGEABLE: &str = "this resource has no settings to change: those of brokers need --entity-default";
 
 /// The type and the name of a resource.
 type Resource<'a> = (i8, &'a str);
@@ -37,7 +41,13 @@ type Edits = Result<Vec<(String, Edit)>, Refusal>;
 const ALL_BROKERS: Resource<'static> = (BROKER, "");
 
 pub(super) fn source_of(settings: &Settings, name: &str) -> i8 {
-    if settings.is_set(name) { SET_FOR_TOPIC } else { DEFAULT }
+    if settings.is_set(name) {
+        SET_FOR_TOPIC
+    } else if settings.inherited().any(|it| it.0 == name) {
+        SET_FOR_BROKERS
+    } else {
+        DEFAULT
+    }
 }
 
 fn type_of(values: Values) -> i8 {
@@ -66,75 +76,40 @@ impl Call<'_> {
                 true => self.service.streams.limits().await,
                 false => Ok(Limits::default()),
             };
+        let replicas = self.service.streams.replication_factor();
         let bytes = request.resources.len() * DESCRIPTION_BYTES;
         let lease = self.service.budgets.bulk.acquire(&self.peer.client, bytes).await;
-        let results = request.resources.iter().map(|asked| {
+        let mut results = Vec::new();
+        for asked in &request.resources {
             let mut configs = match (&lease, asked.resource_type) {
                 (Err(exhausted), _) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, exhausted.to_string())),
-                (_, TOPIC) => topic_configs(&known, &asked.resource_name, request.include_synonyms),
+                (_, TOPIC) => topic_configs(&known, &asked.resource_name, replicas),
+                (_, GROUP) => self.group_configs(&known.catalog.settings, &asked.resource_name).await,
                 (_, BROKER) if self.rights.is_known() => match &limits {
                     Ok(limits) => self.broker_configs(&known, &asked.resource_name, limits),
                     Err(error) => Err(Refusal::new(Code::REQUEST_TIMED_OUT, error.to_string())),
                 },
                 (_, BROKER) => Err(Code::CLUSTER_AUTHORIZATION_FAILED.into()),
-                _ => Err(invalid_request("only topics and brokers have settings")),
+                (_, BROKER_LOGGER | CLIENT_METRICS) => {
+                    self.diagnostic_configs(asked.resource_type, &asked.resource_name)
+                }
+                _ => Err(invalid_request("only topics, groups and brokers have settings")),
             };
             let keys = asked.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
             let mut listed = configs.as_mut().map(std::mem::take).unwrap_or_default();
             listed.retain(|config| keys.is_none_or(|keys| keys.contains(&config.name)));
+            listed.iter_mut().filter(|_| !request.include_synonyms).for_each(|it| it.synonyms = Vec::new());
             let (error, message) = report(configs);
             let resource_name = asked.resource_name.clone();
-            ResponseResult {
+            results.push(ResponseResult {
                 error,
                 message,
                 resource_type: asked.resource_type,
                 resource_name,
                 configs: listed,
-            }
-        });
-        describe_configs::Response { results: results.collect(), throttle_ms: 0 }
-    }
-
-    /// Returns a broker's settings. An empty `name` asks for the cluster-wide overrides.
-    fn broker_configs(
-        &self,
-        known: &Topics<'_>,
-        name: &str,
-        limits: &Limits,
-    ) -> Result<Vec<ResponseConfig>, Refusal> {
-        // Brokers are numbered from 1 without gaps, so the highest id equals their count. The id 0 is valid
-        // too: a member uses it until the catalog has given it a number.
-        if !name.is_empty() && !name.parse().is_ok_and(|id: usize| id <= known.catalog.brokers.len()) {
-            return Err(invalid_request("there is no such broker"));
+            });
         }
-        let replicas = self.service.streams.volumes().host().directory().default_replicas().to_string();
-        let creates_topics = self.service.options.creates_topics.to_string();
-        let all = [
-            ("auto.create.topics.enable", &*creates_topics, Values::Boolean),
-            ("default.replication.factor", &replicas, Values::Int(1)),
-            ("delete.topic.enable", "true", Values::Boolean),
-            ("log.cleanup.policy", "delete", Values::ListOf(&[])),
-            ("log.retention.hours", "168", Values::Int(1)),
-            ("message.max.bytes", "1048588", Values::Int(0)),
-            ("min.insync.replicas", "1", Values::Int(1)),
-            ("num.partitions", "1", Values::Int(1)),
-            ("offsets.retention.minutes", "10080", Values::Int(1)),
-        ];
-        let config = |(name, value, values): (&str, &str, Values)| ResponseConfig {
-            name: name.into(),
-            value: Some(value.into()),
-            read_only: true,
-            config_source: DEFAULT,
-            config_type: type_of(values),
-            ..ResponseConfig::default()
-        };
-        let of_limit = |limit: Limit| ResponseConfig {
-            read_only: false,
-            config_source: if limits.get(limit) == limit.default_value() { DEFAULT } else { SET_FOR_BROKERS },
-            ..config((limit.name(), &limits.get(limit).to_string(), Values::Long(1)))
-        };
-        let all = all.into_iter().map(config).chain(Limit::ALL.map(of_limit));
-        Ok(all.filter(|it| !name.is_empty() || it.config_source != DEFAULT).collect())
+        describe_configs::Response { results, throttle_ms: 0 }
     }
 
     /// Applies the edits of each resource, unless `is_dry`. If `is_replacing`, all other settings are reset.
@@ -152,40 +127,34 @@ impl Call<'_> {
                 Edit::Set(value) => format!(" {name}={value}"),
                 _ => format!(" {name}"),
             }));
+            // A single broker has no settings, so resetting them succeeds. Kafka's tools reset throttles.
+            let only_resets = edits.as_ref().is_ok_and(|all| all.iter().all(|it| it.1 == Edit::Reset));
+            if resource.0 == BROKER && resource != ALL_BROKERS && only_resets {
+                *result =
+                    self.rights.is_root().then_some(()).ok_or(Code::CLUSTER_AUTHORIZATION_FAILED.into());
+                continue;
+            }
+            if resource.0 == GROUP {
+                *result =
+                    self.alter_group(&known.catalog.settings, resource.1, edits, is_replacing, is_dry).await;
+                if !is_dry {
+                    self.record("group set", &format!("{}{names}", resource.1), report(result.clone()).0);
+                }
+                continue;
+            }
             if resource == ALL_BROKERS {
-                *result = self.alter_limits(edits, is_replacing, is_dry).await;
+                *result = self.alter_cluster(edits, is_replacing, is_dry).await;
+                if !is_dry {
+                    let scope = if is_replacing { "replace" } else { "edit" };
+                    self.record("broker set", &format!("{scope}{names}"), report(result.clone()).0);
+                }
+                continue;
             }
             if !is_dry {
                 self.record("topic set", &format!("{}{names}", resource.1), report(result.clone()).0);
             }
         }
         results
-    }
-
-    async fn alter_limits(&self, edits: Edits, is_replacing: bool, is_dry: bool) -> Result<(), Refusal> {
-        if !self.rights.is_root() {
-            return Err(Code::CLUSTER_AUTHORIZATION_FAILED.into());
-        }
-        let reset = Limit::ALL.into_iter().filter(|_| is_replacing);
-        let mut values = Vec::from_iter(reset.map(|limit| (limit, limit.default_value())));
-        for (name, edit) in edits? {
-            let limit = Limit::ALL.into_iter().find(|limit| limit.name() == name);
-            let limit = limit.ok_or_else(|| invalid_request(UNCHANGEABLE))?;
-            let value = match edit {
-                Edit::Reset => Some(limit.default_value()),
-                Edit::Set(text) => text.trim().parse().ok().filter(|it| (1..=i64::MAX as u64).contains(it)),
-                Edit::Append(_) | Edit::Subtract(_) => None,
-            };
-            let invalid = || Refusal::new(Code::INVALID_CONFIG, format!("{name} must be a positive number"));
-            values.push((limit, value.ok_or_else(invalid)?));
-        }
-        let streams = &self.service.streams;
-        if !streams.can_set_limits() {
-            return Err(invalid_request(
-                "changing a limit needs release 0.5 on all members: see `quorate upgrade`",
-            ));
-        }
-        if is_dry { Ok(()) } else { Ok(streams.set_limits(values).await?) }
     }
 
     pub(super) async fn alter_configs(&self, request: alter_configs::Request) -> alter_configs::Response {
@@ -225,17 +194,18 @@ impl Call<'_> {
     }
 }
 
-fn topic_configs(known: &Topics<'_>, name: &str, has_synonyms: bool) -> Result<Vec<ResponseConfig>, Refusal> {
+fn topic_configs(known: &Topics<'_>, name: &str, replicas: u32) -> Result<Vec<ResponseConfig>, Refusal> {
     check_topic_name(name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
     let own = &known.topic(Key::Name(name), Right::Describe)?.settings;
     let config = |setting: &settings::Setting| {
-        let value = Some(own.get(setting.name).to_owned());
+        let value = Some(own.reported(setting.name, replicas));
         let config_source = source_of(own, setting.name);
         let synonym =
             || ResponseSynonym { name: setting.name.into(), value: value.clone(), source: config_source };
+        let inherited = brokers::synonyms_for_topic(&known.catalog.settings, setting.name);
         ResponseConfig {
             name: setting.name.into(),
-            synonyms: (has_synonyms && own.is_set(setting.name)).then(synonym).into_iter().collect(),
+            synonyms: own.is_set(setting.name).then(synonym).into_iter().chain(inherited).collect(),
             value,
             config_source,
             config_type: type_of(setting.values),
@@ -265,9 +235,17 @@ fn configure(
     is_replacing: bool,
 ) -> Result<CatalogChange, Refusal> {
     if resource_type != TOPIC {
-        return Err(invalid_request(UNCHANGEABLE));
+        return Err(invalid_request(match resource_type {
+            BROKER_LOGGER => diagnostics::FIXED_LEVEL,
+            CLIENT_METRICS => diagnostics::NO_METRICS,
+            _ => UNCHANGEABLE,
+        }));
     }
-    let topic = known.topic(Key::Name(name), Right::Manage)?.id;
+    let topic = match known.topic(Key::Name(name), Right::Manage) {
+        Err(code @ Code::TOPIC_AUTHORIZATION_FAILED) => return Err(code.into()),
+        // As in Kafka, a wrong setting is reported before a missing topic.
+        topic => topic,
+    };
     let mut edits = edits?;
     // Ignore resets of unknown settings: tools also reset the settings of other Kafka releases.
     edits.retain(|(name, edit)| *edit != Edit::Reset || settings::find(name).is_some());
@@ -277,5 +255,5 @@ fn configure(
         edit.check(name).map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
     }
     drop(once);
-    Ok(CatalogChange::Configure { topic, edits, is_replacing })
+    Ok(CatalogChange::Configure { topic: topic?.id, edits, is_replacing })
 }

@@ -1,6 +1,6 @@
-//! `Fetch`. Fetch sessions are not supported. A client that asks for a session gets none, and then lists all
-//! its partitions in every request. Such a client may count on the session to rotate its partitions, so its
-//! next fetch begins with the first partition that the last one had no room for.
+//! `Fetch`. A client that asks for a [session](crate::fetch_session) counts on the broker to rotate its
+//! partitions. So its next fetch begins with the first partition that the last one had no room for, whether
+//! or not it has got a session.
 
 use std::io;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use super::lookup::{Key, code_of, map_errors, on_accepted};
 use super::{Call, Reply, decode};
 use crate::budgets::SMALL_RESPONSE_BYTES;
 use crate::code::Code;
+use crate::fetch_session::FINAL_EPOCH;
 use crate::messages::fetch::{
     Request, RequestPartition, Response, ResponseAbortedTransaction, ResponsePartition, ResponseTopic,
 };
@@ -52,9 +53,9 @@ struct Attempt {
 
 impl Call<'_> {
     pub(super) async fn fetch(mut self, reader: Reader) -> io::Result<Reply> {
-        let request: Request = decode(reader)?;
-        if request.session_epoch > 0 {
-            let response = Response { error: Code::FETCH_SESSION_ID_NOT_FOUND, ..Response::default() };
+        let mut request: Request = decode(reader)?;
+        if let Err(error) = self.begin_session(&mut request) {
+            let response = Response { error, ..Response::default() };
             return Ok(self.reply::<Request>(&response));
         }
         let streams = &self.service.streams;
@@ -85,6 +86,22 @@ impl Call<'_> {
                 return Ok(Reply::last());
             }
         }
+    }
+
+    /// Sessions take only spare memory, and those of one user only a part of that.
+    fn begin_session(&self, request: &mut Request) -> Result<(), Code> {
+        let random = || self.service.streams.volumes().host().nonce();
+        let reserve = |bytes: usize| {
+            let user = self.rights.is_known().then(|| self.rights.user().unwrap_or_default())?;
+            self.service.budgets.fetch_requests.tenant(user).acquire_spare(&self.peer.client, bytes)
+        };
+        self.connection.fetch_session.lock().begin(request, self.version(), random, reserve)
+    }
+
+    fn reply_in_session(&self, request: &Request, results: Vec<Result<Fetched, Code>>) -> Reply {
+        let mut response = respond(request, results);
+        self.connection.fetch_session.lock().finish(request, &mut response);
+        self.reply::<Request>(&response)
     }
 
     /// Encodes the response once there is memory to hold it until the client has read it. The records are
@@ -118,7 +135,7 @@ impl Call<'_> {
                     Some(Ok(lease)) => granted = Some((lease, bytes)),
                     Some(Err(_)) => {
                         let refusals = vec![Err(Code::KAFKA_STORAGE_ERROR); count];
-                        return self.reply::<Request>(&respond(request, refusals));
+                        return self.reply_in_session(request, refusals);
                     }
                     None => return Reply::last(),
                 }
@@ -126,7 +143,7 @@ impl Call<'_> {
             attempt = self.read(request, max_bytes.min(allowed)).await;
         };
         *self.connection.unserved.lock() = attempt.first_unserved();
-        Reply { lease, ..self.reply::<Request>(&respond(request, attempt.results)) }
+        Reply { lease, ..self.reply_in_session(request, attempt.results) }
     }
 
     async fn read(&self, request: &Request, max_bytes: usize) -> Attempt {
@@ -136,6 +153,7 @@ impl Call<'_> {
         let known = self.topics_with(named.collect()).await;
         let is_committed = request.isolation_level == READ_COMMITTED;
         let mut reads = Vec::new();
+        let max_bytes = max_bytes.min(known.catalog.settings.number("fetch.max.bytes") as usize);
         let mut segment_bytes = SEGMENT_BYTES;
         for (key, partitions) in topics() {
             let topic = known.topic(key, Right::Consume);
@@ -160,7 +178,7 @@ impl Call<'_> {
                 false => reads.into_iter().map(|_| Err(Code::KAFKA_STORAGE_ERROR)).collect(),
             }
         };
-        let unserved = self.connection.unserved.lock().filter(|_| request.session_epoch == 0);
+        let unserved = self.connection.unserved.lock().filter(|_| request.session_epoch != FINAL_EPOCH);
         let first = reads
             .iter()
             .position(|it| it.is_ok_and(|(_, read)| Some(read.partition) == unserved))

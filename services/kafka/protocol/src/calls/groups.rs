@@ -3,8 +3,9 @@
 use std::io;
 
 use bytes::Bytes;
+use quorate_streams::consumer::MemberCall;
 use quorate_streams::group::{GroupAnswer, GroupCall, GroupState, Identity, Join, Joined, Member, Sync};
-use quorate_streams::limits::{MAX_GROUP_NAME_BYTES, SESSION_TIMEOUT_MS};
+use quorate_streams::limits::MAX_GROUP_NAME_BYTES;
 use quorate_streams::shard_of_group;
 
 use super::lookup::code_of;
@@ -31,10 +32,20 @@ const MAX_ID_PREFIX_BYTES: usize = 256;
 /// Kafka's operations on a consumer group, as bits: read, delete, describe, describe configs and alter
 /// configs. One right covers them all.
 const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+const DESCRIBING_OPERATIONS: i32 = 1 << 8 | 1 << 10;
 
 impl Call<'_> {
     pub(super) fn check_group(&self, name: &str) -> Result<(), Code> {
-        match self.rights.has(Right::Group, name) {
+        self.check_group_for(Right::Group, name)
+    }
+
+    /// Returns the operations of a caller who may at least see the consumer group.
+    pub(super) fn group_operations(&self, name: &str) -> i32 {
+        if self.rights.has(Right::Group, name) { OPERATIONS } else { DESCRIBING_OPERATIONS }
+    }
+
+    pub(super) fn check_group_for(&self, right: Right, name: &str) -> Result<(), Code> {
+        match self.rights.has(right, name) {
             true if name.len() > MAX_GROUP_NAME_BYTES => Err(Code::INVALID_GROUP_ID),
             true => Ok(()),
             false => Err(Code::GROUP_AUTHORIZATION_FAILED),
@@ -42,7 +53,8 @@ impl Call<'_> {
     }
 
     pub(super) async fn coordinate(&self, group: &str, call: GroupCall) -> Result<GroupAnswer, Code> {
-        self.check_group(group)?;
+        let right = if matches!(call, GroupCall::Describe) { Right::DescribeGroup } else { Right::Group };
+        self.check_group_for(right, group)?;
         // As in Kafka, the consumer group with the empty name can have offsets, but no members.
         if group.is_empty()
             && !matches!(call, GroupCall::Commit { .. } | GroupCall::Describe | GroupCall::Delete)
@@ -61,8 +73,8 @@ impl Call<'_> {
         let brokers = self.brokers(&self.service.streams.known_catalog().unwrap_or_default()).await;
         let find = |key: &str| {
             match request.key_type {
-                GROUP_KEY => self.check_group(key)?,
-                TRANSACTION_KEY => self.check_transactional_id(key)?,
+                GROUP_KEY => self.check_group_for(Right::DescribeGroup, key)?,
+                TRANSACTION_KEY => self.check_transactional_id_for(Right::DescribeTransaction, key)?,
                 _ => return Err(Refusal::new(Code::INVALID_REQUEST, "share groups are not supported")),
             }
             let leader = brokers.shards[usize::from(shard_of_group(key))].leader;
@@ -90,8 +102,10 @@ impl Call<'_> {
     pub(super) async fn join_group(self, reader: Reader) -> io::Result<Reply> {
         use join_group::{Request, Response};
         let request: Request = decode(reader)?;
-        let joining =
-            async { self.coordinate(&request.group, GroupCall::Join(self.join_of(&request)?)).await };
+        let joining = async {
+            self.coordinate_member(&request.group, MemberCall::ClassicJoin(self.join_of(&request).await?))
+                .await
+        };
         let Some(answer) = self.connection.while_open(joining).await else { return Ok(Reply::last()) };
         // Before version 7 of `JoinGroup`, `protocol_name` cannot be null, so refusals send an empty one.
         let protocol_name = (self.version() < 7).then(String::new);
@@ -103,11 +117,13 @@ impl Call<'_> {
         }))
     }
 
-    fn join_of(&self, request: &join_group::Request) -> Result<Join, Code> {
+    async fn join_of(&self, request: &join_group::Request) -> Result<Join, Code> {
         let session_timeout_ms = request.session_timeout_ms.max(0) as u32;
-        if !SESSION_TIMEOUT_MS.contains(&session_timeout_ms) {
-            return Err(Code::INVALID_SESSION_TIMEOUT);
-        }
+        self.check_bound(Code::INVALID_SESSION_TIMEOUT, |it| {
+            (it.number("group.min.session.timeout.ms")..=it.number("group.max.session.timeout.ms"))
+                .contains(&u64::from(session_timeout_ms))
+        })
+        .await?;
         if request.protocols.len() > MAX_PROTOCOLS {
             return Err(Code::INCONSISTENT_GROUP_PROTOCOL);
         }
@@ -119,7 +135,7 @@ impl Call<'_> {
         let member = Member {
             identity: Identity { id: request.member_id.clone(), instance: request.instance_id.clone() },
             client_id,
-            client_host: self.peer.ip.map(|ip| format!("/{}", ip.to_canonical())).unwrap_or_default(),
+            client_host: self.client_host(),
             session_timeout_ms,
             rebalance_timeout_ms: request.rebalance_timeout_ms.try_into().unwrap_or(session_timeout_ms),
             protocols: request.protocols.iter().map(|it| (it.name.clone(), it.metadata.clone())).collect(),
@@ -131,6 +147,10 @@ impl Call<'_> {
             new_id,
             needs_known_id: self.version() >= 4,
         })
+    }
+
+    pub(super) fn client_host(&self) -> String {
+        self.peer.ip.map(|ip| format!("/{}", ip.to_canonical())).unwrap_or_default()
     }
 
     fn joined(&self, Joined { id, mut group, keeps_assignment }: Joined) -> join_group::Response {
@@ -190,8 +210,11 @@ impl Call<'_> {
 
     pub(super) async fn heartbeat(&self, request: heartbeat::Request) -> heartbeat::Response {
         let identity = Identity { id: request.member_id, instance: request.instance_id };
-        let call = GroupCall::Heartbeat { identity, generation: request.generation };
-        heartbeat::Response { error: code_of(&self.coordinate(&request.group, call).await), throttle_ms: 0 }
+        let call = MemberCall::ClassicHeartbeat { identity, generation: request.generation };
+        heartbeat::Response {
+            error: code_of(&self.coordinate_member(&request.group, call).await),
+            throttle_ms: 0,
+        }
     }
 
     pub(super) async fn leave_group(&self, request: leave_group::Request) -> leave_group::Response {
@@ -254,14 +277,15 @@ impl Call<'_> {
                     answer.protocol_data = stable.cloned().unwrap_or_default();
                     answer.protocol_type = group.protocol_type;
                     if request.include_authorized_operations {
-                        answer.authorized_operations = OPERATIONS;
+                        answer.authorized_operations = self.group_operations(&name);
                     }
                 }
-                Err(Code::GROUP_ID_NOT_FOUND) => {
+                found @ (Ok(GroupAnswer::Consumers { .. }) | Err(Code::GROUP_ID_NOT_FOUND)) => {
                     answer.group_state = "Dead".into();
                     if self.version() >= 6 {
                         answer.error = Code::GROUP_ID_NOT_FOUND;
-                        answer.message = Some(format!("Group {name} not found."));
+                        let why = if found.is_ok() { "is not a classic group" } else { "not found" };
+                        answer.message = Some(format!("Group {name} {why}."));
                     }
                 }
                 other => answer.error = other.err().unwrap_or(Code::UNKNOWN_SERVER_ERROR),
@@ -287,18 +311,19 @@ impl Call<'_> {
         let passes = |filter: &[String], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        match self.service.streams.groups_of(self.own_shards().await).await {
+        match self.service.streams.typed_groups_of(self.own_shards().await).await {
             Ok(groups) => {
-                let groups = groups.into_iter().filter(|group| {
-                    self.rights.has(Right::Group, &group.name)
+                let named = |(group, is_consumer)| (group, if is_consumer { "consumer" } else { "classic" });
+                let groups = groups.into_iter().map(named).filter(|(group, group_type)| {
+                    self.rights.has(Right::DescribeGroup, &group.name)
                         && passes(&request.states_filter, group.state.name())
-                        && passes(&request.types_filter, "classic")
+                        && passes(&request.types_filter, group_type)
                 });
-                let groups = groups.map(|group| ResponseGroup {
+                let groups = groups.map(|(group, group_type)| ResponseGroup {
                     group: group.name,
                     protocol_type: group.protocol_type,
                     group_state: group.state.name().into(),
-                    group_type: "classic".into(),
+                    group_type: group_type.into(),
                 });
                 Response { groups: groups.collect(), ..Response::default() }
             }

@@ -56,6 +56,17 @@ impl Call<'_> {
         Topics { call: self, catalog, is_confirmed }
     }
 
+    /// Like `recent_topics`, but waits for a majority as long as a change of the catalog would.
+    pub(super) async fn current_topics(&self) -> Topics<'_> {
+        let known = self.recent_topics().await;
+        if !known.is_confirmed
+            && let Ok(catalog) = self.service.streams.catalog().await
+        {
+            return Topics { call: self, catalog, is_confirmed: true };
+        }
+        known
+    }
+
     /// Uses the local copy of the catalog if it has all these partitions. Otherwise calls `recent_topics`.
     pub(super) async fn topics_with(&self, partitions: Vec<(Key<'_>, i32)>) -> Topics<'_> {
         let has_all = |catalog: &Arc<Catalog>| {

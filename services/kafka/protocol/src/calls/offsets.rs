@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_streams::PartitionId;
 use quorate_streams::group::{GroupAnswer, GroupCall, GroupOffsets, Identity, Offset};
-use quorate_streams::limits::MAX_OFFSET_METADATA_BYTES;
 
 use super::Call;
 use super::lookup::{Key, Topics, code_of, on_accepted};
@@ -29,14 +28,16 @@ pub(super) fn for_coordinator(code: Code) -> Code {
 
 /// Checks one offset that a consumer wants to commit.
 pub(super) fn admit(
+    known: &Topics<'_>,
     partition: Result<(u8, PartitionId), Code>,
     offset: i64,
     leader_epoch: i32,
     metadata: &Option<String>,
 ) -> Result<(PartitionId, Offset), Code> {
     let (_, id) = partition.map_err(for_coordinator)?;
+    let max_bytes = known.catalog.settings.number("offset.metadata.max.bytes") as usize;
     match metadata.clone().unwrap_or_default() {
-        metadata if metadata.len() > MAX_OFFSET_METADATA_BYTES => Err(Code::OFFSET_METADATA_TOO_LARGE),
+        metadata if metadata.len() > max_bytes => Err(Code::OFFSET_METADATA_TOO_LARGE),
         metadata => Ok((id, Offset { offset, leader_epoch, metadata })),
     }
 }
@@ -58,7 +59,13 @@ impl Call<'_> {
             let topic = self.check_group(&request.group).and(known.topic(key, Right::Consume));
             offsets.extend(partitions.iter().map(|asked| {
                 let id = known.partition(topic, asked.index);
-                admit(id, asked.committed_offset, asked.committed_leader_epoch, &asked.committed_metadata)
+                admit(
+                    &known,
+                    id,
+                    asked.committed_offset,
+                    asked.committed_leader_epoch,
+                    &asked.committed_metadata,
+                )
             }));
         }
         let commit = |offsets: Vec<(PartitionId, Offset)>| async {
@@ -72,7 +79,7 @@ impl Call<'_> {
                 Ok(GroupAnswer::Each(errors)) => {
                     errors.into_iter().map(|error| error.map(Code::of_group).map_or(Ok(()), Err)).collect()
                 }
-                result => vec![result.map(drop); count],
+                result => vec![result.map(drop).map_err(|code| self.stale_epoch_since(9, code)); count],
             }
         };
         let mut results = on_accepted(offsets, commit).await.into_iter();
@@ -96,9 +103,15 @@ impl Call<'_> {
         let mut seen = BTreeSet::new();
         let mut bytes = 0;
         for asked in request.groups.iter().filter(|asked| seen.insert(&asked.group)) {
-            if bytes > MAX_FETCHED_BYTES {
+            let admitted = match bytes > MAX_FETCHED_BYTES {
                 // The response is full. This retriable error makes the client ask for the group again.
-                let error = Code::COORDINATOR_LOAD_IN_PROGRESS;
+                true => Err(Code::COORDINATOR_LOAD_IN_PROGRESS),
+                false => {
+                    self.check_member_epoch(&asked.group, asked.member_id.as_deref(), asked.member_epoch)
+                        .await
+                }
+            };
+            if let Err(error) = admitted {
                 response.groups.push(ResponseGroup { group: asked.group.clone(), error, topics: Vec::new() });
                 continue;
             }
@@ -156,7 +169,7 @@ impl Call<'_> {
         asked: Option<&[RequestGroupTopic]>,
         requires_stable: bool,
     ) -> Result<Vec<ResponseGroupTopic>, Code> {
-        self.check_group(group)?;
+        self.check_group_for(Right::DescribeGroup, group)?;
         let find = |topic: &RequestGroupTopic, index| {
             known.partition(known.topic(Key::of(&topic.name, topic.topic_id), Right::Describe), index)
         };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_budget::Budget;
 use quorate_pool::panics::contain;
 use quorate_streams::batch::Header;
+use quorate_streams::settings::is_internal_topic;
 use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
 
@@ -14,8 +15,10 @@ use super::lookup::{Key, Topics, map_errors, on_accepted};
 use super::{Call, Reply};
 use crate::code::{Code, Refusal, report};
 use crate::messages::Request as _;
-use crate::messages::produce::{Request, RequestPartition, Response, ResponsePartition, ResponseTopic};
-use crate::records::{self, MAX_OPENED_BYTES};
+use crate::messages::produce::{
+    Request, RequestPartition, Response, ResponsePartition, ResponseRecordError, ResponseTopic,
+};
+use crate::records::{self, MAX_OPENED_BYTES, MAX_RECORD_ERRORS, Rejection};
 use crate::rights::Right;
 
 /// The first version of `Produce` whose clients understand the error code `TRANSACTION_ABORTABLE`.
@@ -26,6 +29,9 @@ const ENLISTING_VERSION: i16 = 12;
 
 /// Few batches grow by more than this factor when they are decompressed.
 const USUAL_RATIO: usize = 16;
+
+/// What has become of one batch.
+type Outcome = (Result<Appended, Refusal>, Vec<ResponseRecordError>);
 
 /// Returns the producer of a transactional batch.
 fn writer_of(append: &Append) -> Option<Producer> {
@@ -46,21 +52,28 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
         false => Err(Error::Unavailable),
     };
     let mut appends = Vec::new();
+    let mut record_errors = Vec::new();
+    let mut room = MAX_RECORD_ERRORS;
     for (call, request) in &requests {
         let first_of_request = appends.len();
         for topic in &request.topics {
             let found = match request.acks {
+                _ if is_internal_topic(&topic.name) && known.catalog.topic(&topic.name).is_none() => {
+                    Err(Code::INVALID_TOPIC_EXCEPTION)
+                }
                 -1..=1 => known.topic(Key::of(&topic.name, topic.topic_id), Right::Produce),
                 _ => Err(Code::INVALID_REQUIRED_ACKS),
             };
             for partition in &topic.partitions {
-                appends.push(call.admit(&known, found, partition, now_ms).await);
+                let admitted = call.admit(&known, found, partition, now_ms).await;
+                record_errors.push(admitted.as_ref().err().map_or_else(Vec::new, |it| list(it, &mut room)));
+                appends.push(admitted.map_err(|it| it.refusal));
             }
         }
         call.add_tickets(request, &mut appends[first_of_request..]).await;
     }
     let append = |appends| async { map_errors(streams.append(appends).await, Refusal::from) };
-    let mut results = on_accepted(appends, append).await.into_iter();
+    let mut results = on_accepted(appends, append).await.into_iter().zip(record_errors);
     let mut reply = Reply::default();
     for (call, request) in &requests {
         let response = respond(request, &known, now_ms.unwrap_or(-1), &mut results);
@@ -77,17 +90,24 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
     reply
 }
 
+/// Lists at most `room` bad records, and subtracts their number from it.
+fn list(rejection: &Rejection, room: &mut usize) -> Vec<ResponseRecordError> {
+    let listed = rejection.records.iter().take(*room);
+    *room -= listed.len();
+    listed.map(|&(batch_index, why)| ResponseRecordError { batch_index, message: Some(why.into()) }).collect()
+}
+
 fn respond(
     request: &Request,
     known: &Topics<'_>,
     now_ms: i64,
-    results: &mut impl Iterator<Item = Result<Appended, Refusal>>,
+    results: &mut impl Iterator<Item = Outcome>,
 ) -> Response {
     let mut response = Response::default();
     for topic in &request.topics {
         let found = known.topic(Key::of(&topic.name, topic.topic_id), Right::Produce);
         let has_append_time = found.is_ok_and(|found| found.settings.has_append_time());
-        let answer = |(partition, result): (&RequestPartition, Result<Appended, Refusal>)| {
+        let answer = |(partition, (result, record_errors)): (&RequestPartition, Outcome)| {
             let appended = result.as_ref().ok().copied();
             let (error, message) = report(result);
             ResponsePartition {
@@ -97,7 +117,7 @@ fn respond(
                 base_offset: appended.map_or(-1, |it| it.base_offset),
                 log_start_offset: appended.map_or(-1, |it| it.start_offset),
                 log_append_time_ms: if has_append_time && appended.is_some() { now_ms } else { -1 },
-                record_errors: Vec::new(),
+                record_errors,
             }
         };
         let partitions = topic.partitions.iter().zip(&mut *results).map(answer).collect();
@@ -117,28 +137,35 @@ impl Call<'_> {
         topic: Result<&Arc<Topic>, Code>,
         requested: &RequestPartition,
         now_ms: Result<i64, Error>,
-    ) -> Result<(u8, Append), Refusal> {
+    ) -> Result<(u8, Append), Rejection> {
         let (shard, partition) = known.partition(topic, requested.index)?;
         let topic = topic?;
         if self.rights.is_full(&topic.name) {
             return Err(Error::ApplicationFull.into());
         }
+        // Clients do not retry this refusal, so it must not come from a stale catalog.
+        if known.catalog.is_followed(topic.id) && self.service.streams.catalog().await?.is_followed(topic.id)
+        {
+            return Err(Error::TopicIsFollowed.into());
+        }
         let now_ms = now_ms?;
         let batch: Bytes = requested.records.0.first().cloned().unwrap_or_default();
-        let batch = match records::is_compressed(&batch) {
+        let batch = match records::is_compressed(&batch) || topic.settings.codec().is_some_and(|it| it != 0) {
             true => self.admit_compressed(batch, topic, now_ms).await?,
-            false => records::admit(batch, &topic.settings, now_ms)?,
+            false => records::admit_within(batch, &topic.settings, now_ms, MAX_OPENED_BYTES)?
+                .ok_or_else(records::too_large)?,
         };
         Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None }))
     }
 
-    /// Checks a compressed batch. It gets the memory for the largest records only if it turns out to need it.
+    /// Checks a batch that is compressed, or is to be. It gets the memory for the largest records only if it
+    /// turns out to need it.
     async fn admit_compressed(
         &self,
         batch: Bytes,
         topic: &Arc<Topic>,
         now_ms: i64,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Bytes, Rejection> {
         let budgets = &self.service.budgets;
         let usual_bytes = (USUAL_RATIO * batch.len()).clamp(1 << 20, MAX_OPENED_BYTES / 8);
         for (budget, max_bytes) in [(&budgets.validation, usual_bytes), (&budgets.bulk, MAX_OPENED_BYTES)] {
@@ -149,7 +176,7 @@ impl Call<'_> {
                 return Ok(admitted);
             }
         }
-        Err(records::too_large())
+        Err(records::too_large().into())
     }
 
     /// Gets the coordinator's permission (the ticket) for the transactional batches of a request and attaches

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_streams::settings::{self, Edit, Settings};
-use quorate_streams::{CatalogChange, Error, NewTopic, Topic, check_topic_name};
+use quorate_streams::settings::{self, Edit};
+use quorate_streams::{CatalogChange, Error, NewTopic, Topic, check_new_topic_name};
 
 use super::Call;
 use super::configs::source_of;
@@ -39,10 +39,11 @@ pub(super) fn keep_first<T, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
 }
 
 /// Returns the number of partitions that a new topic is to have.
-fn partitions_of(asked: &create_topics::RequestTopic) -> Result<u32, Refusal> {
+fn partitions_of(known: &Topics<'_>, asked: &create_topics::RequestTopic) -> Result<u32, Refusal> {
     let assigned = BTreeSet::from_iter(asked.assignments.iter().map(|it| it.index));
     match (asked.num_partitions, asked.assignments.len()) {
-        (-1, 0) => Ok(1),
+        (-1, 0) if !known.is_confirmed => Err(Error::Unavailable.into()),
+        (-1, 0) => Ok(known.catalog.settings.default_partitions()),
         (count @ 1.., 0) => Ok(count as u32),
         (_, 0) => Err(Refusal::new(Code::INVALID_PARTITIONS, "a topic needs at least one partition")),
         (count, _) if count != -1 || asked.replication_factor != -1 => {
@@ -77,7 +78,7 @@ impl Call<'_> {
     pub(super) async fn create_topics(&self, request: create_topics::Request) -> create_topics::Response {
         use create_topics::{Response, ResponseConfig, ResponseTopic};
         let streams = &self.service.streams;
-        let known = self.recent_topics().await;
+        let known = self.current_topics().await;
         let once = refuse_duplicates(request.topics.iter().map(|topic| &*topic.name));
         let checked: Vec<_> =
             request.topics.iter().map(|it| once(&it.name).and(self.new_topic(&known, it))).collect();
@@ -89,7 +90,7 @@ impl Call<'_> {
         };
         let results = on_accepted(checked.clone(), create).await;
         let catalog = self.recent_topics().await.catalog;
-        let replicas = streams.volumes().host().directory().default_replicas() as usize;
+        let replicas = streams.replication_factor();
         let mut response = Response::default();
         for ((asked, new), result) in request.topics.iter().zip(checked).zip(results) {
             let (error, message) = report(result);
@@ -101,11 +102,11 @@ impl Call<'_> {
             if let (Ok(new), Code::NONE) = (new, error) {
                 answer.topic_id = catalog.topic(&new.name).map_or(0, |topic| topic.uuid());
                 answer.num_partitions = new.partitions as i32;
-                answer.replication_factor = replicas.min(self.member_count()) as i16;
+                answer.replication_factor = replicas as i16;
                 let listed = settings::ALL.iter().filter(|_| response.topics.len() < MAX_DESCRIBED);
                 let configs = listed.map(|setting| ResponseConfig {
                     name: setting.name.into(),
-                    value: Some(new.settings.get(setting.name).into()),
+                    value: Some(new.settings.reported(setting.name, replicas)),
                     config_source: source_of(&new.settings, setting.name),
                     ..ResponseConfig::default()
                 });
@@ -129,38 +130,49 @@ impl Call<'_> {
         if !self.rights.has(Right::Create, &asked.name) {
             return Err(Code::TOPIC_AUTHORIZATION_FAILED.into());
         }
-        check_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
         // Applications create their topics at each start and ignore `TopicExists`, so check for it first.
         if known.is_confirmed && known.catalog.topic(&asked.name).is_some() {
             return Err(Error::TopicExists.into());
         }
-        let most = self.member_count().max(USUAL_REPLICAS);
-        if asked.replication_factor != -1 && !(1..=most as i16).contains(&asked.replication_factor) {
-            let why = format!("the replication factor must be -1, or from 1 to {most}");
-            return Err(Refusal::new(Code::INVALID_REPLICATION_FACTOR, why));
-        }
-        let mut settings = Settings::default();
+        check_new_topic_name(&asked.name).map_err(|why| Refusal::new(Code::INVALID_TOPIC_EXCEPTION, why))?;
+        let mut settings = known.catalog.topic_defaults();
         for config in &asked.configs {
             let value = config.value.as_deref().ok_or_else(|| format!("{:.100} has no value", config.name));
             let checked = value.and_then(|value| settings::check(&config.name, value).map(|()| value));
             let value = checked.map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
             settings.edit(&config.name, &Edit::Set(value.into()));
         }
-        let topic = NewTopic { name: asked.name.clone(), partitions: partitions_of(asked)?, settings };
+        let most = self.member_count().max(USUAL_REPLICAS);
+        if asked.replication_factor != -1 && !(1..=most as i16).contains(&asked.replication_factor) {
+            let why = format!("the replication factor must be -1, or from 1 to {most}");
+            return Err(Refusal::new(Code::INVALID_REPLICATION_FACTOR, why));
+        }
+        let topic = NewTopic { name: asked.name.clone(), partitions: partitions_of(known, asked)?, settings };
         match known.catalog.check_create(&topic) {
             Err(error) if known.is_confirmed => Err(error.into()),
             _ => Ok(topic),
         }
     }
 
+    fn check_deletion(&self, known: &Topics<'_>) -> Result<(), Refusal> {
+        // Before version 3 of `DeleteTopics`, clients do not know the specific code.
+        let code = if self.version() < 3 { Code::INVALID_REQUEST } else { Code::TOPIC_DELETION_DISABLED };
+        match known.catalog.settings.can_delete_topics() {
+            _ if !known.is_confirmed => Err(Error::Unavailable.into()),
+            true => Ok(()),
+            false => Err(Refusal::new(code, "the cluster has delete.topic.enable=false")),
+        }
+    }
+
     pub(super) async fn delete_topics(&self, request: delete_topics::Request) -> delete_topics::Response {
         use delete_topics::{RequestTopic, Response, ResponseTopic};
-        let known = self.recent_topics().await;
+        let known = self.current_topics().await;
+        let enabled = self.check_deletion(&known);
         let earlier = request.topic_names.into_iter().map(|it| RequestTopic { name: Some(it), topic_id: 0 });
         let asked: Vec<RequestTopic> = earlier.chain(request.topics).collect();
         let once = refuse_duplicates(asked.iter().map(|it| (&it.name, it.topic_id)));
         let found = asked.iter().map(|it| once((&it.name, it.topic_id)).and(find_deletable(&known, it)));
-        let found: Vec<_> = found.collect();
+        let found: Vec<_> = found.map(|topic| enabled.clone().and(topic)).collect();
         // Check for duplicates again: a request may list the same topic once by name and once by id.
         let once = refuse_duplicates(found.iter().flatten().map(|topic| topic.id));
         let ids = found.iter().cloned().map(|topic| topic.and_then(|it| once(it.id).map(|()| it.id)));

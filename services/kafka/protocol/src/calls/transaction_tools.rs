@@ -9,6 +9,7 @@ use super::Call;
 use super::lookup::{Key, code_of};
 use crate::code::{Code, Refusal, report};
 use crate::messages::{describe_producers, describe_transactions, list_transactions};
+use crate::patterns::{MAX_AUTOMATON_BYTES, Pattern};
 use crate::rights::Right;
 
 /// Once a response lists this many producers or partitions, the remaining items get an error that clients
@@ -67,7 +68,7 @@ impl Call<'_> {
         let mut response = Response::default();
         let mut listed = 0;
         for id in request.transactional_ids {
-            let found = match self.check_transactional_id(&id) {
+            let found = match self.check_transactional_id_for(Right::DescribeTransaction, &id) {
                 Ok(()) if listed > MAX_LISTED => Err(Code::COORDINATOR_LOAD_IN_PROGRESS),
                 Ok(()) => self.service.streams.transaction(&id).await.map_err(Code::of_group),
                 Err(code) => Err(code),
@@ -120,8 +121,8 @@ impl Call<'_> {
         &self,
         request: list_transactions::Request,
     ) -> list_transactions::Response {
-        let is_unknown = |name: &&String| !Phase::NAMES.contains(&name.as_str());
         let listed = self.list_matching(&request).await;
+        let is_unknown = |name: &&String| listed.is_ok() && !Phase::NAMES.contains(&name.as_str());
         list_transactions::Response {
             error: code_of(&listed),
             unknown_state_filters: request.state_filters.iter().filter(is_unknown).cloned().collect(),
@@ -130,12 +131,23 @@ impl Call<'_> {
         }
     }
 
+    /// The empty expression matches all. That of a stranger is not compiled, since it sees no ids anyway.
+    async fn id_pattern(&self, expression: Option<String>) -> Result<Option<Pattern>, Code> {
+        let Some(expression) = expression.filter(|it| !it.is_empty() && self.rights.is_known()) else {
+            return Ok(None);
+        };
+        let compile = move || Pattern::new(&expression);
+        let compiled = self.decompressing(&self.service.budgets.bulk, 2 * MAX_AUTOMATON_BYTES, compile).await;
+        compiled.map_err(Code::of_group)?.map(Some).map_err(|_| Code::INVALID_REGULAR_EXPRESSION)
+    }
+
     async fn list_matching(
         &self,
         request: &list_transactions::Request,
     ) -> Result<Vec<list_transactions::ResponseTransactionState>, Code> {
         let streams = &self.service.streams;
         let shards = self.own_shards().await;
+        let pattern = self.id_pattern(request.transactional_id_pattern.clone()).await?;
         if shards.is_empty() || !streams.has_shards() {
             return Ok(Vec::new());
         }
@@ -146,7 +158,8 @@ impl Call<'_> {
             (states.is_empty() || states.contains(it.phase.name()))
                 && (producers.is_empty() || producers.contains(&it.producer.id))
                 && now_ms.saturating_sub(it.began_ms) as i64 > request.duration_filter
-                && self.rights.has(Right::Transaction, id)
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+                && self.rights.has(Right::DescribeTransaction, id)
         };
         let mut listed = Vec::new();
         let mut id_bytes = 0;

@@ -1,7 +1,7 @@
 //! The calls by which a producer gets its id, and begins and ends its transactions.
 
 use quorate_streams::group::{GroupCall, Identity, Offset};
-use quorate_streams::limits::{MAX_TRANSACTIONAL_ID_BYTES, TRANSACTION_TIMEOUT_MS};
+use quorate_streams::limits::MAX_TRANSACTIONAL_ID_BYTES;
 use quorate_streams::transaction::{Enlistment, Producer};
 use quorate_streams::{Error, PartitionId, shard_of_group};
 
@@ -27,7 +27,11 @@ fn enlistment_of_group(id: &str, producer: Producer, group: &str) -> Enlistment 
 
 impl Call<'_> {
     pub(super) fn check_transactional_id(&self, id: &str) -> Result<(), Code> {
-        match self.rights.has(Right::Transaction, id) {
+        self.check_transactional_id_for(Right::Transaction, id)
+    }
+
+    pub(super) fn check_transactional_id_for(&self, right: Right, id: &str) -> Result<(), Code> {
+        match self.rights.has(right, id) {
             true if id.is_empty() || id.len() > MAX_TRANSACTIONAL_ID_BYTES => Err(Code::INVALID_REQUEST),
             true => Ok(()),
             false => Err(Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
@@ -74,9 +78,10 @@ impl Call<'_> {
             return Ok(Producer { id, epoch: 0 });
         };
         let timeout_ms = request.transaction_timeout_ms.max(0) as u32;
-        if !TRANSACTION_TIMEOUT_MS.contains(&timeout_ms) {
-            return Err(Code::INVALID_TRANSACTION_TIMEOUT);
-        }
+        self.check_bound(Code::INVALID_TRANSACTION_TIMEOUT, |settings| {
+            (1..=settings.number("transaction.max.timeout.ms")).contains(&u64::from(timeout_ms))
+        })
+        .await?;
         let producer = streams.init_transactions(id, timeout_ms, (current.id != -1).then_some(current)).await;
         producer.map_err(|error| self.code_for_producer(error, 4))
     }
@@ -147,7 +152,13 @@ impl Call<'_> {
             let topic = allowed.and(known.topic(key, Right::Consume));
             offsets.extend(partitions.iter().map(|asked| {
                 let id = known.partition(topic, asked.index);
-                admit(id, asked.committed_offset, asked.committed_leader_epoch, &asked.committed_metadata)
+                admit(
+                    &known,
+                    id,
+                    asked.committed_offset,
+                    asked.committed_leader_epoch,
+                    &asked.committed_metadata,
+                )
             }));
         }
         let commit = |offsets: Vec<_>| async {
@@ -185,7 +196,7 @@ impl Call<'_> {
         let identity = Identity { id: request.member_id.clone(), instance: request.instance_id.clone() };
         let call =
             GroupCall::CommitInTransaction { identity, generation: request.generation, offsets, ticket };
-        self.coordinate(&request.group, call).await.map(drop)
+        self.coordinate(&request.group, call).await.map(drop).map_err(|code| self.stale_epoch_since(6, code))
     }
 
     pub(super) async fn end_txn(&self, request: end_txn::Request) -> end_txn::Response {

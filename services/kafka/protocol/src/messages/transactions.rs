@@ -166,6 +166,7 @@ pub mod list_transactions {
             state_filters: Vec<String>,
             producer_id_filters: Vec<i64>,
             duration_filter [1..]: i64 = -1,
+            transactional_id_pattern [2..]: Option<String>,
         }
         Response {
             throttle_ms: i32,
@@ -177,6 +178,41 @@ pub mod list_transactions {
             transactional_id: String,
             producer_id: i64,
             transaction_state: String,
+        }
+    }
+}
+
+pub mod write_txn_markers {
+    super::structs! {
+        Request {
+            markers: Vec<RequestMarker>,
+        }
+        RequestMarker {
+            producer_id: i64,
+            producer_epoch: i16,
+            committed: bool,
+            topics: Vec<RequestTopic>,
+            coordinator_epoch: i32,
+            transaction_version [2..]: i8,
+        }
+        RequestTopic {
+            name: String,
+            indexes: Vec<i32>,
+        }
+        Response {
+            markers: Vec<ResponseMarker>,
+        }
+        ResponseMarker {
+            producer_id: i64,
+            topics: Vec<ResponseTopic>,
+        }
+        ResponseTopic {
+            name: String,
+            partitions: Vec<ResponsePartition>,
+        }
+        ResponsePartition {
+            index: i32,
+            error: Code,
         }
     }
 }

@@ -2,5 +2,7 @@
 
 mod common;
 mod compression;
+mod patterns;
 mod records;
+mod settings;
 mod wire;

@@ -30,7 +30,9 @@ impl Catalog {
     /// every start rely on [`Error::TopicExists`].
     pub(crate) fn check_quota(&self, change: &CatalogChange, quota: &PartitionQuota) -> Result<(), Error> {
         let more = match change {
-            CatalogChange::Create { topic, .. } => self.check_create(topic).map(|()| topic.partitions)?,
+            CatalogChange::Create { topic, .. } | CatalogChange::Follow { topic, .. } => {
+                self.check_create(topic).map(|()| topic.partitions)?
+            }
             CatalogChange::Grow { topic, partitions } => {
                 let topic = self.by_id(*topic).ok_or(Error::NoSuchTopic)?;
                 self.check_grow(topic, *partitions).map(|()| partitions - topic.partitions)?

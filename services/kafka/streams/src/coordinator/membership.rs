@@ -2,10 +2,12 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRecord, GroupState, Identity, Member};
+use crate::settings::cluster::ClusterSettings;
 
 /// How long a consumer's join or sync request waits before it is answered with [`GroupAnswer::Pending`].
 const MAX_WAIT_MS: u64 = 1_000;
@@ -48,6 +50,8 @@ pub(super) struct Session {
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub phase: Phase,
+    /// The cluster's settings as of the latest request.
+    pub settings: Arc<ClusterSettings>,
     /// What is stored of the consumer group, without its members: those are in `sessions`.
     pub agreed: GroupRecord,
     /// The members of the consumer group, by member id.
@@ -87,7 +91,16 @@ impl Group {
         let sessions: BTreeMap<_, _> =
             core::mem::take(&mut record.members).into_iter().map(session).collect();
         let phase = if sessions.is_empty() { Phase::Empty } else { Phase::Stable };
-        Group { phase, agreed: record, sessions, ..Group::default() }
+        let mut group = Group { phase, agreed: record, sessions, ..Group::default() };
+        // A group that has just left the consumer protocol has no leader, who would notice new partitions.
+        if phase == Phase::Stable && group.agreed.leader.is_empty() {
+            group.begin_rebalance(now_ms, &mut Answers::new());
+        }
+        group
+    }
+
+    pub fn is_saving(&self) -> bool {
+        self.saving > 0
     }
 
     pub fn state(&self) -> GroupState {
@@ -248,19 +261,7 @@ impl Group {
     /// Returns the names of the topics that the group's consumers subscribe to, or `None` if their metadata
     /// is not in the format of the `consumer` protocol.
     pub fn subscriptions(&self) -> Option<BTreeSet<&[u8]>> {
-        let mut topics = BTreeSet::new();
-        for (_, metadata) in self.members().flat_map(|member| &member.protocols) {
-            // A consumer's metadata always begins with a two-byte version, followed by the list of topics.
-            let list = metadata.get(2..).filter(|_| self.agreed.protocol_type == "consumer")?;
-            let (count, mut rest) = list.split_first_chunk()?;
-            for _ in 0..u32::from_be_bytes(*count) {
-                let (length, after) = rest.split_first_chunk()?;
-                let (name, after) = after.split_at_checked(u16::from_be_bytes(*length).into())?;
-                topics.insert(name);
-                rest = after;
-            }
-        }
-        Some(topics)
+        crate::group::subscriptions(&self.agreed.protocol_type, self.members())
     }
 }
 

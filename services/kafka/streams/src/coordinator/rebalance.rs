@@ -13,11 +13,12 @@ use bytes::Bytes;
 use super::membership::{Answers, Group, Phase, Session, synced};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupRecord, Join, Joined, Member, Sync};
-use crate::limits::MAX_MEMBERS;
 
-/// How long the first rebalance of an empty consumer group waits for more members that are starting at the
-/// same time.
-const INITIAL_DELAY_MS: u64 = 500;
+/// The least time that the leading consumer gets to assign the partitions.
+const MIN_ASSIGNING_MS: u64 = 500;
+
+/// How long the first rebalance of an empty consumer group waits for one more member.
+const INITIAL_DELAY: &str = "group.initial.rebalance.delay.ms";
 
 impl Group {
     pub fn join(&mut self, token: u64, join: Join, now_ms: u64, answers: &mut Answers) -> Result<(), Error> {
@@ -27,7 +28,8 @@ impl Group {
         if !self.supports(&protocol_type, &member, predecessor.as_ref().unwrap_or(&member.identity.id)) {
             return Err(Error::InconsistentProtocol);
         }
-        if is_new && predecessor.is_none() && self.sessions.len() + self.promised.len() >= MAX_MEMBERS {
+        let max_members = self.settings.number("group.max.size") as usize;
+        if is_new && predecessor.is_none() && self.sessions.len() + self.promised.len() >= max_members {
             return Err(Error::GroupTooLarge);
         }
         if is_new && needs_known_id && member.identity.instance.is_none() {
@@ -44,6 +46,11 @@ impl Group {
             Some(old) => self.replace(old, member, now_ms, answers),
             None if is_new || self.promised.remove(&id).is_some() => {
                 self.sessions.insert(id.clone(), Session::new(member, now_ms));
+                if let Phase::Joining { not_before_ms, .. } = &mut self.phase
+                    && now_ms < *not_before_ms
+                {
+                    *not_before_ms = now_ms + self.settings.number(INITIAL_DELAY);
+                }
                 true
             }
             None => self.update(member, now_ms)?,
@@ -109,7 +116,7 @@ impl Group {
         self.renew(&sync.identity, sync.generation, now_ms)?;
         let GroupRecord { protocol_type, protocol, leader, .. } = &self.agreed;
         if sync.protocol_type.is_some_and(|said| said != *protocol_type)
-            || sync.protocol.is_some_and(|said| said != *protocol)
+            || sync.protocol.is_some_and(|said| said != *protocol && !protocol.is_empty())
         {
             return Err(Error::InconsistentProtocol);
         }
@@ -144,7 +151,7 @@ impl Group {
         }
         self.answer_all(Error::RebalanceInProgress, answers);
         self.sessions.values_mut().for_each(|session| session.has_joined = false);
-        let delay_ms = if self.phase == Phase::Empty { INITIAL_DELAY_MS } else { 0 };
+        let delay_ms = if self.phase == Phase::Empty { self.settings.number(INITIAL_DELAY) } else { 0 };
         self.phase = Phase::Joining { not_before_ms: now_ms + delay_ms, deadline_ms: self.deadline(now_ms) };
         self.is_unsaved = false;
     }
@@ -176,7 +183,7 @@ impl Group {
             self.is_unsaved = true;
             return;
         }
-        self.phase = Phase::Assigning { deadline_ms: self.deadline(now_ms).max(now_ms + INITIAL_DELAY_MS) };
+        self.phase = Phase::Assigning { deadline_ms: self.deadline(now_ms).max(now_ms + MIN_ASSIGNING_MS) };
         let waiting = |(id, session): (&String, &mut Session)| {
             let token = session.waiting.take()?;
             session.seen_ms = now_ms;

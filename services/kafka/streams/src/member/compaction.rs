@@ -9,13 +9,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use quorate_kv::levels::RECORD_COUNTS;
 use quorate_volumes::Severity;
 
 use super::Streams;
 use super::routing::Shard;
+use super::schedule::segment_span_ms;
 use crate::batch::{self, Header};
 use crate::command::Command;
-use crate::compaction::{Cleaner, Due, Job, Replacement, Rule};
+use crate::compaction::{Cleaner, Due, Job, Replacement};
 use crate::error::Error;
 use crate::limits::MAX_BATCH_BYTES;
 use crate::query::{Answer, Data, Found, Query, Read, Segment};
@@ -42,13 +44,13 @@ const PARTS_OF_RETENTION: u64 = 4;
 
 impl Streams {
     pub(super) async fn run_compactions(self) {
-        let is_compacted = |topic: &Arc<Topic>| topic.settings.is_compacted();
+        let has_work = |it: &Arc<Topic>| it.settings.is_compacted() || segment_span_ms(it).is_some();
         // The partitions whose compaction would fail again, each with the time of its next attempt.
         let mut paused: BTreeMap<PartitionId, u64> = BTreeMap::new();
         loop {
             self.sleep(self.options.sweep_ms / CHECKS_PER_INTERVAL).await;
             paused.retain(|_, until_ms| *until_ms > self.volumes.now_ms());
-            if !self.known_catalog().is_some_and(|catalog| catalog.topics().any(is_compacted)) {
+            if !self.known_catalog().is_some_and(|catalog| catalog.topics().any(has_work)) {
                 continue;
             }
             for shard in self.led_shards() {
@@ -69,34 +71,7 @@ impl Streams {
     }
 }
 
-/// Returns a topic's compaction rule, or `None` if the topic is not compacted.
-fn rule(topic: &Topic, now_ms: u64) -> Option<Rule> {
-    let settings = &topic.settings;
-    settings.is_compacted().then(|| Rule {
-        topic: topic.id,
-        appended_until_ms: match settings.min_compaction_lag_ms() {
-            // If the topic has no minimum compaction lag, ignore append times. Comparing them would let a
-            // segment that a wrong clock has dated in the future hold up all later segments.
-            0 => u64::MAX,
-            lag_ms => now_ms.saturating_sub(lag_ms),
-        },
-        dirty_percent: settings.min_dirty_percent(),
-        tombstones_since_ms: now_ms.saturating_sub(settings.delete_retention_ms()),
-    })
-}
-
 impl Shard {
-    async fn due_compactions(&self) -> Result<Vec<Due>, Error> {
-        // As in `sweep`, use a time that a majority of the voting members' clocks has reached, and read the
-        // topics' settings only afterwards.
-        let now_ms = self.streams.volumes.reached_ms().await?;
-        let rules = self.streams.catalog().await?.topics().filter_map(|it| rule(it, now_ms)).collect();
-        match self.streams.host.query_local(self.id, &Query::DueCompactions(rules))? {
-            Answer::DueCompactions(all) => Ok(all),
-            _ => Err(Error::Internal),
-        }
-    }
-
     async fn compact_or_log(&self, due: Due) -> Result<(), Error> {
         let host = self.streams.volumes.host();
         // Check the leadership and the settings again: compacting earlier partitions may have taken long.
@@ -120,11 +95,13 @@ impl Shard {
 
     async fn compact(&self, due: Due, topic: &Topic) -> Result<(), Error> {
         let mut cleaner = Cleaner::new(due, self.streams.options.compaction_bytes);
+        cleaner.is_thorough = topic.settings.max_compaction_lag_ms().is_some();
         let mut dirty = Segments::new(self, due.partition, due.dirty_offset);
         while let Some((_, data)) = dirty.next(cleaner.due.end_offset).await? {
             cleaner = dirty.pass(cleaner, data, true).await?.cleaner;
         }
         let part_ms = topic.settings.retention_ms().map_or(u64::MAX, |ms| (ms / PARTS_OF_RETENTION).max(1));
+        let part_ms = part_ms.min(segment_span_ms(topic).unwrap_or(u64::MAX));
         let max_bytes = self.streams.options.segment_bytes as usize;
         let mut all = Segments::new(self, due.partition, due.start_offset);
         let mut joined = Joined::default();
@@ -186,7 +163,12 @@ impl Shard {
         let old = old.iter().map(|segment| segment.blob.id).collect();
         let cleaned_offset = end_offset.min(due.end_offset);
         let replacement = Replacement { partition: due.partition, old, new, cleaned_offset };
-        let errors = self.execute_each(Command::Replace(replacement)).await;
+        let records = batches.iter().map(|(header, _)| header.data_records()).sum();
+        let command = match self.streams.volumes.host().level() >= RECORD_COUNTS {
+            true => Command::ReplaceCounted { replacement, records },
+            false => Command::Replace(replacement),
+        };
+        let errors = self.execute_each(command).await;
         self.streams.volumes.send_hints(self.id, &hints, errors == Err(Error::OutcomeUnknown));
         errors?.into_iter().flatten().next().map_or(Ok(()), Err)
     }

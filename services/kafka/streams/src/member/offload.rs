@@ -67,7 +67,12 @@ impl Shard {
             segment_bytes: options.segment_bytes,
             total_bytes: options.tails_bytes.min(kept_bytes),
         };
-        let Answer::Tails(tails) = self.streams.host.query_local(self.id, &due)? else {
+        self.offload_tails(&due).await
+    }
+
+    /// Offloads the tails that a query returns. Returns the number of new segments.
+    pub(super) async fn offload_tails(&self, due: &Query) -> Result<usize, Error> {
+        let Answer::Tails(tails) = self.streams.host.query_local(self.id, due)? else {
             return Err(Error::Internal);
         };
         let written = join_all(tails, |tail| self.write_segment(tail)).await;

@@ -119,6 +119,20 @@ impl Streams {
         members.voters().filter(|member| self.volumes.is_up(*member)).count() <= members.voters().count() / 2
     }
 
+    /// Asks the shard with this number, linearizably. The caller checks the cluster's level.
+    pub async fn query(&self, number: u8, query: Query) -> Result<Answer, Error> {
+        self.shard(number)?.query(query, true).await
+    }
+
+    /// Executes a command in the shard with this number. The caller checks the cluster's level.
+    pub async fn execute(&self, number: u8, command: Command) -> Result<Outcome, Error> {
+        let shard = self.shard(number)?;
+        if command.appended_bytes() > 0 && shard.entry().is_some_and(|it| !self.volumes.has_space_in(&it)) {
+            return Err(Error::Full);
+        }
+        shard.execute(command).await
+    }
+
     /// Serves a request with this member's replica.
     ///
     /// # Errors

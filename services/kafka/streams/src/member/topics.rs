@@ -84,7 +84,7 @@ impl Streams {
         let catalog = if has_growth { self.catalog().await? } else { Arc::default() };
         let quota = |change: &CatalogChange| {
             let name = match change {
-                CatalogChange::Create { topic, .. } => &topic.name,
+                CatalogChange::Create { topic, .. } | CatalogChange::Follow { topic, .. } => &topic.name,
                 CatalogChange::Grow { topic, .. } => &catalog.entry(*topic)?.topic.name,
                 _ => return None,
             };

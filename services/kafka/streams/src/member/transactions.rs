@@ -122,6 +122,43 @@ impl Streams {
         ask!(self.shard(number)?, Query::Producers(partition), Answer::Producers(producers) => producers)?
     }
 
+    /// Returns the transaction that the producer with this id has open in a partition, if any.
+    ///
+    /// # Errors
+    /// Fails if the topic is deleted, or if the shard does not answer.
+    pub async fn open_transaction(
+        &self,
+        number: u8,
+        partition: PartitionId,
+        producer_id: i64,
+    ) -> Result<Option<Ticket>, Error> {
+        // The ticket is read first, so that it is never that of a later transaction in other partitions.
+        let open = ask!(self.shard(number)?, Query::OpenTransactions, Answer::Tickets(open) => open)?;
+        let producers = self.producers(number, partition).await?;
+        let is_open =
+            producers.iter().any(|it| it.producer.id == producer_id && it.transaction_offset.is_some());
+        Ok(open.into_iter().find(|it| is_open && it.producer.id == producer_id))
+    }
+
+    /// Aborts a transaction that is open in the shard `number`, in all its partitions, and fences its
+    /// producer.
+    ///
+    /// # Errors
+    /// Fails with [`Error::NotInTransaction`] if the coordinator has committed it, or if a shard does not
+    /// answer.
+    pub async fn abort_transaction(&self, number: u8, ticket: &Ticket) -> Result<(), Error> {
+        let coordinator = self.coordinator(&ticket.id)?;
+        match coordinator.step(Step::Expire(ticket.number)).await {
+            Ok(it) if it.marker().is_some_and(|it| it.number == ticket.number && it.is_commit) => {
+                return Err(Error::NotInTransaction);
+            }
+            Ok(transaction) => coordinator.complete(&transaction).await?,
+            Err(Error::UnknownProducer) => {}
+            Err(error) => return Err(error),
+        }
+        self.shard(number)?.end_orphan(ticket.clone()).await
+    }
+
     pub(super) async fn run_transactions(self) {
         self.for_each_shard(|number| self.watch_transactions_of(number)).await;
     }

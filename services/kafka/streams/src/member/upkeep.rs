@@ -69,13 +69,17 @@ impl Shard {
         if let Some(versions) = fence_versions {
             self.reconcile_fences(&versions, &catalog).await?;
         }
-        let rules = catalog.topics().filter_map(|it| retention(it, now_ms)).collect();
+        // A followed topic keeps what its source keeps.
+        let own = |topic: &Topic| retention(topic, now_ms).filter(|_| !catalog.is_followed(topic.id));
+        let rules = catalog.topics().filter_map(|it| own(it)).collect();
         let expired = ask!(self, Query::Expired(rules), Answer::Expired(offsets) => offsets)?;
         if !expired.is_empty() {
             self.execute(Command::Trim(expired)).await?;
         }
         self.copy_limits().await?;
+        self.copy_settings(&catalog.settings).await?;
         self.execute(Command::Sweep { now_ms }).await?;
+        self.expire_unsubscribed(catalog, now_ms).await?;
         // Ignore the error: if the shard that coordinates a transaction does not answer, that shard's own
         // sweep reports it.
         _ = self.end_orphans().await;

@@ -1,7 +1,8 @@
 //! Applies the commands of a shard or of the catalog.
 //!
 //! Records are removed by four commands only: an offload, which lists their segment in the same revision; a
-//! trim; the replacement of segments by a compaction; and the closing of a deleted topic.
+//! trim, which imports and copies include; the replacement of segments by a compaction; and the closing of a
+//! deleted topic.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -34,21 +35,27 @@ impl<S: Storage> ShardState<S> {
     /// Executes a command. `is_recent` is false if it has waited in a prepared transaction with keys since
     /// `time_ms`. Such a transaction is decided, so its batches pass a fence.
     pub(super) fn execute(&mut self, index: u64, time_ms: u64, is_recent: bool, command: Command) -> Outcome {
-        let mut all_writes = Writes::default();
-        let writes = &mut all_writes;
+        let mut writes = Writes::default();
         let counters = self.counters;
         let tail_weight = self.tail_weight;
-        let mut outcome = Outcome::Done;
         self.note_rebuilds(index, time_ms, is_recent);
+        let outcome = self.dispatch(time_ms, is_recent, command, &mut writes);
+        if self.counters != counters {
+            writes.put([keys::COUNTERS], &self.counters);
+        }
+        self.commit(index, writes, self.tail_weight < tail_weight);
+        outcome
+    }
+
+    fn dispatch(&mut self, time_ms: u64, is_recent: bool, command: Command, writes: &mut Writes) -> Outcome {
+        let mut outcome = Outcome::Done;
         match command {
             Command::Append(all) => {
                 let append = |it| self.append(it, time_ms, is_recent, writes);
                 outcome = Outcome::Appended(all.iter().map(append).collect());
             }
             Command::Offload(all) => outcome = each(&all, |it| self.offload(it, writes)),
-            Command::Trim(all) => {
-                outcome = Outcome::Trimmed(all.iter().map(|&(id, to)| self.trim(id, to, writes)).collect());
-            }
+            Command::Trim(all) => outcome = self.trim_all(&all, writes),
             Command::Sweep { now_ms } => self.sweep(now_ms, time_ms, writes),
             Command::CloseTopics(topics) => self.close(&topics, writes),
             Command::Catalog(all) => outcome = each(all, |it| self.change(it, None, time_ms, writes)),
@@ -56,11 +63,17 @@ impl<S: Storage> ShardState<S> {
                 outcome = each(all, |(it, quota)| self.change(it, quota, time_ms, writes));
             }
             Command::Trash(all) => outcome = each(all, |it| self.change_trash(it, time_ms, writes)),
-            Command::Fence(fences) => self.set_fences(fences, writes),
-            Command::NewProducer => {
-                outcome = Outcome::Producer(allocate_id(&mut self.counters.next_producer, time_ms) as i64);
+            Command::SetSettings { expected, settings } => {
+                outcome = self.set_settings(expected, settings, writes)
             }
-            Command::StoreGroup { name, record } => self.store_group(&name, record, writes),
+            Command::ExpireOffsets { now_ms, unsubscribed } => {
+                self.expire_offsets(&unsubscribed, now_ms, time_ms, writes)
+            }
+            Command::Fence(fences) => self.set_fences(fences, writes),
+            Command::NewProducer => outcome = self.new_producer(time_ms),
+            Command::StoreGroup { name, record } => self.store_classic_group(&name, record, writes),
+            Command::StoreConsumers { name, changes } => self.store_consumers(&name, changes, writes),
+            Command::ConfigureGroup { name, edits } => self.configure_group(&name, &edits, writes),
             Command::SetOffsets { group, offsets } => outcome = self.commit_offsets(&group, offsets, writes),
             Command::DeleteGroup(name) => {
                 self.release_offsets(&name, None, writes);
@@ -69,6 +82,11 @@ impl<S: Storage> ShardState<S> {
             Command::Import(it) => outcome = Outcome::Each([self.import(&it, time_ms, writes).err()].into()),
             Command::ImportOffsets(offsets) => self.import_offsets(offsets, writes),
             Command::FinishImports(topic) => self.abort_imported(topic, time_ms, writes),
+            Command::Copy(range) => outcome = each([range], |it| self.copy(it, time_ms, writes)),
+            Command::CopyOffsets { group, offsets } => {
+                outcome = Outcome::CopiedOffsets(self.copy_offsets(&group, offsets, writes));
+            }
+            Command::EndCopies(topic) => self.end_copies(topic, time_ms, writes),
             Command::Transact { id, step } => {
                 outcome = Outcome::Transaction(self.step_transaction(id, step, time_ms, writes));
             }
@@ -76,17 +94,24 @@ impl<S: Storage> ShardState<S> {
                 outcome = Outcome::Each([self.hold_offsets(&ticket, &group, offsets, writes).err()].into());
             }
             Command::Mark(marker) => self.mark(marker, time_ms, writes),
-            Command::Replace(it) => outcome = Outcome::Each([self.replace(&it, writes).err()].into()),
+            Command::Replace(it) => outcome = each([it], |it| self.replace(&it, None, writes)),
+            Command::ReplaceCounted { replacement, records } => {
+                outcome = each([replacement], |it| self.replace(&it, Some(records), writes));
+            }
             Command::Compacted { done, has_tombstones } => {
                 self.finish_compaction(&done, has_tombstones, time_ms, writes);
             }
             Command::SetLimits(values) => self.set_limits(&values, writes),
         }
-        if self.counters != counters {
-            writes.put([keys::COUNTERS], &self.counters);
-        }
-        self.commit(index, all_writes, self.tail_weight < tail_weight);
         outcome
+    }
+
+    fn trim_all(&mut self, all: &[(PartitionId, i64)], writes: &mut Writes) -> Outcome {
+        Outcome::Trimmed(all.iter().map(|&(id, to)| self.trim(id, to, writes)).collect())
+    }
+
+    fn new_producer(&mut self, time_ms: u64) -> Outcome {
+        Outcome::Producer(allocate_id(&mut self.counters.next_producer, time_ms) as i64)
     }
 
     fn append(
@@ -171,12 +196,15 @@ impl<S: Storage> ShardState<S> {
         if !is_current || blob.id.is_fenced(self.counters.epoch) {
             return Err(Error::StaleOffload);
         }
+        let records: u64 = batches.clone().map(|batch| batch.records).sum();
+        let has_gaps = records < end_offset.abs_diff(base_offset.min(self.partition(id)?.segments_end()));
         let segment = Segment {
             blob,
             end_offset,
             max_timestamp: batches.clone().map(|batch| batch.max_timestamp).max().unwrap_or(-1),
             appended_ms: batches.map(|batch| batch.appended_ms).max().unwrap_or(0),
         };
+        self.set_count(id, end_offset, (has_gaps && self.has_limits()).then_some(records), writes);
         self.remove_batches(id, end_offset, writes);
         let partition = self.partition_mut(id);
         let page = partition.next_page();
@@ -221,6 +249,7 @@ impl<S: Storage> ShardState<S> {
         let partition = self.partition_mut(id);
         let (pages, removed) = partition.pop_segments(offset);
         partition.write_pages(id, pages, writes);
+        removed.iter().for_each(|segment| self.set_count(id, segment.end_offset, None, writes));
         removed.iter().for_each(|segment| _ = self.blobs.remove(&segment.blob.id));
         self.counters.changes += u64::from(!removed.is_empty());
     }
@@ -249,6 +278,9 @@ impl<S: Storage> ShardState<S> {
     fn close(&mut self, ranges: &[(TopicId, TopicId)], writes: &mut Writes) {
         for &(first, topic) in ranges {
             self.close_ids(first.min(topic).0, topic.0);
+            let cursors = self.keys(&keys::numbered(keys::CURSOR, topic.0), |_| true);
+            cursors.into_iter().for_each(|key| writes.remove(key));
+            self.cancel_expiries(topic, writes);
             if self.fences.remove(&topic).is_some() {
                 writes.remove(keys::numbered(keys::FENCE, topic.0));
             }
@@ -289,7 +321,7 @@ impl<S: Storage> ShardState<S> {
         Ok(())
     }
 
-    fn save_topic(&self, id: TopicId, writes: &mut Writes) {
+    pub(super) fn save_topic(&self, id: TopicId, writes: &mut Writes) {
         match self.catalog.entry(id) {
             Some(entry) => writes.put(keys::numbered(keys::TOPIC, id.0), entry),
             None => writes.remove(keys::numbered(keys::TOPIC, id.0)),

@@ -1,6 +1,7 @@
 //! A shard's part in [compaction by key](crate::compaction): it finds the partitions that are due, and
 //! replaces their segments.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use quorate_kv::Storage;
@@ -11,9 +12,23 @@ use super::writes::Writes;
 use crate::compaction::{Due, Replacement, Rule, Tombstones};
 use crate::error::Error;
 use crate::limits::MAX_BATCH_BYTES;
+use crate::query::Tail;
 use crate::topic::PartitionId;
 
+/// The maximum number of tails in an answer to [`Query::OldTails`](crate::Query::OldTails).
+const MAX_OLD_TAILS: usize = 8;
+
 impl Partition {
+    fn has_old_tail(&self, rule: &Rule) -> bool {
+        let Some(first) = self.tail_from(0).next() else { return false };
+        let bounds = self.bounds();
+        let clean = self.segments_from(0).take_while(|it| it.end_offset <= self.head.cleaned_offset);
+        first.appended_ms <= rule.appended_until_ms
+            && first.base_offset < bounds.stable_offset
+            && (bounds.bytes - clean.map(|it| it.blob.size).sum::<u64>()) * 100
+                >= bounds.bytes * u64::from(rule.dirty_percent)
+    }
+
     fn due(&self, partition: PartitionId, rule: &Rule) -> Option<Due> {
         let head = &self.head;
         let stable_offset = self.bounds().stable_offset;
@@ -51,7 +66,35 @@ impl<S: Storage> ShardState<S> {
         rules.iter().flat_map(of_topic).collect()
     }
 
-    pub(super) fn replace(&mut self, replacement: &Replacement, writes: &mut Writes) -> Result<(), Error> {
+    pub(super) fn old_tails(&self, rules: &[Rule], segment_bytes: u64) -> Vec<Tail> {
+        let of_topic = |&rule: &Rule| {
+            self.partitions.range(rule.topic.all_partitions()).filter(move |(_, it)| it.has_old_tail(&rule))
+        };
+        let mut tails = Vec::new();
+        for (&id, partition) in BTreeMap::from_iter(rules.iter().flat_map(of_topic).take(MAX_OLD_TAILS)) {
+            // A batch of an open transaction would keep the whole segment from being compacted.
+            let stable_offset = partition.bounds().stable_offset;
+            let mut bytes = 0;
+            let taken = Vec::from_iter(partition.tail_from(0).take_while(|it| {
+                bytes += it.bytes;
+                it.base_offset < stable_offset && bytes <= segment_bytes.max(it.bytes)
+            }));
+            tails.extend(taken.first().zip(taken.last()).map(|(first, last)| Tail {
+                partition: id,
+                base_offset: first.base_offset,
+                end_offset: last.end_offset,
+                batches: taken.iter().map(|it| self.batch(id, it)).collect(),
+            }));
+        }
+        tails
+    }
+
+    pub(super) fn replace(
+        &mut self,
+        replacement: &Replacement,
+        records: Option<u64>,
+        writes: &mut Writes,
+    ) -> Result<(), Error> {
         let &Replacement { partition: id, ref old, new, cleaned_offset } = replacement;
         self.check_unfenced(id)?;
         let partition = self.partitions.get_mut(&id).ok_or(Error::NoSuchTopic)?;
@@ -61,8 +104,10 @@ impl<S: Storage> ShardState<S> {
         if new.blob.id.is_fenced(self.counters.epoch) || self.blobs.contains_key(&new.blob.id) {
             return Err(Error::StaleOffload);
         }
-        let pages = partition.replace_segments(old, new).ok_or(Error::StaleOffload)?;
+        let (pages, removed) = partition.replace_segments(old, new).ok_or(Error::StaleOffload)?;
         partition.write_pages(id, pages, writes);
+        removed.iter().for_each(|segment| self.set_count(id, segment.end_offset, None, writes));
+        self.set_count(id, new.end_offset, records, writes);
         old.iter().for_each(|blob| _ = self.blobs.remove(blob));
         self.blobs.insert(new.blob.id, new.blob.block_count());
         self.counters.changes += 1;

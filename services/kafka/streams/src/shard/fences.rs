@@ -42,6 +42,7 @@ impl<S: Storage> ShardState<S> {
                 stored.resumed = partitions.map(|(id, it)| (*id, it.head.end_offset)).collect();
             }
             writes.put(keys::numbered(keys::FENCE, fence.topic.0), stored);
+            self.cancel_expiries(fence.topic, writes);
             restored.extend((!fence.is_fenced).then_some(fence.topic));
         }
         if !restored.is_empty() {

@@ -10,8 +10,8 @@ use super::keys;
 use super::state::ShardState;
 use super::writes::Writes;
 use crate::command::Outcome;
+use crate::copied::unmarked;
 use crate::group::{GroupOffsets, GroupRecord, Offset};
-use crate::limits::OFFSET_EXPIRY_MS;
 use crate::topic::PartitionId;
 
 #[derive(Debug, Default)]
@@ -47,7 +47,8 @@ impl<S: Storage> ShardState<S> {
             Some(partitions) => partitions.iter().map(|id| keys::offset(group, *id)).collect(),
             None => self.keys(&keys::offsets(group), |_| true),
         };
-        let committed = keys.iter().filter_map(|key| Some((keys::partition_in(key)?, self.get(key)?)));
+        let committed =
+            keys.iter().filter_map(|key| Some((keys::partition_in(key)?, unmarked(self.get(key)?))));
         GroupOffsets { committed: committed.collect(), pending: self.pending_offsets(group).collect() }
     }
 
@@ -79,6 +80,9 @@ impl<S: Storage> ShardState<S> {
         offsets: Vec<(PartitionId, Option<Offset>)>,
         writes: &mut Writes,
     ) {
+        for of_topic in offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
+            self.cancel_expiry(group, of_topic[0].0.topic, writes);
+        }
         for (id, offset) in offsets.into_iter().filter(|(id, _)| !self.is_closed(id.topic)) {
             match offset {
                 Some(offset) => writes.put(keys::offset(group, id), &offset),
@@ -94,7 +98,11 @@ impl<S: Storage> ShardState<S> {
     }
 
     pub(super) fn delete_group(&self, name: &str, writes: &mut Writes) {
-        self.keys(&keys::offsets(name), |_| true).into_iter().for_each(|key| writes.remove(key));
+        for key in self.keys(&keys::offsets(name), |_| true) {
+            self.cancel_expiry(name, keys::partition_in(&key).unwrap_or_default().topic, writes);
+            writes.remove(key);
+        }
+        self.remove_consumers(name, writes);
         writes.remove(keys::group(name));
     }
 
@@ -106,14 +114,14 @@ impl<S: Storage> ShardState<S> {
     /// for starting an idle period. So that period starts no earlier than `time_ms`, when the sweep was
     /// proposed.
     pub(super) fn expire_groups(&self, now_ms: u64, time_ms: u64, writes: &mut Writes) {
-        for name in self.group_names() {
+        for name in self.group_names().into_iter().filter(|name| !self.has_consumers(name)) {
             let key = keys::group(&name);
             let Some(stored) = self.get::<StoredGroup>(&key).filter(|it| it.record.members.is_empty()) else {
                 continue;
             };
             if stored.idle_since_ms == 0 {
                 writes.put(key, &StoredGroup { idle_since_ms: now_ms.max(time_ms), ..stored });
-            } else if now_ms.saturating_sub(stored.idle_since_ms) > OFFSET_EXPIRY_MS
+            } else if now_ms.saturating_sub(stored.idle_since_ms) > self.cluster_settings().offset_expiry_ms()
                 && !self.has_fenced_offsets(&name)
                 || !self.has_offsets(&name)
             {

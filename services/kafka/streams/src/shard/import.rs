@@ -1,7 +1,8 @@
 //! What a shard does for backups: it lists the committed offsets of a topic, and imports records and offsets.
 //!
-//! Imports go only to a topic that the catalog still [hides](crate::Catalog::unfinished), so nothing else
-//! writes to its partitions. An import that has been applied before changes nothing, however late it comes.
+//! Imports go only to a topic that the catalog still [hides](crate::Catalog::unfinished), or that
+//! [follows](super::follow) another, so nothing else writes to its partitions. An import that has been
+//! applied before changes nothing, however late it comes.
 //!
 //! The producers of imported batches are not remembered. Their ids come from another cluster, and this one
 //! may give the same id to a new producer, whose first batches would then be dropped as duplicates. The
@@ -18,6 +19,7 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::batch::{self, Header};
 use crate::command::{GroupOffset, Import};
+use crate::copied::unmarked;
 use crate::error::Error;
 use crate::group::Offset;
 use crate::query::Answer;
@@ -35,7 +37,7 @@ const OFFSET_BYTES: usize = 40;
 
 /// Returns the batches that have records in the range of an import. Fails unless all batches are whole and in
 /// order, and fit that range.
-fn batches_of(import: &Import) -> Result<Vec<(Header, Bytes)>, Error> {
+pub(super) fn batches_of(import: &Import) -> Result<Vec<(Header, Bytes)>, Error> {
     let &Import { first_offset, end_offset, is_start, .. } = import;
     let mut batches: Vec<(Header, Bytes)> = batch::split(import.batches.clone()).collect();
     let is_whole = batches.iter().map(|(header, _)| header.bytes).sum::<usize>() == import.batches.len();
@@ -72,7 +74,7 @@ impl<S: Storage> ShardState<S> {
         let head = &mut self.partition_mut(id).head;
         head.end_offset = end_offset;
         // The topic is hidden during its restore and no consumer has read it, so no offsets need to be
-        // skipped after a recovery.
+        // skipped after a recovery. A followed topic gets the lost records again.
         head.rebuilds = rebuilds;
         for (header, batch) in batches {
             if let Some(first_offset) = self.first_offset_of(id, header.producer)
@@ -127,7 +129,7 @@ impl<S: Storage> ShardState<S> {
             }
             visited += 1;
             if let Some(partition) = keys::partition_in(key).filter(|id| id.topic == topic)
-                && let Some((group, offset)) = keys::group_in(key).zip(self.get::<Offset>(key))
+                && let Some((group, offset)) = keys::group_in(key).zip(self.get::<Offset>(key).map(unmarked))
             {
                 bytes += OFFSET_BYTES + group.len() + offset.metadata.len();
                 offsets.push(GroupOffset { group: String::from_utf8_lossy(group).into(), partition, offset });

@@ -11,7 +11,7 @@ use super::partition::Partition;
 use super::state::{OFFSET_OVERHEAD_BYTES, ShardState, offset_weight};
 use super::writes::Writes;
 use crate::group::Offset;
-use crate::limits::{EARLY_PRODUCER_EXPIRY_MS, Limit, PRODUCER_EXPIRY_MS, is_nearly_reached};
+use crate::limits::{EARLY_PRODUCER_EXPIRY_MS, Limit, is_nearly_reached};
 use crate::topic::{PartitionId, TopicId};
 
 /// A topic may hold this many producers for each one that the shard still has room for. So one topic can take
@@ -80,11 +80,12 @@ impl<S: Storage> ShardState<S> {
         let mut crowded = Vec::from_iter(self.partitions.keys().map(|id| id.topic));
         crowded.dedup();
         crowded.retain(|topic| self.is_crowded(*topic, 1));
+        let full_ms = self.cluster_settings().number("producer.id.expiration.ms");
         let keeps_open = self.has_limits();
         for (id, Partition { head, .. }) in &mut self.partitions {
             let before = head.producers.count();
             let is_early = before > ASSURED_PRODUCERS && crowded.contains(&id.topic);
-            let expiry_ms = if is_early { EARLY_PRODUCER_EXPIRY_MS } else { PRODUCER_EXPIRY_MS };
+            let expiry_ms = if is_early { EARLY_PRODUCER_EXPIRY_MS.min(full_ms) } else { full_ms };
             let is_expired = |producer, appended_ms| {
                 now_ms.saturating_sub(appended_ms) > expiry_ms
                     && !(keeps_open && self.open.contains_key(&producer))

@@ -76,12 +76,15 @@ pub struct TailBatch {
     pub max_timestamp: i64,
     pub appended_ms: u64,
     pub bytes: u64,
+    pub records: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     pub head: Head,
     pub aborted: AbortedIndex,
+    /// The [counts](super::counts) of segments, by their end offsets.
+    pub counts: BTreeMap<i64, u64>,
     /// The partition's segments. This list is stored in pages, and each segment is paired with its page
     /// number.
     segments: VecDeque<(u64, Segment)>,
@@ -113,6 +116,7 @@ impl Partition {
         Partition {
             head,
             aborted: AbortedIndex::new(),
+            counts: BTreeMap::new(),
             segments: VecDeque::new(),
             tail: VecDeque::new(),
             bytes: 0,
@@ -140,6 +144,11 @@ impl Partition {
         self.segments.range(self.segments_until(offset)..).map(|(_, segment)| segment)
     }
 
+    /// Returns the offset at which the last segment ends, or else the start offset.
+    pub fn segments_end(&self) -> i64 {
+        self.segments.back().map_or(self.head.start_offset, |(_, last)| last.end_offset)
+    }
+
     /// Returns the number of segments that end at or before `offset`.
     fn segments_until(&self, offset: i64) -> usize {
         self.segments.partition_point(|(_, segment)| segment.end_offset <= offset)
@@ -160,6 +169,7 @@ impl Partition {
             max_timestamp: header.max_timestamp,
             appended_ms,
             bytes: header.bytes as u64,
+            records: header.data_records(),
         };
         if batch.end_offset > self.head.end_offset {
             self.head.end_offset = batch.end_offset;
@@ -204,9 +214,13 @@ impl Partition {
     }
 
     /// Replaces the consecutive segments whose blobs are `old` by `new`, which must end at the same offset.
-    /// Returns the numbers of the segment list's pages that have changed, or `None` if there are no such
-    /// segments.
-    pub fn replace_segments(&mut self, old: &[BlobId], new: Segment) -> Option<BTreeSet<u64>> {
+    /// Returns the numbers of the segment list's pages that have changed and the old segments, or `None` if
+    /// there are no such segments.
+    pub fn replace_segments(
+        &mut self,
+        old: &[BlobId],
+        new: Segment,
+    ) -> Option<(BTreeSet<u64>, Vec<Segment>)> {
         let end = self.segments_until(new.end_offset);
         let start = end.checked_sub(old.len())?;
         let replaced = self.segments.range(start..end);
@@ -217,7 +231,7 @@ impl Partition {
         let (pages, removed): (_, Vec<Segment>) = self.segments.drain(start..end).unzip();
         self.segments.insert(start, (page, new));
         self.bytes = self.bytes + new.blob.size - removed.iter().map(|it| it.blob.size).sum::<u64>();
-        Some(pages)
+        Some((pages, removed))
     }
 
     fn page(&self, number: u64) -> Vec<Segment> {

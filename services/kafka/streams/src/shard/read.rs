@@ -33,6 +33,10 @@ impl<S: Storage> ShardState<S> {
             }
             Query::Seek(seek) => Answer::Data([self.seek(seek)].into()),
             Query::Bounds(ids) => Answer::Bounds(ids.iter().map(|id| self.bounds(*id)).collect()),
+            Query::Cursors(ids) => Answer::Cursors(ids.iter().map(|id| self.cursor(*id)).collect()),
+            Query::Counts(from) => Answer::Counts(
+                from.iter().map(|&(id, at)| Ok((self.bounds(id)?, self.records_from(id, at)?))).collect(),
+            ),
             Query::Expired(rules) => {
                 Answer::Expired(rules.iter().flat_map(|rule| self.expired(rule)).collect())
             }
@@ -62,6 +66,8 @@ impl<S: Storage> ShardState<S> {
             }
             Query::Producers(id) => Answer::Producers(self.producers(*id)),
             Query::DueCompactions(rules) => Answer::DueCompactions(self.due_compactions(rules)),
+            Query::OldTails { rules, segment_bytes } => Answer::Tails(self.old_tails(rules, *segment_bytes)),
+            Query::Unsubscribed { catalog, now_ms } => self.unsubscribed(catalog, *now_ms),
             Query::Limits => Answer::Limits(self.limits.clone()),
             Query::Fences => Answer::Fences(self.fences.values().map(|stored| stored.fence).collect()),
         }
@@ -81,7 +87,7 @@ impl<S: Storage> ShardState<S> {
         }
     }
 
-    fn batch(&self, id: PartitionId, batch: &TailBatch) -> Bytes {
+    pub(super) fn batch(&self, id: PartitionId, batch: &TailBatch) -> Bytes {
         let value = self.value(&keys::batch(id, batch.base_offset));
         value.expect("every batch of a tail has a key").slice(TIME_BYTES..)
     }

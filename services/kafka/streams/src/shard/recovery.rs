@@ -18,7 +18,7 @@ use crate::topic::{PartitionId, TopicId};
 
 /// After a recovery, offsets continue at a multiple of this number. It is greater than the number of records
 /// by which any replica can lag.
-const OFFSET_STEP: i64 = 1_000_000_000_000;
+pub(super) const OFFSET_STEP: i64 = 1_000_000_000_000;
 
 /// The value of `first_new_topic` after a recovery has rebuilt the shard, until a command with a recent time
 /// determines the real id.

@@ -46,7 +46,7 @@ impl<S: Storage> ShardState<S> {
         if is_above(used) && is_above(held()) { Err(Error::ShareExceeded(limit)) } else { Ok(()) }
     }
 
-    fn count_owned(&self, owner: &Application, resource: Resource, prefix: &[u8]) -> u64 {
+    pub(super) fn count_owned(&self, owner: &Application, resource: Resource, prefix: &[u8]) -> u64 {
         let mut count = 0;
         self.store.scan_keys(prefix, prefix, self.store.revision(), &mut |key| {
             count += u64::from(is_owned(owner, resource, &key[1..]));

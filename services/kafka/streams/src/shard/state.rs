@@ -195,6 +195,11 @@ impl<S: Storage> ShardState<S> {
                     self.partition_mut(partition()?).push_segment(page, segment);
                 }
             }
+            keys::COUNT => {
+                let end_offset = keys::number_in(key).ok_or(KEY)? as i64;
+                self.partition_mut(partition()?).counts.insert(end_offset, Reader::whole(value)?);
+            }
+            keys::CURSOR => {}
             keys::BATCH => {
                 let (time, batch) = value.split_first_chunk::<TIME_BYTES>().ok_or(KEY)?;
                 let header = Header::parse(batch).ok_or(Malformed("shard: batch"))?;
@@ -209,8 +214,10 @@ impl<S: Storage> ShardState<S> {
                 let open: Open = Reader::whole(value)?;
                 self.open.insert(open.ticket.producer.id, open);
             }
+            keys::UNSUBSCRIBED => _ = Reader::whole::<u64>(value)?,
             keys::ENDED => _ = Reader::whole::<Ended>(value)?,
             keys::GROUP => drop(Reader::whole::<StoredGroup>(value)?),
+            keys::CONSUMERS | keys::GROUP_SETTINGS => super::consumer_keys::check(key, value)?,
             keys::OFFSET => {
                 self.count_offset(key, 0, offset_weight(key, &value));
                 Reader::whole::<Offset>(value)?;
@@ -229,6 +236,7 @@ impl<S: Storage> ShardState<S> {
         let number = keys::number_in(key).ok_or(KEY);
         match key[0] {
             keys::CATALOG_COUNTERS => catalog.counters = Reader::whole(value)?,
+            keys::CLUSTER_SETTINGS => _ = catalog.set_settings(Reader::whole(value)?),
             keys::MOVE => _ = catalog.moves.insert(TopicId(number?), Reader::whole(value)?),
             keys::TOPIC => catalog.insert(Reader::whole(value)?),
             keys::BROKER => _ = catalog.brokers.insert(number?, Reader::whole(value)?),
@@ -243,7 +251,7 @@ impl<S: Storage> Replicated for ShardState<S> {
 
     /// Rebuilds the in-memory state from `store`. Keys are loaded in ascending order, so a partition's `Head`
     /// is loaded after the limits, and before its producers and then the batches of its tail. A topic is
-    /// loaded after its move.
+    /// loaded after its move and the cluster's settings.
     fn restore(store: State<S>) -> Result<Self, Malformed> {
         let mut state = ShardState {
             store,

@@ -11,7 +11,7 @@ use super::state::ShardState;
 use super::writes::Writes;
 use crate::catalog::allocate_id;
 use crate::error::Error;
-use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, Limit, TRANSACTIONAL_ID_EXPIRY_MS};
+use crate::limits::{EARLY_TRANSACTIONAL_ID_EXPIRY_MS, Limit};
 use crate::query::Answer;
 use crate::topic::PartitionId;
 use crate::transaction::{Enlistment, Phase, Producer, Step, Transaction};
@@ -250,10 +250,9 @@ impl<S: Storage> ShardState<S> {
         };
         let mut idle = Vec::from_iter(all.into_iter().filter_map(with_idle_time));
         idle.sort_unstable();
+        let full_ms = self.cluster_settings().number("transactional.id.expiration.ms");
         for (rank, (idle_ms, key)) in idle.into_iter().rev().enumerate() {
-            if idle_ms
-                > if rank < surplus { EARLY_TRANSACTIONAL_ID_EXPIRY_MS } else { TRANSACTIONAL_ID_EXPIRY_MS }
-            {
+            if idle_ms > full_ms || rank < surplus && idle_ms > EARLY_TRANSACTIONAL_ID_EXPIRY_MS {
                 writes.remove(key);
             }
         }

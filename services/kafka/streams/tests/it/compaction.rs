@@ -216,3 +216,24 @@ fn a_compaction_continues_while_the_start_of_its_partition_rises() {
     let left = fetched.batches.iter().map(|batch| Header::parse(batch).unwrap()).filter(|it| it.records > 0);
     assert_eq!(Vec::from_iter(left.map(|it| (it.base_offset, it.records))), [(60 * 59, 2)]);
 }
+
+#[test]
+fn a_small_tail_is_compacted_once_it_is_old() {
+    // Only the maximum lag overrides the dirty ratio, which the second tombstone does not reach.
+    for (name, last) in [("max.compaction.lag.ms", &[2, 3][..]), ("segment.ms", &[1, 2, 3])] {
+        let mut runner = Runner::new(0, None);
+        let cluster = runner.cluster.clone();
+        let place =
+            runner.create("t", 1, &[("cleanup.policy", "compact"), (name, "3600000")]).partition(0).unwrap();
+        let offsets_at = |runner: &mut Runner, minutes: u64| {
+            cluster.world().ahead_ms = MEMBERS.map(|id| (id, minutes * 60_000)).into();
+            runner.pass(10 * SWEEP_MS);
+            Vec::from_iter(read(runner, place).seen.iter().map(|it| it.offset))
+        };
+        runner.run(append(&cluster, place, &[(1, Some(1)), (2, Some(2)), (1, None)], None));
+        assert_eq!(offsets_at(&mut runner, 20), [0, 1, 2]);
+        assert_eq!(offsets_at(&mut runner, 60), [1, 2]);
+        runner.run(append(&cluster, place, &[(2, None)], None));
+        assert_eq!(offsets_at(&mut runner, 120), last);
+    }
+}

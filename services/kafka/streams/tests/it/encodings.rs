@@ -29,7 +29,7 @@ fn check<T: Encode + Decode + Debug>(name: &str, samples: impl IntoIterator<Item
     check_at(6, name, samples);
 }
 
-fn check_at<T: Encode + Decode + Debug>(level: u32, name: &str, samples: impl IntoIterator<Item = T>) {
+pub fn check_at<T: Encode + Decode + Debug>(level: u32, name: &str, samples: impl IntoIterator<Item = T>) {
     let samples = Vec::from_iter(samples);
     for bytes in samples.iter().map(Writer::whole) {
         assert!(Reader::whole::<T>(bytes.slice(..bytes.len() - 1)).is_err());
@@ -275,7 +275,7 @@ fn errors_keep_their_numbers() {
     check_at(7, "errors", errors.skip(38));
 }
 
-fn stored(shard: &Shard) -> Vec<(Bytes, Bytes)> {
+pub fn stored(shard: &Shard) -> Vec<(Bytes, Bytes)> {
     let store = shard.state.store();
     let mut pairs: Vec<(Bytes, Bytes)> = Vec::new();
     store.scan_keys(&[], &[], store.revision(), &mut |key| {
@@ -328,6 +328,22 @@ fn the_trash_and_quotas_keep_their_encodings() {
     check_at(7, "trash-queries", [Query::Fences]);
     check_at(7, "trash-answers", [Query::Catalog, Query::Fences].map(|query| shard.state.query(&query)));
     check_at(7, "trash-stored", stored(&shard).into_iter().filter(|(key, _)| b"fm".contains(&key[0])));
+}
+
+#[test]
+fn broker_settings_keep_their_encodings() {
+    let (mut shard, catalog) = crate::settings::with_unsubscribed_topic();
+    let queries =
+        [Query::Unsubscribed { catalog, now_ms: 1 }, Query::OldTails { rules: vec![], segment_bytes: 2 }];
+    check_at(7, "settings-answers", [&Query::Catalog, &queries[0]].map(|query| shard.state.query(query)));
+    let Answer::Unsubscribed(unsubscribed) = shard.state.query(&queries[0]) else { panic!("another answer") };
+    let settings = (**shard.state.cluster_settings()).clone();
+    let commands =
+        [Command::SetSettings { expected: 1, settings }, Command::ExpireOffsets { now_ms: 1, unsubscribed }];
+    shard.apply(2, commands[1].clone());
+    check_at(7, "settings-commands", commands);
+    check_at(7, "settings-queries", queries);
+    check_at(7, "settings-stored", stored(&shard).into_iter().filter(|(key, _)| b"FG".contains(&key[0])));
 }
 
 #[test]

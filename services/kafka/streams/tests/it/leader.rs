@@ -124,7 +124,7 @@ impl Leader {
     }
 
     fn apply(&mut self, entry: Bytes, is_leader: bool) {
-        let proposal = Coordinator::decode(entry, 6).unwrap();
+        let proposal = Coordinator::decode(entry, 7).unwrap();
         if let Entry::Proposal(Proposal { command: Command::SetOffsets { offsets, .. }, .. }) = &proposal {
             for (id, offset) in offsets.iter().filter_map(|(id, it)| Some((*id, it.as_ref()?.offset))) {
                 let before = self.committed.insert(id, offset);

@@ -1,12 +1,15 @@
 //! Seeded tests of shards, of the group coordinator, and of members on hosts in memory. Each checker is
 //! proven by a *plant*: a bug in the test's host that it must find.
 
+mod assignors;
 mod clocks;
 mod cluster;
 mod common;
 mod compaction;
+mod consumers;
 mod encodings;
 mod fetches;
+mod follow;
 mod groups;
 mod host;
 mod ids;
@@ -18,6 +21,7 @@ mod model;
 mod outbox;
 mod reader;
 mod recovery;
+mod settings;
 mod shard;
 mod shares;
 mod swarm;

@@ -30,7 +30,7 @@ fn every_method_has_a_path_of_its_own() {
             None => without.push(route.method),
         }
     }
-    assert_eq!(without, ["RangeStream", "Join", "ApplicationSave", "ApplicationRestore"]);
+    assert_eq!(without, ["RangeStream", "TopicCopy", "Join", "ApplicationSave", "ApplicationRestore"]);
 }
 
 #[test]
@@ -46,7 +46,16 @@ fn every_administrative_change_leaves_an_event() {
     // `Join` records its event itself, once the token is verified.
     assert_eq!(
         Vec::from_iter(silent.map(|(_, route)| route.method)),
-        ["Authenticate", "TopicWrite", "BucketHold", "BlobRestore", "RangeRestore", "Join"]
+        [
+            "Authenticate",
+            "TopicWrite",
+            "TopicCopy",
+            "ConsumerGroupCopy",
+            "BucketHold",
+            "BlobRestore",
+            "RangeRestore",
+            "Join"
+        ]
     );
 }
 

@@ -14,13 +14,14 @@ const HEADING: &str = "\
 ";
 
 /// The fields that can identify an item of a list, in order of preference.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "Name",
     "Topic",
     "ResourceName",
     "GroupId",
     "TransactionalId",
     "Key",
+    "User",
     "MemberId",
     "GroupInstanceId",
     "TopicId",

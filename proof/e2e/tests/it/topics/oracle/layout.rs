@@ -44,6 +44,13 @@ struct Field {
     fields: Vec<Field>,
 }
 
+impl Field {
+    /// Returns true for a struct that follows a byte which says whether it is null.
+    fn is_nullable_struct(&self) -> bool {
+        !self.is_list && self.default.is_null()
+    }
+}
+
 impl Layouts {
     pub fn parse(text: &str) -> Layouts {
         let message = |entry: &String| {
@@ -182,13 +189,18 @@ impl Codec {
     fn put(self, field: &Field, value: &Yaml, out: &mut Vec<u8>) {
         let width = width(&field.kind);
         let bytes = match (&*field.kind, value) {
-            ("{", _) => return self.put_struct(&field.fields, value, out),
+            ("{", Yaml::Null) => return out.put_i8(-1),
+            ("{", _) => {
+                out.extend(field.is_nullable_struct().then_some(1));
+                return self.put_struct(&field.fields, value, out);
+            }
+            ("float64", Yaml::Integer(value)) => return out.put_f64(*value as f64),
             ("bool", Yaml::Boolean(value)) => return out.put_u8(u8::from(*value)),
             ("uuid", Yaml::Integer(value)) => return out.put_u128(*value as u128),
             ("uuid", Yaml::String(hex)) => {
                 return out.put_u128(u128::from_str_radix(hex, 16).expect("an id"));
             }
-            (kind, Yaml::Integer(value)) if kind.starts_with("int") => return out.put_int(*value, width),
+            (kind, Yaml::Integer(value)) if kind.contains("int") => return out.put_int(*value, width),
             ("string" | "bytes" | "records", Yaml::Null) => return self.put_length(None, width, out),
             ("string" | "bytes", Yaml::String(text)) => unescape(text),
             ("records", Yaml::Array(batches)) => batches.iter().flat_map(batches::build).collect(),
@@ -237,7 +249,12 @@ impl Codec {
 
     fn take(self, field: &Field, input: &mut &[u8]) -> Yaml {
         match &*field.kind {
-            "{" => self.take_struct(&field.fields, input),
+            "{" => match field.is_nullable_struct() && input.get_i8() < 0 {
+                true => Yaml::Null,
+                false => self.take_struct(&field.fields, input),
+            },
+            "uint16" => Yaml::Integer(input.get_u16().into()),
+            "float64" => Yaml::Integer(input.get_f64() as i64),
             "bool" => Yaml::Boolean(input.get_u8() != 0),
             "uuid" => {
                 let id = input.get_u128();
@@ -266,7 +283,7 @@ impl Codec {
 fn width(kind: &str) -> usize {
     match kind {
         "int8" => 1,
-        "int16" | "string" => 2,
+        "int16" | "uint16" | "string" => 2,
         "int64" => 8,
         _ => 4,
     }

@@ -29,14 +29,16 @@ const RECORDING_PAUSE: Duration = Duration::from_millis(700);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The fields with ids that the broker chooses. A step can name such an id, so that later steps can use it.
-const IDS: [&str; 4] = ["TopicId", "MemberId", "Leader", "ProducerId"];
+const IDS: [&str; 5] = ["TopicId", "MemberId", "Leader", "ProducerId", "SessionId"];
 
 /// The fields whose values are not compared. It only matters whether they are set.
-const OPAQUE: [&str; 11] = [
+const OPAQUE: [&str; 13] = [
     "ClusterId",
     "Port",
     "LogAppendTimeMs",
     "LastTimestamp",
+    "LastFetchTimestamp",
+    "LastCaughtUpTimestamp",
     "TransactionStartTimeMs",
     "LogDir",
     "TotalBytes",
@@ -174,7 +176,7 @@ impl Play<'_> {
     }
 
     /// Makes a field of an answer comparable between runs. Restores the placeholders that [`Self::fill`]
-    /// expands, masks ids and times, and sorts lists of structs.
+    /// expands, masks ids and times, and sorts lists of structs and numbers.
     fn normalize(&mut self, step: &Step, field: &str, value: Yaml) -> Yaml {
         let is_chosen = match &value {
             Yaml::String(text) => !text.is_empty() && !text.starts_with(&self.prefix),
@@ -185,7 +187,7 @@ impl Play<'_> {
             Yaml::Array(items) => {
                 let mut items = Vec::from_iter(items.into_iter().map(|it| self.normalize(step, field, it)));
                 items.retain(|item| !is_of_another_play(&key_of(item)));
-                items.sort_by_key(key_of);
+                items.sort_by_key(|item| (key_of(item), item["ResourceType"].as_i64(), item.as_i64()));
                 Yaml::Array(items)
             }
             Yaml::Hash(map) => {

@@ -29,7 +29,7 @@ HEADING = """\
 # A message has its key, its versions and its flexible versions. A field is name:type:vVERSIONS:#TAG:=DEFAULT.
 """
 
-# Only what a single broker needs, and shorter waits for rebalances and timeouts, differ from Kafka's defaults.
+# Kafka's defaults are changed only for a single broker, for shorter waits, and for repeatable answers.
 SETTINGS = """\
 process.roles=broker,controller
 node.id=1
@@ -44,6 +44,8 @@ transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
 transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 group.initial.rebalance.delay.ms=500
+group.consumer.assignor.offload.enable=false
+broker.session.timeout.ms=300000
 """
 
 
@@ -56,6 +58,8 @@ def words(fields: list[Any], common: dict[str, Any]) -> list[str]:
         word += f":v{field['versions']}" if field["versions"] != "0+" else ""
         word += f":#{field['tag']}" if "tag" in field else ""
         word += f":={str(field['default']).lower()}" if field.get("default", "") != "" else ""
+        is_nullable_struct = inner and kind == field["type"] and "nullableVersions" in field
+        word += ":=null" if is_nullable_struct and "default" not in field else ""
         found += [word, *words(inner, common), "}"] if inner else [word]
     return found
 

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use quorate_api::ApiError;
 use quorate_kv::{Auth, Secret};
+use quorate_pool::FairSemaphore;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-use super::fair_semaphore::FairSemaphore;
-
 /// The maximum length of a password. bcrypt ignores further bytes.
 const MAX_BYTES: usize = 72;
+
+/// The maximum length of a password that is compared with a SCRAM verifier.
+const MAX_SCRAM_BYTES: usize = 1024;
 
 /// The costs that bcrypt supports. Raising the cost by one doubles the time that a hash takes.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
@@ -48,12 +50,30 @@ impl Passwords {
         hash.map(|hash| Secret(hash.into())).map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Returns true if the password matches the hash.
+    /// Like [`hash`](Self::hash), and adds the password's SCRAM verifiers if `serves_scram`.
+    pub async fn store(&self, user: &str, password: String, serves_scram: bool) -> Result<Secret, Status> {
+        let hash = self.hash(user, password.clone()).await?;
+        if !serves_scram {
+            return Ok(hash);
+        }
+        let stored =
+            self.work(user, move || quorate_scram::derive_verifiers(&hash, password.as_bytes())).await?;
+        stored.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// Returns true if the password matches the hash, or the newest SCRAM verifier of a user without a hash.
     ///
     /// # Errors
     /// Fails if too many callers are waiting to authenticate as this user.
     pub async fn is_correct(&self, user: &str, hash: &Secret, password: &str) -> Result<bool, ApiError> {
-        let Ok(hash) = String::from_utf8(hash.0.to_vec()) else { return Ok(false) };
+        if hash.without_verifiers() == Secret::LOCKED
+            && password.len() <= MAX_SCRAM_BYTES
+            && let Some(verifier) = quorate_scram::verifiers(hash).pop()
+        {
+            let password = password.to_owned();
+            return self.work(user, move || verifier.is_password(password.as_bytes())).await;
+        }
+        let Ok(hash) = String::from_utf8(hash.without_verifiers().0.to_vec()) else { return Ok(false) };
         // Copy only the bytes that bcrypt uses, so that a queued call holds little memory.
         let password = password.as_bytes()[..password.len().min(MAX_BYTES)].to_vec();
         let verified = self.work(user, move || bcrypt::verify(password, &hash)).await?;

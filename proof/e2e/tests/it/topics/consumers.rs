@@ -1,0 +1,103 @@
+//! Tests the consumer protocol (KIP-848) through the Kafka port.
+
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use quorate_kafka::Code;
+use quorate_kafka::messages::consumer_group_heartbeat::{Request, Response};
+use quorate_kafka::messages::{consumer_group_describe, incremental_alter_configs as alter, list_groups};
+
+use super::client::Client;
+use super::{client, setup, start};
+
+const GROUP: &str = "readers";
+
+fn joining(pattern: &str) -> Request {
+    Request {
+        group: GROUP.into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_regex: Some(pattern.into()),
+        topic_partitions: Some(Vec::new()),
+        ..Request::default()
+    }
+}
+
+fn send(client: &mut Client, request: &Request) -> Response {
+    client.retry(1, request, |response| response.error)
+}
+
+/// Sends heartbeats without news until the member is assigned exactly these topics.
+fn await_topics(client: &mut Client, epoch: &mut i32, expected: &[u128]) {
+    let mut assigned = || {
+        let request = Request {
+            group: GROUP.into(),
+            member_id: "m".into(),
+            member_epoch: *epoch,
+            ..Request::default()
+        };
+        let response = send(client, &request);
+        assert_eq!(response.error, Code::NONE);
+        *epoch = response.member_epoch;
+        Vec::from_iter(
+            response.assignment.0.into_iter().flat_map(|it| it.topic_partitions).map(|it| it.topic_id),
+        )
+    };
+    wait_until!(assigned() == expected, TIMEOUT, "the topics {expected:?}");
+}
+
+fn set(client: &mut Client, name: &str, value: &str) -> Code {
+    let configs =
+        vec![alter::RequestConfig { name: name.into(), value: Some(value.into()), config_operation: 0 }];
+    let resources = vec![alter::RequestResource { resource_type: 32, resource_name: GROUP.into(), configs }];
+    client.retry(1, &alter::Request { resources, validate_only: false }, |it| it.results[0].error).results[0]
+        .error
+}
+
+#[test]
+fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
+    let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
+    let run = |line: &str| cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    let lines = "user add root:root-secret,user grant-role root root,user add alice:secret,role add shop,\
+        user grant-role alice shop,role grant-permission shop read --prefix kafka/topic/shop.,\
+        role grant-permission shop write --prefix kafka/group/,auth enable";
+    lines.split(',').for_each(|line| drop(run(line)));
+    let mut root = client(&cluster, &[0]).with_login("root", "root-secret");
+    let mut alice = client(&cluster, &[0]).with_login("alice", "secret");
+    let [first, ..] =
+        ["shop.eu.orders", "bank.orders", "shop.orders.old"].map(|it| root.create_topic(it, 2, &[]));
+    assert_eq!(set(&mut alice, "consumer.heartbeat.interval.ms", "1"), Code::INVALID_CONFIG);
+    assert_eq!(set(&mut alice, "consumer.assignment.interval.ms", "0"), Code::NONE);
+    assert_eq!(send(&mut alice, &joining("(")).error, Code::INVALID_REGULAR_EXPRESSION);
+    let unknown = Request { server_assignor: Some("sticky".into()), ..joining("") };
+    assert_eq!(send(&mut alice, &unknown).error, Code::UNSUPPORTED_ASSIGNOR);
+    let hidden = Request { subscribed_topic_names: Some(vec!["bank.orders".into()]), ..joining("") };
+    assert_eq!(send(&mut alice, &hidden).error, Code::TOPIC_AUTHORIZATION_FAILED);
+
+    let mut epoch = send(&mut alice, &joining(".*orders")).member_epoch;
+    await_topics(&mut alice, &mut epoch, &[first]);
+    let second = root.create_topic("shop.us.orders", 1, &[]);
+    await_topics(&mut alice, &mut epoch, &[first, second]);
+    assert!(run("topic groups --user=root:root-secret").contains("Stable"));
+    assert_eq!(root.call(5, &list_groups::Request::default()).groups[0].group_type, "consumer");
+    assert_eq!(root.delete_topic("shop.eu.orders"), Code::NONE);
+    await_topics(&mut alice, &mut epoch, &[second]);
+
+    let describe = consumer_group_describe::Request { groups: vec![GROUP.into()], ..Default::default() };
+    assert_eq!(alice.call(1, &describe).groups[0].members[0].member_epoch, epoch);
+    assert_eq!(send(&mut root, &Request { member_id: "n".into(), ..hidden }).error, Code::NONE);
+    assert_eq!(alice.call(1, &describe).groups[0].error, Code::TOPIC_AUTHORIZATION_FAILED);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn the_settings_of_a_group_are_restored() {
+        let [source, target] = [1, 1].map(start);
+        assert_eq!(set(&mut client(&source, &[0]), "consumer.heartbeat.interval.ms", "6000"), Code::NONE);
+        let folder = source.home().join("backups");
+        let folder = folder.to_str().expect("text");
+        source.ok(0, &["backup", folder]);
+        target.ok(0, &["restore", folder]);
+        assert_eq!(send(&mut client(&target, &[0]), &joining(".*")).heartbeat_interval_ms, 6_000);
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the SCRAM verifier of a login.
+//!
+//! | login | verifier |
+//! |---|---|
+//! | a user | is stored with its password. If only a hash is, the next login with PLAIN adds it |
+//! | an application | is derived from its secret, once on each member |
+//! | an unknown name | none, but it is challenged like a known one |
+//!
+//! So a stranger's attempts cost a few hashes each, and no repeated key derivation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_kv::{Auth, AuthChange, Secret};
+use quorate_scram::{DEFAULT_ITERATIONS, Mechanism, SALT_BYTES, Verifier};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use crate::rights::Users;
+
+/// bcrypt ignores further bytes, so a longer password that matches the hash need not be the user's.
+const MAX_PASSWORD_BYTES: usize = 72;
+
+pub(crate) struct Verifiers {
+    /// The key from which the salts of applications and unknown names are computed.
+    salt_key: Option<[u8; SALT_BYTES]>,
+    /// The verifiers of applications' logins, each with the secret that it is derived from.
+    derived: Mutex<BTreeMap<(String, Mechanism), (Secret, Verifier)>>,
+    derivation: Arc<Semaphore>,
+    /// The users whose verifiers are being added.
+    pending: Mutex<BTreeSet<String>>,
+}
+
+/// Returns the verifiers that are stored with a user's password.
+pub(crate) fn stored(auth: &Auth, name: &str) -> Vec<Verifier> {
+    auth.user(name).and_then(|it| it.password.as_ref()).map(quorate_scram::verifiers).unwrap_or_default()
+}
+
+impl Verifiers {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Verifiers {
+            salt_key: quorate_scram::random().ok(),
+            derived: Mutex::default(),
+            derivation: Arc::new(Semaphore::new(1)),
+            pending: Mutex::default(),
+        })
+    }
+
+    /// Returns the salt and the iteration count for a challenge.
+    pub fn parameters(&self, auth: &Auth, name: &str, mechanism: Mechanism) -> Option<(Vec<u8>, u32)> {
+        let mut salt = Mechanism::Sha256.hmac(&self.salt_key?, name.as_bytes());
+        salt.truncate(SALT_BYTES);
+        let verifier = stored(auth, name).into_iter().find(|it| it.mechanism == mechanism);
+        Some(verifier.map_or((salt, DEFAULT_ITERATIONS), |it| (it.salt, it.iterations)))
+    }
+
+    pub async fn get(self: &Arc<Self>, auth: &Auth, name: &str, mechanism: Mechanism) -> Option<Verifier> {
+        let Some(secret) = auth.applications().secret(name).cloned() else {
+            return stored(auth, name).into_iter().find(|it| it.mechanism == mechanism);
+        };
+        let key = (name.to_owned(), mechanism);
+        let cached = || self.derived.lock().get(&key).filter(|it| it.0 == secret).map(|it| it.1.clone());
+        if let Some(verifier) = cached() {
+            return Some(verifier);
+        }
+        let permit = Arc::clone(&self.derivation).acquire_owned().await.ok()?;
+        if let Some(verifier) = cached() {
+            return Some(verifier);
+        }
+        self.derived.lock().retain(|(login, _), _| auth.applications().by_login(login).is_some());
+        let (salt, iterations) = self.parameters(auth, name, mechanism)?;
+        let this = Arc::clone(self);
+        // The result is kept even if the client has gone.
+        let derive = move || {
+            let verifier = Verifier::of_password(mechanism, &secret.0, &salt, iterations);
+            this.derived.lock().insert(key, (secret, verifier.clone()));
+            drop(permit);
+            verifier
+        };
+        spawn_blocking(derive).await.ok()
+    }
+
+    /// Stores the verifiers of a password that has just matched its hash in `auth`. That happens in the
+    /// background, since a login must not depend on a majority. After a failure, the next login tries again.
+    pub fn add_if_missing(self: &Arc<Self>, users: &Arc<dyn Users>, auth: &Auth, name: &str, password: &str) {
+        let Some(hash) = auth.user(name).and_then(|it| it.password.clone()) else { return };
+        let is_missing = hash.verifiers().is_empty() && auth.applications().by_login(name).is_none();
+        let is_possible = password.len() <= MAX_PASSWORD_BYTES && users.can_change();
+        if !is_missing || !is_possible || !self.pending.lock().insert(name.into()) {
+            return;
+        }
+        let this = Arc::clone(self);
+        let users = Arc::clone(users);
+        let [name, password] = [name, password].map(String::from);
+        tokio::spawn(async move {
+            let derive = move || quorate_scram::derive_verifiers(&hash, password.as_bytes());
+            if let Ok(Ok(password)) = spawn_blocking(derive).await {
+                users.change(AuthChange::UserAddVerifiers { name: name.clone(), password }).await;
+            }
+            this.pending.lock().remove(&name);
+        });
+    }
+}

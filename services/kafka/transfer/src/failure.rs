@@ -1,0 +1,74 @@
+//! Sorts the errors of both clusters by whether they pass without an operator.
+
+use std::fmt::Display;
+
+use quorate_client::ClientError;
+use quorate_kafka::Code;
+
+/// Why a step has failed. Each step can be repeated, whatever it has changed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Failure {
+    /// An operator must act.
+    pub is_permanent: bool,
+    pub message: String,
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
+
+impl Failure {
+    pub(crate) fn transient(message: impl Display) -> Self {
+        Failure { is_permanent: false, message: message.to_string() }
+    }
+
+    pub(crate) fn permanent(message: impl Display) -> Self {
+        Failure { is_permanent: true, message: message.to_string() }
+    }
+
+    pub(crate) fn of_status(code: tonic::Code, message: impl Display) -> Self {
+        use tonic::Code::{DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented};
+        let is_permanent =
+            [DataLoss, FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented].contains(&code);
+        Failure { is_permanent, message: message.to_string() }
+    }
+
+    pub(crate) fn about(self, subject: impl Display) -> Self {
+        Failure { message: format!("{subject}: {}", self.message), ..self }
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        match error {
+            _ if error.is_unimplemented() => {
+                Failure::permanent("this needs members of release 0.5 or later (see `quorate upgrade`)")
+            }
+            ClientError::Refused { code, .. } => Failure::of_status(code, error),
+            _ => Failure::transient(error),
+        }
+    }
+}
+
+/// Checks an error code of the source.
+pub(crate) fn check(code: Code) -> Result<()> {
+    let meaning = match code {
+        Code::NONE => return Ok(()),
+        Code::TOPIC_AUTHORIZATION_FAILED => {
+            return Err(Failure::permanent("the source's user needs Read and DescribeConfigs on the topic"));
+        }
+        Code::GROUP_AUTHORIZATION_FAILED | Code::CLUSTER_AUTHORIZATION_FAILED => {
+            return Err(Failure::permanent("the source's user needs Describe on the cluster and the groups"));
+        }
+        Code::OFFSET_OUT_OF_RANGE => "no longer has the next offset",
+        Code::UNKNOWN_TOPIC_OR_PARTITION | Code::UNKNOWN_TOPIC_ID => "does not know the topic",
+        // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH and OFFSET_NOT_AVAILABLE have the numbers.
+        Code::LEADER_NOT_AVAILABLE | Code::NOT_LEADER_OR_FOLLOWER | Code(74 | 75 | 78) => {
+            "is changing leaders"
+        }
+        Code::COORDINATOR_LOAD_IN_PROGRESS | Code::COORDINATOR_NOT_AVAILABLE | Code::NOT_COORDINATOR => {
+            "is changing coordinators"
+        }
+        Code::UNSTABLE_OFFSET_COMMIT => "has an offset in an open transaction",
+        _ => "has refused a request",
+    };
+    Err(Failure::transient(format!("the source {meaning} (Kafka's error {})", code.0)))
+}
