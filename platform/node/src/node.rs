@@ -5,6 +5,7 @@
 //! [`Groups`](groups::Groups). Nothing here depends on a particular consensus protocol: messages pass as
 //! bytes.
 
+pub mod clock_lead;
 pub mod descriptors;
 pub mod disk_limits;
 pub mod disk_watch;
@@ -129,6 +130,7 @@ pub struct NodeContext {
     pub waiting_replicas: AtomicUsize,
     /// The number of replicas, other than caches, whose large states are still being read after a start.
     pub unread_replicas: AtomicUsize,
+    pub clock_lead: clock_lead::ClockLead,
     /// When the member started. [`NodeContext::now_ms`] counts from this instant.
     pub started: Instant,
 }

@@ -279,7 +279,9 @@ impl<H: KindHost> Applier<H> {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic_ms: self.host.replica().node.now_ms(), wall_us: ticks::wall_us() }
+        let node = &self.host.replica().node;
+        let monotonic_ms = node.now_ms();
+        Now { monotonic_ms, wall_us: node.clock_lead.correct(ticks::wall_us(), monotonic_ms) }
     }
 
     fn step(&mut self, input: Input<InputOf<H>>) {

@@ -341,6 +341,28 @@ async fn a_leader_whose_clock_is_a_year_ahead_stops_no_transactions() {
 mod long {
     use super::*;
 
+    /// Member 1 knows only its own clock and that of member 0, so it cannot tell which is wrong.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_of_two_known_clocks_stops_no_transactions_of_the_other_member() {
+        for (members_ahead, callers) in [(&[1, 2][..], &[1][..]), (&[1], &[1, 0])] {
+            let mut cluster = Cluster::prepare(setup(3));
+            let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+            members_ahead.iter().for_each(|at| cluster.set_binary(*at, &ahead));
+            cluster.start_all();
+            cluster.await_level();
+            cluster.retry(&[1], &["keyspace", "create", "alone", "--replicas=1"], TIMEOUT);
+            cluster.retry(&[1], &["keyspace", "move", "alone", "m1"], TIMEOUT);
+            let request = || puts(&["alone", "default"], "key", 0);
+            wait_until!(cluster.raw(1).call(request()).await.is_ok(), TIMEOUT, "no transaction commits");
+            cluster.kill(2);
+            cluster.kill(1);
+            cluster.restart(1);
+            for &at in callers {
+                wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at {at}");
+            }
+        }
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn the_clocks_are_read_before_the_first_transaction() {
         let mut cluster = Cluster::prepare(setup(3));

@@ -199,6 +199,7 @@ fn context(
         memory,
         waiting_replicas: 0.into(),
         unread_replicas: 0.into(),
+        clock_lead: Default::default(),
         started: Instant::now(),
     });
     Ok((node, Inputs { log: log_inputs, manager: manager_inputs, stop_reasons }))

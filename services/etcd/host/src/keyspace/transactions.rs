@@ -74,13 +74,20 @@ impl KeyspaceReplica {
         }
     }
 
-    /// Returns a time that the clocks of a majority have reached, if it is known. A group refuses all that is
-    /// a minute older than the latest transaction. So a leader that dated one by its own fast clock would
-    /// stop the group's transactions until the other clocks had caught up.
+    /// Returns the time of a new transaction, if the clocks of a majority are known. A group refuses all that
+    /// is a minute older than both its latest transaction and its leader's clock. While the clocks disagree
+    /// and none breaks the tie, this member uses its own, but the groups that it leads go by the slower one.
+    /// So a wrong clock does not stop the transactions of other members.
     async fn majority_time_us(&self) -> Option<u64> {
         let volumes = self.cluster.volumes()?.volumes;
         volumes.stamp_ms().await.ok()?;
-        Some(volumes.time()?.reached_us)
+        let time = volumes.time()?;
+        let own_us = wall_us();
+        let now_us = own_us.min(time.stamp_us).max(time.reached_us);
+        if now_us > time.reached_us {
+            self.node.clock_lead.set(own_us - time.reached_us, self.node.now_ms());
+        }
+        Some(now_us)
     }
 
     /// Delivers an outgoing message of a transaction across keyspaces. A message to a group without a leader
