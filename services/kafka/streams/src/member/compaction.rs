@@ -79,7 +79,12 @@ impl Shard {
         let Some(topic) = catalog.by_id(due.partition.topic).filter(|it| it.settings.is_compacted()) else {
             return Ok(());
         };
-        let result = self.compact(due, topic).await;
+        let is_thorough = topic.settings.max_compaction_lag_ms().is_some();
+        let mut result = self.compact(due, topic, is_thorough).await;
+        if is_thorough && result == Err(Error::SegmentTooLarge) {
+            // A batch that grows too much must not keep the rest of its partition from being compacted.
+            result = self.compact(due, topic, false).await;
+        }
         match result {
             // Another leader has changed the partition, or the topic has been deleted.
             Ok(()) | Err(Error::StaleOffload | Error::OffsetOutOfRange | Error::NoSuchTopic) => {}
@@ -93,9 +98,9 @@ impl Shard {
         result
     }
 
-    async fn compact(&self, due: Due, topic: &Topic) -> Result<(), Error> {
+    async fn compact(&self, due: Due, topic: &Topic, is_thorough: bool) -> Result<(), Error> {
         let mut cleaner = Cleaner::new(due, self.streams.options.compaction_bytes);
-        cleaner.is_thorough = topic.settings.max_compaction_lag_ms().is_some();
+        cleaner.is_thorough = is_thorough;
         let mut dirty = Segments::new(self, due.partition, due.dirty_offset);
         while let Some((_, data)) = dirty.next(cleaner.due.end_offset).await? {
             cleaner = dirty.pass(cleaner, data, true).await?.cleaner;

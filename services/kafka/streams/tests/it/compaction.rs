@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use quorate_streams::batch::{HEADER_BYTES, Header, assemble};
-use quorate_streams::record::build;
+use quorate_streams::limits::MAX_BATCH_BYTES;
+use quorate_streams::record::{Record, build};
 use quorate_streams::{Append, Read};
 
 use crate::cluster::{Cluster, MEMBERS, Plant, Runner, SWEEP_MS};
@@ -236,4 +237,24 @@ fn a_small_tail_is_compacted_once_it_is_old() {
         runner.run(append(&cluster, place, &[(2, None)], None));
         assert_eq!(offsets_at(&mut runner, 120), last);
     }
+}
+
+#[test]
+fn a_batch_that_would_outgrow_its_segment_does_not_stop_a_compaction_with_a_maximum_lag() {
+    const ZSTD: i16 = 4;
+    let mut runner = Runner::new(0, None);
+    let cluster = runner.cluster.clone();
+    let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
+    let place = runner.create("t", 1, &settings).partition(0).unwrap();
+    let long_key = vec![2; MAX_BATCH_BYTES - HEADER_BYTES - 60];
+    let large = Record { key: Some(&long_key), ..record(&2, Some(&[0; 8])) };
+    let plain = build(&[record(&1, Some(&[0; 8])), large], None);
+    let batch =
+        assemble(&Header { attributes: ZSTD, ..Header::parse(&plain).unwrap() }, &plain[HEADER_BYTES..]);
+    let first = Append { partition: place.1, batch, first_new_producer: 0, ticket: None };
+    runner.run(cluster.member(1).append(vec![(place.0, first)])).remove(0).unwrap();
+    runner.run(append(&cluster, place, &[(1, Some(1)), (3, Some(1)), (3, Some(2))], None));
+    flush(&mut runner, place);
+    let keys = read(&mut runner, place).seen.into_iter().map(|it| it.key);
+    assert_eq!(Vec::from_iter(keys.filter(|key| *key != FILLER)), [1, 2, 1, 3]);
 }
