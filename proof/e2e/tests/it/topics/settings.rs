@@ -104,6 +104,27 @@ mod long {
     use super::*;
 
     #[test]
+    fn a_request_grows_only_so_far_by_decompression() {
+        use quorate_streams::batch::{GZIP, HEADER_BYTES, Header, assemble};
+        use quorate_streams::compaction::Compression;
+
+        let cluster = start();
+        let kafka = &mut client(&cluster, &[0]);
+        kafka.create_topic("t", 1, &[("compression.type", "uncompressed")]);
+        let plain = batch(&[vec![0; 1_000_000]], 0, None);
+        let header = Header { attributes: GZIP, ..Header::parse(&plain).expect("a header") };
+        let compressed = assemble(&header, &records::Codecs.gzip(&plain[HEADER_BYTES..]));
+        let mut request = production("t", 0, compressed.clone());
+        for later in vec![compressed; 8].into_iter().chain([batch(&["small"], 0, None)]) {
+            request.topics.extend(production("t", 0, later).topics);
+        }
+        let answer = kafka.retry(7, &request, |it| it.topics[0].partitions[0].error);
+        let codes = Vec::from_iter(answer.topics.iter().map(|it| it.partitions[0].error));
+        assert_eq!(codes[0], Code::NONE);
+        assert_eq!(codes[8..], [Code::KAFKA_STORAGE_ERROR; 2]);
+    }
+
+    #[test]
     fn a_refused_batch_names_its_bad_records() {
         let cluster = start();
         let kafka = &mut client(&cluster, &[0]);

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_budget::Budget;
+use quorate_budget::{Budget, Lease};
 use quorate_pool::panics::contain;
 use quorate_streams::batch::Header;
+use quorate_streams::limits::MAX_BATCH_BYTES;
 use quorate_streams::settings::is_internal_topic;
 use quorate_streams::transaction::{Enlistment, Producer, Ticket};
 use quorate_streams::{Append, Appended, Error, Topic};
@@ -33,6 +34,29 @@ const USUAL_RATIO: usize = 16;
 /// What has become of one batch.
 type Outcome = (Result<Appended, Refusal>, Vec<ResponseRecordError>);
 
+/// The memory by which `compression.type` has made batches larger than the requests that are charged for them.
+#[derive(Default)]
+struct Growth {
+    bytes: usize,
+    leases: Vec<Lease>,
+    /// Once a batch has found no room, the later ones are refused too, so that none overtakes it.
+    is_exhausted: bool,
+}
+
+impl Growth {
+    fn add(&mut self, call: &Call<'_>, bytes: usize) -> Result<(), Error> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        self.bytes += bytes;
+        let lease = call.service.budgets.requests.try_acquire(&call.peer.client, bytes).ok();
+        let lease = lease.filter(|_| self.bytes <= MAX_BATCH_BYTES);
+        self.is_exhausted = lease.is_none();
+        self.leases.push(lease.ok_or(Error::Overloaded)?);
+        Ok(())
+    }
+}
+
 /// Returns the producer of a transactional batch.
 fn writer_of(append: &Append) -> Option<Producer> {
     let header = Header::parse(&append.batch).filter(Header::is_transactional)?;
@@ -54,6 +78,7 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
     let mut appends = Vec::new();
     let mut record_errors = Vec::new();
     let mut room = MAX_RECORD_ERRORS;
+    let mut growth = Growth::default();
     for (call, request) in &requests {
         let first_of_request = appends.len();
         for topic in &request.topics {
@@ -65,7 +90,7 @@ pub(super) async fn serve(requests: Vec<(Call<'_>, Request)>) -> Reply {
                 _ => Err(Code::INVALID_REQUIRED_ACKS),
             };
             for partition in &topic.partitions {
-                let admitted = call.admit(&known, found, partition, now_ms).await;
+                let admitted = call.admit(&known, found, partition, now_ms, &mut growth).await;
                 record_errors.push(admitted.as_ref().err().map_or_else(Vec::new, |it| list(it, &mut room)));
                 appends.push(admitted.map_err(|it| it.refusal));
             }
@@ -137,6 +162,7 @@ impl Call<'_> {
         topic: Result<&Arc<Topic>, Code>,
         requested: &RequestPartition,
         now_ms: Result<i64, Error>,
+        growth: &mut Growth,
     ) -> Result<(u8, Append), Rejection> {
         let (shard, partition) = known.partition(topic, requested.index)?;
         let topic = topic?;
@@ -148,13 +174,18 @@ impl Call<'_> {
         {
             return Err(Error::TopicIsFollowed.into());
         }
+        if growth.is_exhausted {
+            return Err(Error::Overloaded.into());
+        }
         let now_ms = now_ms?;
         let batch: Bytes = requested.records.0.first().cloned().unwrap_or_default();
+        let sent_bytes = batch.len();
         let batch = match records::is_compressed(&batch) || topic.settings.codec().is_some_and(|it| it != 0) {
             true => self.admit_compressed(batch, topic, now_ms).await?,
             false => records::admit_within(batch, &topic.settings, now_ms, MAX_OPENED_BYTES)?
                 .ok_or_else(records::too_large)?,
         };
+        growth.add(self, batch.len().saturating_sub(sent_bytes))?;
         Ok((shard, Append { partition, batch, first_new_producer: topic.first_new_producer, ticket: None }))
     }
 
