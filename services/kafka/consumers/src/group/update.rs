@@ -123,6 +123,17 @@ impl Group {
             + self.subscriptions.growth(from, to, new)
     }
 
+    /// Removes new topics and partitions from a resolution, if the member keeps its subscription. Topics
+    /// that have been deleted or hidden from the user still leave the subscription.
+    pub fn defer_new_partitions(&self, update: &Update, resolution: &mut Resolution) {
+        let (from, to) = self.numbers(update);
+        if let Some(topics) = resolution.topics.as_mut().filter(|_| from == Some(to)) {
+            let mut known = self.subscriptions.get(to).topics.clone();
+            known.retain(|id, _| topics.contains_key(id));
+            *topics = known;
+        }
+    }
+
     /// Applies an update that [is resolved](Self::is_resolved).
     pub fn apply(
         &mut self,

@@ -145,11 +145,16 @@ impl Coordinator {
         resolution: Option<Resolution>,
         answer: impl FnOnce(Progress) -> GroupAnswer,
     ) -> Result<Served, Error> {
-        let Some(resolution) = resolution.filter(|it| group.is_resolved(&update, it)) else {
+        let Some(mut resolution) = resolution.filter(|it| group.is_resolved(&update, it)) else {
             return Ok(Served::Now(GroupAnswer::Lookup(group.lookup(update, scope.now.stamp))));
         };
-        let more_bytes = group.growth(&update, &resolution);
-        self.check_room(scope.state, scope.owner, false, &|| group.bytes(), more_bytes)?;
+        let mut more_bytes = group.growth(&update, &resolution);
+        if self.check_room(scope.state, scope.owner, false, &|| group.bytes(), more_bytes).is_err() {
+            // A refusal is fatal for a consumer. Its next heartbeat finds the new partitions again.
+            group.defer_new_partitions(&update, &mut resolution);
+            more_bytes = group.growth(&update, &resolution);
+            self.check_room(scope.state, scope.owner, false, &|| group.bytes(), more_bytes)?;
+        }
         let progress = group.apply(update, resolution, &scope.policy(), scope.now)?;
         self.bytes += more_bytes;
         Ok(Served::AfterChanges(answer(progress)))

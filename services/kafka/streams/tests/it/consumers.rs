@@ -282,6 +282,16 @@ fn the_limits_of_a_shard_refuse_only_what_is_new() {
 }
 
 #[test]
+fn new_partitions_wait_for_room_in_a_full_shard() {
+    let mut test = Test::with_two();
+    test.leader.shard.apply(0, Command::SetLimits(vec![(Limit::MembershipBytes, 2_000)]));
+    test.topics = topics([30]);
+    assert_eq!(test.beat(full("a", 2, &[0])), Ok((3, vec![0])));
+    test.leader.shard.apply(0, Command::SetLimits(vec![(Limit::MembershipBytes, 1_000_000)]));
+    assert_eq!(test.beat(full("a", 3, &[0])).unwrap().1.len(), 15);
+}
+
+#[test]
 fn encodings_do_not_change() {
     let mut test = Test::new();
     let heartbeat = MemberCall::Heartbeat(Heartbeat { assignor: Some(Assignor::Range), ..full("a", 0, &[]) });
