@@ -27,7 +27,25 @@ pub struct Metadata {
 
 impl Metadata {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
+        Self::read(&mut Input { bytes, items_left: MAX_ITEMS })
+    }
+
+    /// Parses the metadata of a member's protocols, which share one limit of items.
+    pub(crate) fn of_protocols(protocols: &[(String, Bytes)]) -> Option<Self> {
+        let ((_, bytes), others) = protocols.split_first()?;
         let mut input = Input { bytes, items_left: MAX_ITEMS };
+        let mut first = Self::read(&mut input)?;
+        // Some clients list their partitions only with the protocols that are cooperative.
+        for (_, bytes) in others {
+            if first.owned.is_empty() {
+                input = Input { bytes, items_left: input.items_left };
+                first.owned = Self::read(&mut input)?.owned;
+            }
+        }
+        Some(first)
+    }
+
+    fn read(input: &mut Input<'_>) -> Option<Self> {
         let version = input.i16().filter(|version| *version >= 0)?;
         let names = (0..input.count()?).map(|_| input.text()).collect::<Option<_>>()?;
         input.user_data()?;

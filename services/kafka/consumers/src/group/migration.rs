@@ -24,16 +24,6 @@ pub struct ClassicMember {
     pub assignment: Bytes,
 }
 
-fn metadata_of(profile: &Profile) -> Option<Metadata> {
-    let mut all = profile.protocols.iter().map(|(_, metadata)| Metadata::parse(metadata));
-    let mut first = all.next()??;
-    // Some clients list their partitions only with the protocols that are cooperative.
-    if first.owned.is_empty() {
-        first.owned = all.flatten().map(|it| it.owned).find(|owned| !owned.is_empty()).unwrap_or_default();
-    }
-    Some(first)
-}
-
 /// Finds partitions by the names of their topics.
 struct Names<'a>(BTreeMap<&'a str, &'a Topic>);
 
@@ -78,7 +68,8 @@ impl Group {
         let mut mentioned = BTreeSet::new();
         let mut numbers = BTreeMap::new();
         for ClassicMember { id, profile, assignment } in members {
-            let Metadata { names, owned, rack } = metadata_of(&profile).ok_or(Refusal::NotConvertible)?;
+            let Metadata { names, owned, rack } =
+                Metadata::of_protocols(&profile.protocols).ok_or(Refusal::NotConvertible)?;
             let assigned = parse_assignment(&assignment).ok_or(Refusal::NotConvertible)?;
             mentioned.extend(names.iter().chain(owned.keys()).chain(assigned.keys()).cloned());
             let next = numbers.len() as u64;
@@ -137,7 +128,8 @@ impl Group {
         profile: Profile,
         user: String,
     ) -> Result<Update, Refusal> {
-        let Metadata { names, owned, rack } = metadata_of(&profile).ok_or(Refusal::InconsistentProtocol)?;
+        let Metadata { names, owned, rack } =
+            Metadata::of_protocols(&profile.protocols).ok_or(Refusal::InconsistentProtocol)?;
         let instance = profile.instance.as_deref();
         if instance.is_some() && !is_new {
             self.member(&id, instance)?;

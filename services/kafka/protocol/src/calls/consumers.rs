@@ -8,6 +8,7 @@ use quorate_streams::consumer::{
     STATIC_LEAVE_EPOCH, Viewer,
 };
 use quorate_streams::group::{GroupAnswer, GroupCall};
+use quorate_streams::limits::MAX_PARTITIONS;
 use quorate_streams::{Catalog, Error, Task, TopicId};
 
 use super::Call;
@@ -42,12 +43,14 @@ fn flaw_of(request: &consumer_group_heartbeat::Request, version: i16) -> Option<
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
     let is_static_leave = request.member_epoch == STATIC_LEAVE_EPOCH;
+    let name_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let rules = [
         (is_blank(&request.group), "the group id is empty"),
         (is_blank(&request.member_id) && (version >= 1 || !is_joining), "the member id is empty"),
         (request.member_id.len() > MAX_MEMBER_ID_BYTES, "the member id has more than 1,024 bytes"),
         (request.instance_id.as_ref().is_some_and(is_blank), "the instance id is empty"),
         (request.rack_id.as_ref().is_some_and(is_blank), "the rack id is empty"),
+        (name_count > MAX_PARTITIONS as usize, "the subscription names more than 20,000 topics"),
         (request.member_epoch < STATIC_LEAVE_EPOCH, "the member epoch is below -2"),
         (is_static_leave && request.instance_id.is_none(), "the member epoch -2 needs an instance id"),
         (is_joining && request.rebalance_timeout_ms < 0, "the first heartbeat needs a rebalance timeout"),

@@ -292,6 +292,15 @@ fn new_partitions_wait_for_room_in_a_full_shard() {
 }
 
 #[test]
+fn the_protocols_of_a_join_share_one_limit_of_items() {
+    let names = (0..7_000).map(|number| format!("t{number}")).collect();
+    let metadata = Metadata { names, ..Metadata::default() }.encode();
+    let mut large = join(&named(""), "old");
+    large.member.protocols = vec![("range".into(), metadata); 16];
+    assert_eq!(Test::with_two().call(MemberCall::ClassicJoin(large)), Err(Error::InconsistentProtocol));
+}
+
+#[test]
 fn encodings_do_not_change() {
     let mut test = Test::new();
     let heartbeat = MemberCall::Heartbeat(Heartbeat { assignor: Some(Assignor::Range), ..full("a", 0, &[]) });
