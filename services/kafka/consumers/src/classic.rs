@@ -72,13 +72,17 @@ impl Metadata {
 
 /// Returns `None` if an assignment is malformed, or has user data, which only its own assignor can produce.
 pub fn parse_assignment(bytes: &[u8]) -> Option<NamedPartitions> {
+    read_assignment(bytes, false)
+}
+
+pub(crate) fn read_assignment(bytes: &[u8], ignores_user_data: bool) -> Option<NamedPartitions> {
     if bytes.is_empty() {
         return Some(NamedPartitions::new());
     }
     let mut input = Input { bytes, items_left: MAX_ITEMS };
     input.i16().filter(|version| *version >= 0)?;
     let partitions = input.partitions()?;
-    input.user_data()?.is_empty().then_some(partitions)
+    (input.user_data()?.is_empty() || ignores_user_data).then_some(partitions)
 }
 
 /// Encodes an assignment in version 0, which has the same fields as all later versions.

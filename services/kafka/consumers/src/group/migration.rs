@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::update::{Kind, Update};
 use super::{Group, Now, Session, State};
-use crate::classic::{Metadata, NamedPartitions, encode_assignment, parse_assignment};
+use crate::classic::{Metadata, NamedPartitions, encode_assignment, read_assignment};
 use crate::record::{Head, Member, Partition, Profile, Resolved, Subscription, Topic, Topics};
 use crate::request::{JOIN_EPOCH, Refusal};
 
@@ -70,7 +70,9 @@ impl Group {
         for ClassicMember { id, profile, assignment } in members {
             let Metadata { names, owned, rack } =
                 Metadata::of_protocols(&profile.protocols).ok_or(Refusal::NotConvertible)?;
-            let assigned = parse_assignment(&assignment).ok_or(Refusal::NotConvertible)?;
+            // With this assignor, librdkafka echoes a member's previous partitions as user data.
+            let is_sticky = profile.protocols.iter().all(|(name, _)| name == "cooperative-sticky");
+            let assigned = read_assignment(&assignment, is_sticky).ok_or(Refusal::NotConvertible)?;
             mentioned.extend(names.iter().chain(owned.keys()).chain(assigned.keys()).cloned());
             let next = numbers.len() as u64;
             let number = *numbers.entry(names.clone()).or_insert(next);

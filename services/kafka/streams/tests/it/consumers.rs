@@ -301,6 +301,18 @@ fn the_protocols_of_a_join_share_one_limit_of_items() {
 }
 
 #[test]
+fn the_user_data_of_cooperative_sticky_does_not_prevent_a_conversion() {
+    let mut test = Test::new();
+    let MemberCall::ClassicJoin(mut sticky) = classic_join("", &[]) else { panic!() };
+    sticky.member.protocols[0].0 = "cooperative-sticky".into();
+    test.leader.send(request(MemberCall::ClassicJoin(sticky), None));
+    test.leader.pass(600);
+    let assignment = bytes::Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x01x");
+    test.leader.call(sync(&named("old"), 1, vec![("old".into(), assignment)])).unwrap();
+    test.beat(full("new", 0, &[])).unwrap();
+}
+
+#[test]
 fn encodings_do_not_change() {
     let mut test = Test::new();
     let heartbeat = MemberCall::Heartbeat(Heartbeat { assignor: Some(Assignor::Range), ..full("a", 0, &[]) });
