@@ -111,6 +111,11 @@ impl Coordinator {
                 let first = profile.protocols.first().filter(|_| join.protocol_type == PROTOCOL_TYPE);
                 let protocol = first.ok_or(Error::InconsistentProtocol)?.0.clone();
                 let is_new = id.is_empty();
+                let Policy { can_upgrade, can_downgrade, .. } = scope.policy();
+                let can_migrate = can_upgrade || can_downgrade;
+                if is_new && !can_migrate {
+                    return Err(Error::InconsistentProtocol);
+                }
                 if is_new && join.needs_known_id && profile.instance.is_none() {
                     return Ok(Served::Now(GroupAnswer::IdRequired(join.new_id)));
                 }

@@ -313,6 +313,13 @@ fn the_user_data_of_cooperative_sticky_does_not_prevent_a_conversion() {
 }
 
 #[test]
+fn no_classic_member_is_added_while_migration_is_disabled() {
+    let mut test = Test::with_two();
+    test.set("group.consumer.migration.policy", "disabled");
+    assert_eq!(test.call(classic_join("", &[])), Err(Error::InconsistentProtocol));
+}
+
+#[test]
 fn encodings_do_not_change() {
     let mut test = Test::new();
     let heartbeat = MemberCall::Heartbeat(Heartbeat { assignor: Some(Assignor::Range), ..full("a", 0, &[]) });
