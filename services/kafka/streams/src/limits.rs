@@ -10,6 +10,9 @@ use quorate_protocol::layout;
 /// The maximum number of partitions of all topics together.
 pub const MAX_PARTITIONS: u32 = 20_000;
 
+/// The maximum length of a member id that a consumer chooses.
+pub const MAX_MEMBER_ID_BYTES: usize = 1_024;
+
 /// The maximum size of a batch, whatever the topic's `max.message.bytes` says.
 pub const MAX_BATCH_BYTES: usize = 8 << 20;
 

@@ -8,7 +8,7 @@ use quorate_streams::consumer::{
     STATIC_LEAVE_EPOCH, Viewer,
 };
 use quorate_streams::group::{GroupAnswer, GroupCall};
-use quorate_streams::limits::MAX_PARTITIONS;
+use quorate_streams::limits::{MAX_MEMBER_ID_BYTES, MAX_PARTITIONS};
 use quorate_streams::{Catalog, Error, Task, TopicId};
 
 use super::Call;
@@ -18,8 +18,6 @@ use crate::messages::{consumer_group_describe as describe, consumer_group_heartb
 use crate::patterns::{MAX_AUTOMATON_BYTES, match_all};
 use crate::rights::Right;
 use crate::wire::Nullable;
-
-const MAX_MEMBER_ID_BYTES: usize = 1_024;
 
 pub(super) const NOT_UPGRADED: &str =
     "the consumer protocol needs release 0.5 on all members: see `quorate upgrade`";

@@ -19,6 +19,7 @@ use crate::command::Command;
 use crate::consumer::{MemberCall, MemberRequest, policy};
 use crate::error::Error;
 use crate::group::{GroupAnswer, GroupCall, GroupRecord, Identity, Joined, Member, Offset, Sync};
+use crate::limits::MAX_MEMBER_ID_BYTES;
 use crate::shard::Output;
 use crate::topic::PartitionId;
 
@@ -110,6 +111,9 @@ impl Coordinator {
                 let ClassicMember { id, profile, .. } = from_member(join.member);
                 let first = profile.protocols.first().filter(|_| join.protocol_type == PROTOCOL_TYPE);
                 let protocol = first.ok_or(Error::InconsistentProtocol)?.0.clone();
+                if id.len() > MAX_MEMBER_ID_BYTES {
+                    return Err(Error::UnknownMember);
+                }
                 let is_new = id.is_empty();
                 let Policy { can_upgrade, can_downgrade, .. } = scope.policy();
                 let can_migrate = can_upgrade || can_downgrade;

@@ -320,6 +320,11 @@ fn no_classic_member_is_added_while_migration_is_disabled() {
 }
 
 #[test]
+fn a_classic_member_cannot_choose_an_oversized_id() {
+    assert_eq!(Test::with_two().call(classic_join(&"x".repeat(1_025), &[])), Err(Error::UnknownMember));
+}
+
+#[test]
 fn encodings_do_not_change() {
     let mut test = Test::new();
     let heartbeat = MemberCall::Heartbeat(Heartbeat { assignor: Some(Assignor::Range), ..full("a", 0, &[]) });
