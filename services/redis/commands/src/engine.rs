@@ -221,6 +221,7 @@ impl Engine {
     /// Fails if the session cannot be decoded.
     pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
         let mut client = Client::restore(id, session, now_ms)?;
+        self.restore_provisional_login(&mut client);
         self.detach(id);
         client.written_at = self.db.table.position();
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
@@ -271,6 +272,8 @@ impl Engine {
         if conditions.may_take_long {
             self.scripting.busy = Busy::default();
         }
+        // This call has a lease, so no other leader can have changed the users before the login.
+        client.is_login_provisional = false;
         client.active_ms = conditions.monotonic_ms;
         self.is_caller_resp3 = client.profile.is_resp3;
         let answered = if client.wait.is_some() && !requests.is_empty() {
@@ -376,7 +379,7 @@ impl Engine {
         Response::Answer(Answer {
             consumed: consumed as u32,
             replies: reply.into_bytes().into(),
-            session: client.take_update(),
+            session: self.session_update(client),
             is_authenticated: self.users.is_logged_in(&client.profile),
             is_subscribed,
             is_tracking: is_tracking || client.is_subscribed() && !is_subscribed,

@@ -144,6 +144,8 @@ pub(crate) struct Client {
     pub watched_bytes: usize,
     /// The client watched keys at an earlier leader, or was refused a watch, so its transaction must fail.
     pub has_lost_watches: bool,
+    /// The client logged in during a script, and no call of it has run under a lease since.
+    pub is_login_provisional: bool,
     pub skips_this_reply: bool,
     pub closes: bool,
     pub attached_ms: u64,
@@ -180,6 +182,14 @@ impl Client {
         client.has_lost_watches = client.profile.is_watching;
         client.mark_saved();
         Ok(client)
+    }
+
+    /// Masks the user's id with the epoch, or removes that mask. A session holds a provisional login in the
+    /// masked form, which the leaders of other epochs, in any release, treat as that of a deleted user.
+    pub fn toggle_login_mask(&mut self, epoch: u64) {
+        if let Some(login) = &mut self.profile.user {
+            login.id ^= !epoch;
+        }
     }
 
     /// Returns the memory that the client keeps in use between its calls.

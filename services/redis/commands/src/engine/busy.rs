@@ -8,6 +8,9 @@
 //!
 //! None of these touches the data, which the script has half changed. All other calls go on waiting, as do
 //! those of clients that get pushes or are in a transaction.
+//!
+//! No lease covers these answers, so a newer leader may have revoked a password. A login is therefore
+//! *provisional*: it holds only in this epoch, until a call of the client has run under a lease.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -20,7 +23,7 @@ use crate::access::Source;
 use crate::args::is;
 use crate::command::flags::NOT_QUEUED;
 use crate::command::{Args, Command, Handler};
-use crate::contract::{ClientId, Response, WaitingCall};
+use crate::contract::{ClientId, Response, SessionUpdate, WaitingCall};
 use crate::error::{Error, Result};
 use crate::registry::resolve;
 use crate::session::Client;
@@ -51,6 +54,26 @@ impl Engine {
         let exists = self.clients.contains_key(&id);
         self.db.counters.connections += u64::from(exists);
         exists
+    }
+
+    /// Returns the changes of the session, in which a provisional login is masked.
+    pub(super) fn session_update(&self, client: &mut Client) -> SessionUpdate {
+        if !client.is_login_provisional {
+            return client.take_update();
+        }
+        client.toggle_login_mask(self.epoch);
+        let update = client.take_update();
+        client.toggle_login_mask(self.epoch);
+        update
+    }
+
+    /// Unmasks the login of a restored session if it is a provisional one of this epoch.
+    pub(super) fn restore_provisional_login(&self, client: &mut Client) {
+        client.toggle_login_mask(self.epoch);
+        client.is_login_provisional = self.users.of(&client.profile).is_some();
+        if !client.is_login_provisional {
+            client.toggle_login_mask(self.epoch);
+        }
     }
 
     /// Serves the waiting calls if that is due. Fails if one of them has killed the script.
@@ -92,6 +115,7 @@ impl Engine {
         };
         let mut client =
             Client::restore(call.client, session.clone(), self.db.conditions.monotonic_ms).ok()?;
+        self.restore_provisional_login(&mut client);
         // Only committed users may log in.
         if self.clients.contains_key(&call.client)
             || self.users.changed_at > self.committed
@@ -100,6 +124,7 @@ impl Engine {
             return None;
         }
         client.written_at = self.db.table.position();
+        client.is_login_provisional |= client.profile.user.is_none();
         self.users.log_in_without_password(&mut client.profile);
         let response = self.answer_beside_script(&mut client, call.requests, true)?;
         self.scripting.busy.newcomers.insert(newcomer);
@@ -128,6 +153,7 @@ impl Engine {
                 break;
             }
         }
+        client.is_login_provisional |= client.profile.user != login;
         let consumed = requests.len() - rest.len();
         (consumed > 0 || requests.is_empty()).then(|| self.conclude(client, consumed, reply))
     }

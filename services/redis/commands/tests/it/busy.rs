@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 
 use quorate_commands::{
-    Engine, Environment, Interpreter, Origin, Response, WaitingCall, WaitingCalls, new_session,
+    Engine, Environment, Interpreter, Origin, Response, SessionUpdate, WaitingCall, WaitingCalls, new_session,
 };
 use quorate_protocol::Random;
 use quorate_resp::encode_request;
@@ -15,9 +15,30 @@ use crate::common::{Driver, OPERATOR, parse_all, show, words};
 
 const ENDLESS: &str = "EVAL 'redis.call([[set]], 1, 1) while true do pcall(error) end' 0";
 
-/// The connection's unanswered requests, and the first word of each reply.
+/// The connection's unanswered requests, the first word of each reply, and the changes of its session.
 #[derive(Clone)]
-struct Newcomer(Arc<Mutex<(Vec<u8>, Vec<String>)>>);
+struct Newcomer(Arc<Mutex<(Vec<u8>, Vec<String>)>>, Arc<Mutex<Vec<u8>>>);
+
+impl Newcomer {
+    fn save(&self, update: &SessionUpdate) {
+        if let SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) = update {
+            self.1.lock().unwrap().extend_from_slice(bytes);
+        }
+    }
+
+    /// Attaches in `epoch`, and makes an empty call. Returns true if the connection is still logged in.
+    fn survives_in(&self, driver: &mut Driver, epoch: u64) -> bool {
+        driver.change_leader_after(epoch, "PING");
+        let session = self.1.lock().unwrap().clone();
+        driver.engine.attach(99, session.into(), 0).unwrap();
+        driver.engine.run(99, b"", 0, driver.conditions).unwrap();
+        let response = driver.engine.responses().next().unwrap().response;
+        let Response::Answer(answer) = response else { panic!("the call has no answer") };
+        self.save(&answer.session);
+        assert_ne!(answer.closes, answer.is_authenticated);
+        answer.is_authenticated
+    }
+}
 
 impl WaitingCalls for Newcomer {
     fn offer(&self, _: bool, answer: &mut dyn FnMut(WaitingCall) -> Option<Response>) {
@@ -25,6 +46,7 @@ impl WaitingCalls for Newcomer {
         let session = replies.is_empty().then(|| new_session(Origin::default()));
         let call = WaitingCall { client: 99, attachment: 1, session: session.as_ref(), requests };
         if let Some(Response::Answer(answer)) = answer(call) {
+            self.save(&answer.session);
             requests.drain(..answer.consumed as usize);
             replies.extend(parse_all(&answer.replies).iter().map(|it| words(&show(it))[0].to_owned()));
         }
@@ -49,9 +71,15 @@ impl Environment for Host {
 
 /// Runs `lines`, of which the last is endless. Returns the replies to `waiting`, and true if it was killed.
 fn run(lines: &str, waiting: &str) -> (String, bool) {
+    let (_, newcomer, is_killed) = run_with_newcomer(lines, waiting);
+    let replies = newcomer.0.lock().unwrap().1.join(" ");
+    (replies, is_killed)
+}
+
+fn run_with_newcomer(lines: &str, waiting: &str) -> (Driver, Newcomer, bool) {
     let mut requests = Vec::new();
     waiting.split(';').for_each(|line| encode_request(&words(line), &mut requests));
-    let newcomer = Newcomer(Arc::new(Mutex::new((requests, Vec::new()))));
+    let newcomer = Newcomer(Arc::new(Mutex::new((requests, Vec::new()))), Arc::default());
     let mut driver = Driver::locked();
     driver.engine =
         Engine::new(Table::new([3, 4]), Box::new(Host(Cell::new(0), newcomer.clone())), Random::new(1));
@@ -63,8 +91,7 @@ fn run(lines: &str, waiting: &str) -> (String, bool) {
     }
     assert!(reply.contains("rolled back"), "{reply}");
     assert_eq!(driver.ask(OPERATOR, "DBSIZE"), "0");
-    let replies = newcomer.0.lock().unwrap().1.join(" ");
-    (replies, reply.contains("killed"))
+    (driver, newcomer, reply.contains("killed"))
 }
 
 #[test]
@@ -92,4 +119,16 @@ fn other_commands_wait_or_get_busy() {
         run(&format!("CONFIG SET lua-time-limit 200; {ENDLESS}"), waiting),
         ("OK -BUSY".into(), false)
     );
+}
+
+#[test]
+fn a_login_during_a_script_outlives_the_epoch_only_after_a_lease() {
+    for (password, waiting) in [("p", "AUTH p; SCRIPT KILL"), ("''", "SCRIPT KILL")] {
+        let lines = format!("CONFIG SET requirepass {password}; {ENDLESS}");
+        let (mut driver, newcomer, _) = run_with_newcomer(&lines, waiting);
+        assert!(!newcomer.survives_in(&mut driver, 2));
+        let (mut driver, newcomer, _) = run_with_newcomer(&lines, waiting);
+        assert!(newcomer.survives_in(&mut driver, 1));
+        assert!(newcomer.survives_in(&mut driver, 2));
+    }
 }
