@@ -42,6 +42,11 @@ enum Treatment {
     Refuse,
 }
 
+/// Returns how long a script runs after a pause, so that pauses prolong it by about a quarter at most.
+fn poll_interval_us(pause_us: u64) -> u64 {
+    POLL_INTERVAL_US.max(4 * pause_us)
+}
+
 fn is_plain(client: &Client) -> bool {
     let profile = &client.profile;
     let is_special = profile.is_in_transaction || profile.is_muted || profile.skips_next_reply;
@@ -88,11 +93,12 @@ impl Engine {
         let is_repeated = core::mem::replace(&mut busy.refuses, refuses) != refuses;
         let began_us = self.environment.processor_us();
         calls.offer(is_repeated, &mut |call| self.answer_waiting(call));
+        let pause_us = self.environment.processor_us().saturating_sub(began_us);
         // Other clients must not use up the script's time.
         if let Some(deadline_us) = self.db.script_deadline_us.get_mut() {
-            *deadline_us += self.environment.processor_us().saturating_sub(began_us);
+            *deadline_us += pause_us;
         }
-        self.scripting.busy.poll_us = self.environment.stopwatch_us() + POLL_INTERVAL_US;
+        self.scripting.busy.poll_us = self.environment.stopwatch_us() + poll_interval_us(pause_us);
         if core::mem::take(&mut self.scripting.busy.is_killed) {
             return Err(Error::limit("ERR Script killed by user with SCRIPT KILL... It was rolled back."));
         }
@@ -214,5 +220,13 @@ impl Engine {
     fn busy_error(&self) -> Error {
         let command = if self.scripting.busy.is_function { "FUNCTION" } else { "SCRIPT" };
         format!("BUSY Redis is busy running a script. You can only call {command} KILL.").into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_long_pause_delays_the_next() {
+        assert_eq!([0, 50_000].map(super::poll_interval_us), [10_000, 200_000]);
     }
 }
