@@ -3,7 +3,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `SCRIPT KILL`, `FUNCTION KILL` | ends the script, which is rolled back |
-//! | the handshake of a new connection, `PING` | as usual, so that a client can get as far as a kill |
+//! | the handshake of a new connection, `PING`, Sentinel's queries | as usual, so that a client can kill |
 //! | most others, once a lowered `busy-reply-threshold` has passed | `BUSY` |
 //!
 //! None of these touches the data, which the script has half changed. All other calls go on waiting, as do
@@ -210,6 +210,15 @@ impl Engine {
             "auth" | "hello" | "select" | "client|setinfo" | "client|setname" => {
                 (is_new && self.users.changed_at <= self.committed).then_some(Treatment::Run)
             }
+            // Redis's sentinels are separate processes, which are never busy.
+            "subscribe" | "psubscribe" | "sentinel|ckquorum" => None,
+            "sentinel|get-master-addr-by-name"
+            | "sentinel|masters"
+            | "sentinel|master"
+            | "sentinel|replicas"
+            | "sentinel|slaves"
+            | "sentinel|sentinels"
+            | "sentinel|myid" => Some(Treatment::Run),
             _ if self.scripting.busy.refuses => Some(Treatment::Refuse),
             "ping" | "client|id" | "command" | "command|docs" => Some(Treatment::Run),
             "info" => matches!(args, [_, section] if is(section, "server")).then_some(Treatment::Run),

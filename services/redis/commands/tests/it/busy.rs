@@ -132,3 +132,10 @@ fn a_login_during_a_script_outlives_the_epoch_only_after_a_lease() {
         assert!(newcomer.survives_in(&mut driver, 2));
     }
 }
+
+#[test]
+fn the_calls_of_a_sentinel_client_never_get_busy() {
+    let lines = format!("CONFIG SET lua-time-limit 50; {ENDLESS}");
+    let waiting = "AUTH p; SENTINEL get-master-addr-by-name other; SUBSCRIBE +switch-master";
+    assert_eq!(run(&lines, waiting), ("OK *nil".into(), false));
+}
