@@ -188,6 +188,9 @@ impl Parameter {
 
     /// Returns true if a leader of release 0.4 would ignore this canonical value.
     pub fn needs_level_7(&self, value: &str) -> bool {
+        if self.name == "roles" {
+            return value == "actual";
+        }
         let is_new =
             ["timeout", "acllog-", "commandlog-", "latency-"].iter().any(|it| self.field().starts_with(it));
         is_new && value != if self.name == "latency-tracking" { "no" } else { self.default }

@@ -44,5 +44,6 @@ fn what_an_old_leader_would_ignore_waits_for_the_upgrade() {
     driver.engine = Engine::new(Table::new([3, 4]), Box::new(Upgrading), Random::new(1));
     driver.change_leader();
     assert!(driver.ask(OPERATOR, "CONFIG SET timeout 70").contains("level 7"));
+    assert!(driver.ask(OPERATOR, "CONFIG SET roles actual").contains("level 7"));
     assert_eq!(driver.ask(OPERATOR, "CONFIG SET timeout 0 latency-tracking no slowlog-max-len 5"), "OK");
 }
