@@ -125,7 +125,14 @@ impl Call<'_> {
         use delete_acls::{Response, ResponseResult};
         let decide = |auth: &Auth, plan: &mut Plan| acls::delete(auth, &request.filters, plan);
         let results = self.change_security(request.filters.len(), decide).await.into_iter().map(split);
-        let results = results.map(|(acls, error, message)| ResponseResult { error, message, acls });
+        let results = results.map(|(acls, error, message)| {
+            // Some clients ignore the errors of single ACLs, so the filter repeats the first one.
+            let (error, message) = match acls.iter().find(|it| it.error != Code::NONE) {
+                Some(refused) => (refused.error, refused.message.clone()),
+                None => (error, message),
+            };
+            ResponseResult { error, message, acls }
+        });
         Response { throttle_ms: 0, results: results.collect() }
     }
 

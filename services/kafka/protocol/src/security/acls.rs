@@ -59,7 +59,13 @@ fn user_of(auth: &Auth, filter: &Filter) -> Result<Option<String>, Refusal> {
 }
 
 /// Returns the operations that a filter matches, whatever its principal. `All` matches only if it is named.
-fn matched(filter: &Filter, Binding { kind, pattern, .. }: &Binding, held: &Held<'_>) -> Operations {
+///
+/// A deletion of `All` for one principal and pattern matches all that is held: it may be left from `All`.
+fn matched(filter: &Filter, binding: &Binding, held: &Held<'_>, is_deletion: bool) -> Operations {
+    let Binding { kind, pattern, .. } = binding;
+    let is_exact = filter.principal_filter.is_some()
+        && filter.resource_name_filter.is_some()
+        && matches!(filter.pattern_type_filter, LITERAL | PREFIXED);
     let has_name = |name: &str| {
         if filter.pattern_type_filter == MATCH { pattern.covers(name) } else { pattern.name == name }
     };
@@ -72,6 +78,7 @@ fn matched(filter: &Filter, Binding { kind, pattern, .. }: &Binding, held: &Held
     match operation(filter.operation) {
         _ if !is_match => 0,
         Some(ALL) if operations == kind.operations() => ALL,
+        Some(ALL) if is_deletion && is_exact => operations,
         asked => operations & asked.unwrap_or(Operations::MAX),
     }
 }
@@ -81,7 +88,7 @@ pub fn describe(auth: &Auth, filter: &Filter) -> Result<Vec<ResponseResource>, R
     let view = view::read(auth, |name| user.as_ref().is_none_or(|it| it == name));
     let mut resources: BTreeMap<(Kind, &Pattern), Vec<ResponseAcl>> = BTreeMap::new();
     for (binding, held) in &view {
-        for operation in codes(matched(filter, binding, held)) {
+        for operation in codes(matched(filter, binding, held, false)) {
             let principal = format!("{USER}{}", binding.user);
             let acl = ResponseAcl { principal, host: WILDCARD.into(), operation, permission_type: ALLOW };
             resources.entry((binding.kind, &binding.pattern)).or_default().push(acl);
@@ -172,8 +179,9 @@ pub fn delete(auth: &Auth, filters: &[Filter], plan: &mut Plan) -> Vec<Result<Ve
     let matches = Vec::from_iter(filters.iter().map(|filter| {
         let user = user_of(auth, filter)?;
         let own = view.iter().filter(|(binding, _)| user.as_ref().is_none_or(|it| *it == binding.user));
-        let found =
-            Vec::from_iter(own.map(|(it, held)| (it, matched(filter, it, held))).filter(|it| it.1 != 0));
+        let found = Vec::from_iter(
+            own.map(|(it, held)| (it, matched(filter, it, held, true))).filter(|it| it.1 != 0),
+        );
         room = room.checked_sub(found.len()).ok_or_else(|| invalid("the filters match over 10,000 ACLs"))?;
         for &(binding, operations) in &found {
             *asked.entry(binding).or_default() |= expand(binding.kind, operations);
@@ -186,22 +194,39 @@ pub fn delete(auth: &Auth, filters: &[Filter], plan: &mut Plan) -> Vec<Result<Ve
             .map(|(binding, operations)| (binding, remove(auth, binding, view[binding], operations, plan))),
     );
     let answer = |(binding, operations): (&Binding, Operations)| {
-        let (error, message) = report(results[binding].clone());
-        Vec::from_iter(codes(operations).map(|operation| Deleted {
-            error,
-            message: message.clone(),
-            resource_type: binding.kind as i8,
-            resource_name: binding.pattern.name.clone(),
-            pattern_type: pattern_type(&binding.pattern),
-            principal: format!("{USER}{}", binding.user),
-            host: WILDCARD.into(),
-            operation,
-            permission_type: ALLOW,
+        Vec::from_iter(codes(operations).map(|operation| {
+            let checked = check_removable(binding, view[binding], expand(binding.kind, 1_u32 << operation));
+            let (error, message) = report(checked.and(results[binding].clone()));
+            Deleted {
+                error,
+                message,
+                resource_type: binding.kind as i8,
+                resource_name: binding.pattern.name.clone(),
+                pattern_type: pattern_type(&binding.pattern),
+                principal: format!("{USER}{}", binding.user),
+                host: WILDCARD.into(),
+                operation,
+                permission_type: ALLOW,
+            }
         }))
     };
     matches.into_iter().map(|found| found.map(|it| it.into_iter().flat_map(answer).collect())).collect()
 }
 
+/// Refuses the operations that the principal keeps after a removal.
+fn check_removable(binding: &Binding, held: Held<'_>, asked: Operations) -> Result<(), Refusal> {
+    let kept = asked & held.fixed;
+    if kept == 0 {
+        return Ok(());
+    }
+    let what = detail(binding, kept);
+    Err(invalid(match held.role {
+        Some(role) => format!("{what} comes from the role {role}: change that with `quorate role`"),
+        None => format!("{what} cannot be removed, because the application owns these names"),
+    }))
+}
+
+/// Removes operations from the user's own role or from the application's grant.
 fn remove(
     auth: &Auth,
     binding: &Binding,
@@ -209,13 +234,11 @@ fn remove(
     asked: Operations,
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    let what = detail(binding, asked);
-    if asked & held.fixed != 0 {
-        return Err(invalid(match held.role {
-            Some(role) => format!("{what} comes from the role {role}: change that with `quorate role`"),
-            None => format!("{what} cannot be removed, because the application owns these names"),
-        }));
+    let asked = asked & held.removable;
+    if asked == 0 {
+        return Ok(());
     }
+    let what = detail(binding, asked);
     let rules = binding.kind.rules(application(auth, &binding.user).is_some());
     let after = allowed(rules, held.removable & !asked);
     let lost = held.removable & !after;

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The position of each name is its code.
-const OPERATIONS: &str = "- - All Read Write Create Delete Alter Describe - DescribeConfigs AlterConfigs";
+const OPERATIONS: &str = "- Any All Read Write Create Delete Alter Describe - DescribeConfigs AlterConfigs";
 const KINDS: &str = "- - topic group cluster transaction";
 const ANY: i8 = 1;
 const PREFIXED: i8 = 4;
@@ -46,8 +46,12 @@ fn remove(root: &mut Connection, line: &str) -> Result<()> {
         permission_type: it.permission_type,
     }));
     let answer = root.call(3, &m::delete_acls::Request { filters }).expect("an answer");
-    assert!(answer.results.iter().all(|it| it.acls.len() == 1), "{line}: {answer:?}");
-    answer.results.iter().flat_map(|it| &it.acls).try_for_each(|it| outcome(it.error, &it.message))
+    let most = if line.contains(" All ") || line.contains(" Any ") { usize::MAX } else { 1 };
+    assert!(answer.results.iter().all(|it| (1..=most).contains(&it.acls.len())), "{line}: {answer:?}");
+    let result =
+        answer.results.iter().flat_map(|it| &it.acls).try_for_each(|it| outcome(it.error, &it.message));
+    assert_eq!(answer.results.iter().try_for_each(|it| outcome(it.error, &it.message)), result);
+    result
 }
 
 /// Lists a user's ACLs: all, or those that apply to a name.
@@ -89,6 +93,9 @@ pub fn check_users(machine: &Machine, alice: &App, root: &mut Connection) {
     }
     assert_eq!(remove(root, "alice All topic shop.*").and(remove(root, "alice Describe group *")), Ok(()));
     machine.await_event("acl remove", "group/*");
+    assert_eq!(add(root, "alice All topic t").and(remove(root, "alice Write topic t")), Ok(()));
+    assert_eq!(remove(root, "alice All topic t"), Ok(()));
+    assert!(list(root, "alice", None).is_empty());
 }
 
 pub fn check_refusals(root: &mut Connection) {
@@ -120,6 +127,9 @@ pub fn check_other_roles(machine: &Machine, root: &mut Connection) {
     let range = "Write transaction keys [kafka/transaction/a, kafka/transaction/m)";
     assert_eq!(list(root, "alice", None), ["Read topic *", range]);
     assert_fails(remove(root, "alice Read topic *"), "the role shared");
+    assert_eq!(add(root, "alice Write topic *"), Ok(()));
+    assert_fails(remove(root, "alice Any topic *"), "the role shared");
+    assert_eq!(list(root, "alice", None), ["Read topic *", range]);
     machine.ok("user delete alice");
     machine.ok("user add alice:another");
     assert_fails(add(root, "alice Read topic t"), "the role kafka-acls.alice exists");
