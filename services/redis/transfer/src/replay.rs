@@ -44,7 +44,13 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
             let (fields, options) = split_fields(rest, 2).ok_or_else(refusal)?;
             match expiry(&options).ok_or_else(refusal)? {
                 Expiry::Never => target.push(&[&[b"HSET", key], &fields[2..]].concat()).await,
-                Expiry::Kept => target.push(&[&[b"HSETEX", key, b"KEEPTTL"], fields].concat()).await,
+                Expiry::Kept => {
+                    if target.lacks_hsetex().await? {
+                        target.push(&[&[b"HSET", key], &fields[2..]].concat()).await
+                    } else {
+                        target.push(&[&[b"HSETEX", key, b"KEEPTTL"], fields].concat()).await
+                    }
+                }
                 Expiry::At(ms) => {
                     target
                         .push(&[&[b"HSETEX", key, b"PXAT", ms.to_string().as_bytes()], fields].concat())

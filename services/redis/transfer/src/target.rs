@@ -31,6 +31,8 @@ pub(crate) struct Target {
     batch: Vec<u8>,
     /// The database that is selected at the end of `batch`.
     selected: Option<u64>,
+    /// The result of [`Target::lacks_hsetex`], while it is valid.
+    lacks_hsetex: Option<bool>,
     /// The database of the commands that follow.
     pub db: u64,
 }
@@ -45,6 +47,7 @@ impl Target {
             steps: 0,
             batch: Vec::new(),
             selected: None,
+            lacks_hsetex: None,
             db: 0,
         }
     }
@@ -64,8 +67,27 @@ impl Target {
         self.execute(&[b"INFO"]).await.map(Info)
     }
 
+    /// Returns true if the cache's leader runs release 0.4. No field has a TTL then.
+    pub async fn lacks_hsetex(&mut self) -> Result<bool> {
+        if let Some(known) = self.lacks_hsetex {
+            return Ok(known);
+        }
+        self.flush().await?;
+        // A cache that has the command refuses the number of arguments.
+        let is_unknown = match self.execute(&[b"HSETEX"]).await {
+            Err(ClientError::Input(why)) => why.starts_with("unknown command"),
+            outcome => outcome.map(|_| false)?,
+        };
+        self.lacks_hsetex = Some(is_unknown);
+        Ok(is_unknown)
+    }
+
     pub async fn push(&mut self, args: &[&[u8]]) -> Result {
         check_database(self.db)?;
+        if self.lacks_hsetex == Some(true) && may_expire_fields(args) {
+            // The cluster may have been upgraded meanwhile.
+            self.lacks_hsetex = None;
+        }
         if self.selected.replace(self.db) != Some(self.db) {
             encode_request(&["SELECT", &self.db.to_string()], &mut self.batch);
         }
@@ -146,6 +168,11 @@ impl Target {
             _ => error.trim_start_matches("ERR ").into(),
         }
     }
+}
+
+fn may_expire_fields(args: &[&[u8]]) -> bool {
+    let prefixes = ["RESTORE", "HSETEX", "HGETEX", "HEXPIRE", "HPEXPIRE"];
+    args.first().is_some_and(|command| prefixes.iter().any(|it| command.starts_with(it.as_bytes())))
 }
 
 pub(crate) fn check_database(db: u64) -> Result {

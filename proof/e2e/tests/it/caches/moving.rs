@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-use quorate_harness::{Cluster, TIMEOUT, skip, wait_until};
+use quorate_harness::{Cluster, Setup, TIMEOUT, skip, wait_until};
 use quorate_resp::Frame;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -16,6 +16,7 @@ use super::backups::LOAD_LIBRARY;
 use super::client::{Redis, retry, text};
 use super::{assert_refused, create, json, leader, setup, start};
 use crate::common::{Process, free_ports, quorate};
+use crate::released::{folder, program_of};
 
 struct Source {
     _process: Process,
@@ -162,6 +163,19 @@ fn each_write_is_applied_once_across_a_failover() {
     });
     process.ends_with(0, &["Lag: "]);
     source.assert_copied(&cluster, other);
+}
+
+#[test]
+fn hsetex_with_keepttl_is_translated_for_release_0_4() {
+    let Some(release) = folder("-0.4") else { return };
+    let Some(mut source) = Source::start("VALKEY_SERVER", "") else { return };
+    let directory = TempDir::new().expect("a folder");
+    let old = Setup { level: Some(6), ..Setup::new(program_of(&release, directory.path()), 1) };
+    let cluster = start(old.with_caches(), "");
+    let mut process =
+        source.follow(&cluster.endpoints_of(&[0]), |source, _| source.run("HSETEX h KEEPTTL FIELDS 1 a 1"));
+    process.ends_with(0, &[]);
+    assert_eq!(retry(&cluster, 0, "HGET h a"), source.redis.call("HGET h a"));
 }
 
 #[test]
