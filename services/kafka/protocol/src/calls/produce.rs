@@ -34,7 +34,7 @@ const USUAL_RATIO: usize = 16;
 /// What has become of one batch.
 type Outcome = (Result<Appended, Refusal>, Vec<ResponseRecordError>);
 
-/// The memory by which `compression.type` has made batches larger than the requests that are charged for them.
+/// The memory by which `compression.type` has made batches outgrow the requests that are charged for them.
 #[derive(Default)]
 struct Growth {
     bytes: usize,
