@@ -72,10 +72,16 @@ fn all_versions_of_all_messages_survive_round_trips_and_damage() {
     let checked = check_all! {
         produce fetch list_offsets metadata offset_commit offset_fetch find_coordinator join_group heartbeat
         leave_group sync_group describe_groups list_groups sasl_handshake api_versions create_topics
-        delete_topics delete_records init_producer_id offset_for_leader_epoch describe_acls describe_configs
-        alter_configs describe_log_dirs sasl_authenticate create_partitions delete_groups
-        incremental_alter_configs offset_delete describe_cluster add_partitions_to_txn add_offsets_to_txn
-        end_txn txn_offset_commit describe_producers describe_transactions list_transactions
+        delete_topics delete_records init_producer_id offset_for_leader_epoch add_partitions_to_txn
+        add_offsets_to_txn end_txn write_txn_markers txn_offset_commit describe_acls create_acls delete_acls
+        describe_configs alter_configs alter_replica_log_dirs describe_log_dirs sasl_authenticate
+        create_partitions create_delegation_token renew_delegation_token expire_delegation_token
+        describe_delegation_token delete_groups elect_leaders incremental_alter_configs
+        alter_partition_reassignments list_partition_reassignments offset_delete describe_client_quotas
+        alter_client_quotas describe_user_scram_credentials alter_user_scram_credentials describe_quorum
+        update_features describe_cluster describe_producers unregister_broker describe_transactions
+        list_transactions consumer_group_heartbeat consumer_group_describe list_config_resources
+        describe_topic_partitions share_group_heartbeat add_raft_voter remove_raft_voter unregister_controller
     };
     assert_eq!(checked, APIS.iter().map(|api| api.key).collect());
 }
