@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use quorate_streams::batch::{HEADER_BYTES, Header, assemble};
-use quorate_streams::limits::MAX_BATCH_BYTES;
-use quorate_streams::record::{Record, build};
+use quorate_streams::record::build;
 use quorate_streams::{Append, Read};
 
 use crate::cluster::{Cluster, MEMBERS, Plant, Runner, SWEEP_MS};
 use crate::common::DAY_MS;
+use crate::host::INCOMPRESSIBLE;
 use crate::reader::{Place, Reader, Seen, record};
 use crate::transactions::Writer;
 
@@ -246,9 +246,7 @@ fn a_batch_that_would_outgrow_its_segment_does_not_stop_a_compaction_with_a_maxi
     let cluster = runner.cluster.clone();
     let settings = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
     let place = runner.create("t", 1, &settings).partition(0).unwrap();
-    let long_key = vec![2; MAX_BATCH_BYTES - HEADER_BYTES - 60];
-    let large = Record { key: Some(&long_key), ..record(&2, Some(&[0; 8])) };
-    let plain = build(&[record(&1, Some(&[0; 8])), large], None);
+    let plain = build(&[record(&1, Some(&[0; 8])), record(&2, Some(&INCOMPRESSIBLE))], None);
     let batch =
         assemble(&Header { attributes: ZSTD, ..Header::parse(&plain).unwrap() }, &plain[HEADER_BYTES..]);
     let first = Append { partition: place.1, batch, first_new_producer: 0, ticket: None };

@@ -33,11 +33,17 @@ pub struct Padding;
 
 const GZIP_PADDING: [u8; 100] = [0; 100];
 
+/// A value with which the result of the fake gzip fits into no segment.
+pub const INCOMPRESSIBLE: [u8; 8] = *b"too long";
+
 impl Compression for Padding {
     fn decompress<'a>(&self, codec: i16, data: &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
         Ok(Cow::Borrowed(if codec == batch::GZIP { &data[GZIP_PADDING.len()..] } else { data }))
     }
     fn gzip(&self, data: &[u8]) -> Vec<u8> {
+        if data.windows(INCOMPRESSIBLE.len()).any(|it| it == INCOMPRESSIBLE) {
+            return vec![0; quorate_streams::limits::MAX_BATCH_BYTES];
+        }
         [&GZIP_PADDING, data].concat()
     }
 }
