@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `auth/change.rs` | the commands |
 //! | `auth/access.rs` | what a principal may do |
+//! | `auth/acl.rs` | the permissions that count for Kafka alone |
 //! | `auth/key_set.rs` | the keys that several permissions cover together |
 //! | `auth/verifiers.rs` | the SCRAM verifiers of passwords |
 //!
@@ -29,6 +30,7 @@ use crate::application::Applications;
 use crate::command::KeyRange;
 
 mod access;
+mod acl;
 mod change;
 mod key_set;
 mod verifiers;
@@ -235,8 +237,10 @@ impl Auth {
     /// Recomputes the keys that the affected users may read and write.
     fn refresh_key_sets(&mut self, is_affected: impl Fn(&str, &User) -> bool) {
         for (_, user) in self.users.iter_mut().filter(|(name, user)| is_affected(name, user)) {
-            let granted =
-                || user.roles.iter().filter_map(|role| self.roles.get(role)).flat_map(|role| role.iter());
+            let granted = || {
+                let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+                roles.flat_map(|role| role.iter()).filter(|it| !it.range.is_acl())
+            };
             let read = KeySet::of(granted().filter(|granted| granted.kind.has_read()));
             let write = KeySet::of(granted().filter(|granted| granted.kind.has_write()));
             let user = Arc::make_mut(user);

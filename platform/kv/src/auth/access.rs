@@ -245,7 +245,7 @@ impl Auth {
         !self.applications.is_empty() && (self.application_of(principal).is_some() || is_revoked())
     }
 
-    fn user_named(&self, name: &[u8]) -> Option<&User> {
+    pub(super) fn user_named(&self, name: &[u8]) -> Option<&User> {
         self.user(str::from_utf8(name).ok()?)
     }
 }

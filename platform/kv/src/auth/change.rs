@@ -76,7 +76,7 @@ pub enum AuthChange {
         password: Secret,
     },
     /// Makes all these changes of users and roles or none, provided that the auth revision is still
-    /// `revision`. Batches cannot be nested. Requires level 7.
+    /// `revision`. Batches cannot be nested. Only a batch can grant an ACL. Requires level 7.
     Batch {
         revision: u64,
         changes: Vec<AuthChange>,
@@ -168,14 +168,17 @@ impl Auth {
         }
         let mut changed = self.clone();
         for change in changes {
-            // These concern more than users and roles.
-            if matches!(
-                change,
-                AuthChange::Disable | AuthChange::Authenticate { .. } | AuthChange::Application(_)
-            ) {
-                return Err(Error::InvalidAuthManagement);
+            match change {
+                // These concern more than users and roles.
+                AuthChange::Disable | AuthChange::Authenticate { .. } | AuthChange::Application(_) => {
+                    return Err(Error::InvalidAuthManagement);
+                }
+                AuthChange::RoleGrantPermission { role, permission } if permission.range.is_acl() => {
+                    changed.insert_permission(role, permission)?;
+                    changed.revision += 1;
+                }
+                _ => changed.change(change)?,
             }
-            changed.change(change)?;
         }
         *self = changed;
         Ok(())
@@ -288,6 +291,13 @@ impl Auth {
         if range.key.is_empty() || Span::from(range).is_empty() {
             return Err(Error::InvalidAuthManagement);
         }
+        self.insert_permission(role, permission)?;
+        self.refresh_key_sets(|_, user| user.roles.contains(role));
+        Ok(())
+    }
+
+    fn insert_permission(&mut self, role: &str, permission: &Permission) -> Result<(), Error> {
+        let range = &permission.range;
         let permissions = self.role_mut(role)?;
         match permissions.binary_search_by(|granted| granted.range.cmp(range)) {
             Ok(at) => permissions[at].kind = permission.kind,
@@ -296,7 +306,6 @@ impl Auth {
                 permissions.insert(at, Permission { kind: permission.kind, range });
             }
         }
-        self.refresh_key_sets(|_, user| user.roles.contains(role));
         Ok(())
     }
 

@@ -304,3 +304,26 @@ fn a_batch_is_atomic_and_conditional() {
     world.auth(add(["a", "b"])).unwrap();
     assert_eq!(world.auth(add(["c", "d"])), Err(Error::AuthRevisionOld));
 }
+
+#[test]
+fn an_acl_covers_names_but_no_keys() {
+    let mut world = World::new();
+    let grant = |(key, is_prefixed)| AuthChange::RoleGrantPermission {
+        role: "r".into(),
+        permission: Permission { kind: PermissionKind::Write, range: KeyRange::acl(bytes(key), is_prefixed) },
+    };
+    let acls = [("kafka/a", true), ("kafka/ab", false), ("kafka/abc", true), ("kafka/g", false)].map(grant);
+    assert_eq!(world.auth(acls[0].clone()), Err(Error::InvalidAuthManagement), "as below level 7");
+    let revision = world.state.auth().revision();
+    world.auth(AuthChange::Batch { revision, changes: acls.into() }).unwrap();
+    world.grant("r", PermissionKind::Read, "kafka/b", "").unwrap();
+    let user = world.user("u");
+    for (name, is_covered) in
+        [("", false), ("a", true), ("abd", true), ("b", false), ("g", true), ("gh", false)]
+    {
+        let key = format!("kafka/{name}");
+        let has = |kind| world.state.auth().has_acl(&user, kind, key.as_bytes());
+        assert_eq!([PermissionKind::Read, PermissionKind::Write].map(has), [false, is_covered], "{key}");
+        assert_eq!(world.apply(&user, Command::Put(put(&key))), Err(Error::PermissionDenied));
+    }
+}

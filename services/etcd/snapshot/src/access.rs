@@ -99,12 +99,12 @@ fn user(user: authpb::User, revision: u64, roles: &Roles) -> User {
 
 /// Converts a role's permissions. Up to release 3.5, etcd also stores permissions that cover no key or have
 /// an unknown type. They permit nothing, and are dropped. It may also store two permissions for the same
-/// range, which are merged.
+/// range, which are merged. Kafka's ACLs cover no key either, but are kept.
 fn permissions(role: authpb::Role) -> Vec<Permission> {
     let mut granted: BTreeMap<KeyRange, PermissionKind> = BTreeMap::new();
     let known =
         role.key_permission.into_iter().filter_map(|permission| Permission::try_from(permission).ok());
-    for Permission { kind, range } in known.filter(|permission| !permission.range.is_empty()) {
+    for Permission { kind, range } in known.filter(|it| !it.range.is_empty() || it.range.is_acl()) {
         let both = |before: &mut PermissionKind| {
             if *before != kind {
                 *before = PermissionKind::ReadWrite;
@@ -136,6 +136,14 @@ mod tests {
             (PermissionKind::ReadWrite, "k", "z"),
         ];
         assert!(read.eq(due.map(|(kind, key, end)| (kind, key.into(), end.into()))));
+    }
+
+    #[test]
+    fn acls_are_kept() {
+        let acl =
+            Permission { kind: PermissionKind::Write, range: KeyRange::acl("kafka/group/g".into(), false) };
+        let role = authpb::Role { name: "r".into(), key_permission: vec![(&acl).into()] };
+        assert_eq!(permissions(role), [acl]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Checks Kafka's clients against the users of the cluster.
 //!
-//! A user's right is a permission for a key of the default keyspace. The keys need not exist. An
+//! A user's right is a permission or an ACL for a key of the default keyspace. The keys need not exist. An
 //! application's right is its [privilege](quorate_kv::application) on the topic, group or transactional id.
 //!
 //! Rights are looked up for each request, so a change holds on open connections as soon as this member has
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_budget::Tenants;
 use quorate_kv::application::{Application, Privilege, Resource};
-use quorate_kv::{Auth, AuthChange, KeyRange, Principal};
+use quorate_kv::{Auth, AuthChange, KeyRange, PermissionKind, Principal};
 use quorate_streams::Task;
 
 /// The users of the cluster, as this member knows them.
@@ -93,15 +93,18 @@ impl Right {
             return application.privilege(resource, name) >= Some(least);
         }
         let key = |folder: &str| KeyRange::single(format!("kafka/{folder}/{name}"));
-        let has_any = |key: KeyRange| access.read(&key).or(access.write(&key)).is_ok();
+        let has_acl = |kind, key: &KeyRange| auth.has_acl(principal, kind, &key.key);
+        let reads = |key: &KeyRange| access.read(key).is_ok() || has_acl(PermissionKind::Read, key);
+        let writes = |key: &KeyRange| access.write(key).is_ok() || has_acl(PermissionKind::Write, key);
+        let has_any = |key: KeyRange| reads(&key) || writes(&key);
         match self {
             _ if !auth.is_enabled() => true,
-            Right::Consume => access.read(&key("topic")).is_ok(),
-            Right::Produce => access.write(&key("topic")).is_ok(),
-            Right::Manage => access.write(&key("admin")).is_ok(),
-            Right::Group => access.write(&key("group")).is_ok(),
-            Right::Transaction => access.write(&key("transaction")).is_ok(),
-            Right::Create => access.write(&key("topic")).or(access.write(&key("admin"))).is_ok(),
+            Right::Consume => reads(&key("topic")),
+            Right::Produce => writes(&key("topic")),
+            Right::Manage => writes(&key("admin")),
+            Right::Group => writes(&key("group")),
+            Right::Transaction => writes(&key("transaction")),
+            Right::Create => writes(&key("topic")) || writes(&key("admin")),
             Right::Describe => has_any(key("topic")) || has_any(key("admin")),
             Right::DescribeGroup => has_any(key("group")),
             Right::DescribeTransaction => has_any(key("transaction")),
@@ -115,9 +118,9 @@ pub fn warn_of_shared_rights(auth: &Auth) -> Option<String> {
     let reaches_topics = |KeyRange { key, end }: &KeyRange| {
         key.starts_with(b"kafka/") || key[..] < b"kafka/"[..] && (end[..] == [0] || end[..] > b"kafka/"[..])
     };
-    let roles = auth
-        .roles()
-        .filter(|(name, all)| *name != quorate_kv::ROOT && all.iter().any(|it| reaches_topics(&it.range)));
+    let roles = auth.roles().filter(|(name, all)| {
+        *name != quorate_kv::ROOT && all.iter().any(|it| !it.range.is_acl() && reaches_topics(&it.range))
+    });
     let names = Vec::from_iter(roles.map(|(name, _)| name).take(MAX_NAMED)).join(", ");
     let remedy = "An application of `quorate app` has separate rights to each.";
     (!names.is_empty())

@@ -194,6 +194,7 @@ impl Loading {
             && self.group.node.level.get() < levels::KAFKA_SECURITY
         {
             Arc::make_mut(&mut loaded.auth).remove_verifiers();
+            Arc::make_mut(&mut loaded.auth).remove_acls();
         }
         // Without a certificate, nobody could log in afterwards.
         if let Load::Finish(loaded) = &load

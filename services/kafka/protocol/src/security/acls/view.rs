@@ -49,11 +49,22 @@ impl Pattern {
         KeyRange { key: key.into(), end: end.into() }
     }
 
+    /// Returns the range of an ACL, which gives no right to keys.
+    fn acl(&self, folder: &str) -> KeyRange {
+        KeyRange::acl(self.range(folder).key, self.prefix().is_some())
+    }
+
     /// Returns the names that a range covers in a folder. A range that is neither a name nor a prefix must
     /// not be hidden from an audit, so its bounds are shown as a name.
     fn of_range(range: &KeyRange, folder: &str) -> Option<Pattern> {
         let all = Pattern::literal(WILDCARD);
         let whole = all.range(folder);
+        if range.is_acl() {
+            let name = String::from_utf8_lossy(range.key.strip_prefix(&whole.key[..])?);
+            return [Pattern::literal(&name), Pattern::prefixed(&name)]
+                .into_iter()
+                .find(|it| it.acl(folder) == *range);
+        }
         if range.contains(&whole.key) && (range.end[..] == [0] || range.end >= whole.end) {
             return Some(all);
         }
@@ -138,7 +149,7 @@ fn add_permission<'a>(view: &mut View<'a>, user: &str, role: &'a str, permission
                 _ => continue,
             };
             let Some(pattern) = Pattern::of_range(&permission.range, folder) else { continue };
-            let is_removable = role == own_role(user) && pattern.range(folder) == permission.range;
+            let is_removable = role == own_role(user) && permission.range.is_acl();
             let held = view.entry(Binding { kind, pattern, user: user.into() }).or_default();
             if is_removable {
                 held.removable |= rule.allows;
@@ -190,7 +201,7 @@ pub fn write(auth: &Auth, binding: &Binding, after: Operations, plan: &mut Plan)
     let has = |source| granted(rules, after).any(|it| it.source == source);
     for rule in rules {
         let Source::Read(folder) = rule.source else { continue };
-        let range = pattern.range(folder);
+        let range = pattern.acl(folder);
         let before =
             auth.role(&role).unwrap_or_default().iter().find(|it| it.range == range).map(|it| it.kind);
         let wanted = match (has(Source::Read(folder)), has(Source::Write(folder))) {
