@@ -28,6 +28,14 @@ pub enum ApplicationChange {
     Remove {
         id: u64,
     },
+    /// Makes all these edits or none. Fails with [`Error::AuthRevisionOld`] unless the application still has
+    /// the generation and the quota on which they were planned.
+    Batch {
+        id: u64,
+        generation: u64,
+        quota: Quota,
+        edits: Vec<Edit>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,6 +148,13 @@ impl Applications {
         let mut application = match change {
             ApplicationChange::Create(new) => Application { phase: Phase::Creating, ..new.clone() },
             ApplicationChange::Edit { id, .. } => take(*id)?,
+            ApplicationChange::Batch { id, generation, quota, edits } => {
+                if self.get(*id).is_none_or(|it| (it.generation, it.quota) != (*generation, *quota)) {
+                    return Err(Error::AuthRevisionOld);
+                }
+                let mut changes = edits.iter().cloned().map(|edit| ApplicationChange::Edit { id: *id, edit });
+                return changes.try_for_each(|it| self.change(&it, directory));
+            }
             ApplicationChange::Remove { id } => {
                 return require(take(*id)?.deletion().is_some_and(|it| it.is_expired()), Refusal::NotFound);
             }

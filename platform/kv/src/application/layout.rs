@@ -20,6 +20,7 @@ layout!(enum ApplicationChange "application: unknown change" {
     1 => Create(application),
     2 => Edit { id, edit },
     3 => Remove { id },
+    4 => Batch { id, generation, quota, edits },
 });
 layout!(enum Edit "application: unknown edit" {
     1 => Quota(quota),

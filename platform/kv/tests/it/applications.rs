@@ -178,3 +178,29 @@ fn a_group_is_either_restored_or_expired() {
     cluster.trash(TrashChange::Expire { id: 3, deleted_ms: 5 }).unwrap();
     assert_eq!(cluster.trash(restore(3, Some(DELETION))), Err(Error::KeyspaceNotFound));
 }
+
+#[test]
+fn a_batch_of_edits_overwrites_no_other_change() {
+    let mut cluster = Cluster::new();
+    let grant = |privilege| Edit::Grant(Grant { resource: Resource::Topic, pattern: "t".into(), privilege });
+    let plan = |cluster: &Cluster| {
+        let shop = cluster.0.auth().applications().get(1).unwrap();
+        let edits = vec![grant(Privilege::Read), Edit::Quota(Quota { rate: 1, ..shop.quota })];
+        AuthChange::Application(ApplicationChange::Batch {
+            id: 1,
+            generation: shop.generation,
+            quota: shop.quota,
+            edits,
+        })
+    };
+    for other in [grant(Privilege::Write), Edit::Quota(Quota { bytes: 9, ..Quota::default() })] {
+        let stale = plan(&cluster);
+        cluster.edit(other).unwrap();
+        assert_eq!(cluster.auth(stale), Err(Error::AuthRevisionOld));
+    }
+    let current = plan(&cluster);
+    cluster.settle();
+    cluster.auth(current).unwrap();
+    let shop = cluster.0.auth().applications().get(1).unwrap();
+    assert_eq!((shop.quota.bytes, shop.quota.rate, shop.grants[0].privilege), (9, 1, Privilege::Read));
+}

@@ -18,15 +18,24 @@ const MAX_NAME_BYTES: usize = 249;
 pub struct Plan {
     /// The changes of users and roles, which are applied atomically.
     pub users: Vec<AuthChange>,
-    /// The changes of applications, which are applied one by one.
-    pub applications: Vec<AuthChange>,
+    /// A batch for each application. They are applied one by one.
+    pub applications: Vec<ApplicationChange>,
     /// The action and the detail of each event.
     pub events: Vec<(&'static str, String)>,
 }
 
 impl Plan {
     fn edit(&mut self, application: &Application, edit: Edit) {
-        self.applications.push(AuthChange::Application(ApplicationChange::Edit { id: application.id, edit }));
+        for change in &mut self.applications {
+            if let ApplicationChange::Batch { id, edits, .. } = change
+                && *id == application.id
+            {
+                edits.push(edit);
+                return;
+            }
+        }
+        let Application { id, generation, quota, .. } = *application;
+        self.applications.push(ApplicationChange::Batch { id, generation, quota, edits: vec![edit] });
     }
 }
 

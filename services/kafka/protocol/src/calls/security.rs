@@ -20,7 +20,7 @@ use crate::security::{Plan, acls, credentials, invalid, quotas};
 /// The maximum number of items in a request, and of the changes that it makes.
 const MAX_ITEMS: usize = 1_000;
 
-/// How often a plan is made if users or roles change before it is applied.
+/// How often a plan is made if users, roles or applications change before it is applied.
 const MAX_ATTEMPTS: usize = 5;
 
 fn timed_out(why: &str) -> Refusal {
@@ -80,21 +80,25 @@ impl Call<'_> {
                     return Ok(results);
                 }
             }
-            Err(timed_out("users or roles keep changing"))
+            Err(timed_out("users, roles or applications keep changing"))
         };
         attempts.await.unwrap_or_else(|refusal| vec![Err(refusal); items])
     }
 
-    /// Returns false, and changes nothing, if users or roles have changed since `revision`.
+    /// Returns false, and changes nothing, if the plan is outdated. It was made at `revision`.
     async fn apply_plan(&self, plan: Plan, revision: u64) -> Result<bool, Refusal> {
         let Plan { users, applications, events } = plan;
         let record = |code| events.iter().for_each(|(action, detail)| self.record(action, detail, code));
         let batch = (!users.is_empty()).then_some(AuthChange::Batch { revision, changes: users });
+        let applications = applications.into_iter().map(AuthChange::Application);
         for (done, change) in batch.into_iter().chain(applications).enumerate() {
             let refusal = match self.service.users.change(change).await {
                 Some(Ok(())) => continue,
                 Some(Err(Error::AuthRevisionOld)) if done == 0 => return Ok(false),
                 Some(Err(error)) if done == 0 => return Err(invalid(error.to_string())),
+                Some(Err(Error::AuthRevisionOld)) => {
+                    timed_out("an application has changed, so only a part of the request was applied")
+                }
                 Some(Err(error)) => invalid(format!("only a part of the request was applied: {error}")),
                 None => timed_out("it is unknown whether the change was made"),
             };
