@@ -3,12 +3,22 @@
 
 use alloc::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{Auth, Secret};
 use crate::Error;
 
 const MARKER: &[u8] = b"\nSCRAM-";
 
 impl Secret {
+    /// Like [`LOCKED`](Self::LOCKED), but the verifiers that follow it serve only logins with SCRAM.
+    pub const SCRAM_ONLY: Secret = Secret(Bytes::from_static(b"!!"));
+
+    /// Returns false if a marker stands in place of the hash.
+    pub fn has_hash(&self) -> bool {
+        !self.0.starts_with(&Secret::LOCKED.0)
+    }
+
     fn hash_bytes(&self) -> usize {
         self.0.windows(MARKER.len()).position(|it| it == MARKER).unwrap_or(self.0.len())
     }

@@ -64,6 +64,16 @@ fn start() -> (Machine, App, Connection) {
     (machine, shop, root)
 }
 
+fn check_no_password_comes_back(shop: &App, root: &mut Connection) {
+    for (kind, password) in [(Sha256, Some("old")), (Sha512, Some("new")), (Sha512, None)] {
+        assert_eq!(alter(root, "bob", kind, password), Ok(()));
+    }
+    let bob = shop.with_login("bob", "old");
+    assert_eq!(logins(&bob), [true, false, false]);
+    assert_eq!(alter(root, "bob", Sha512, Some("old")), Ok(()));
+    assert_eq!(logins(&bob), [true; 3]);
+}
+
 #[test]
 fn acls_and_quotas_are_those_of_roles_and_applications() {
     let (machine, shop, mut root) = start();
@@ -72,6 +82,7 @@ fn acls_and_quotas_are_those_of_roles_and_applications() {
     acls::check_other_roles(&machine, &mut root);
     acls::check_applications(&mut root);
     check_quotas(&machine, &mut root);
+    check_no_password_comes_back(&shop, &mut root);
 }
 
 fn check_quotas(machine: &Machine, root: &mut Connection) {

@@ -2,7 +2,8 @@
 //!
 //! A request has only the salted password, from which neither a bcrypt hash nor the other mechanism's
 //! verifier can be computed. So it ends the hash and the verifiers that came with it. From then on each
-//! mechanism has its own credential, as in Kafka, and other logins are checked against the newest.
+//! mechanism has its own credential, as in Kafka, and other logins are checked against the newest. If that
+//! is deleted, they are refused, so that a password that they have stopped taking never comes back.
 
 use std::collections::BTreeMap;
 
@@ -117,11 +118,12 @@ fn password_after(
     }
     let has_hash = match auth.user(name).map(|it| &it.password) {
         Some(None) => return unacceptable("the user was created without a password, and cannot get one"),
-        Some(Some(password)) => password.without_verifiers() != Secret::LOCKED,
+        Some(Some(password)) => password.has_hash(),
         None => false,
     };
-    let (replaced, mut kept): (Vec<_>, Vec<_>) =
-        stored(auth, name).into_iter().partition(|it| it.mechanism == mechanism);
+    let all = stored(auth, name);
+    let is_newest = all.last().is_some_and(|it| it.mechanism == mechanism);
+    let (replaced, mut kept): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.mechanism == mechanism);
     match new {
         Some(new) if has_hash => kept = vec![new],
         Some(new) => kept.push(new),
@@ -132,7 +134,10 @@ fn password_after(
                  passwd` or `quorate user delete`",
             );
         }
-        None if kept.is_empty() && name == ROOT => return unacceptable("the last credential of root stays"),
+        None if is_newest && name == ROOT => {
+            return unacceptable("the newest credential of root stays, since etcd's clients need it");
+        }
+        None if is_newest && !kept.is_empty() => return Ok(with_verifiers(&Secret::SCRAM_ONLY, &kept)),
         None => {}
     }
     Ok(with_verifiers(&Secret::LOCKED, &kept))
