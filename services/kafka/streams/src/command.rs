@@ -156,7 +156,7 @@ pub enum Command {
     /// Replaces the cluster's settings, or a shard's copy of them. It is refused unless the present ones have
     /// the version `expected`. The outcome is [`Outcome::Each`].
     SetSettings { expected: u64, settings: ClusterSettings },
-    /// Begins or ends the expiry of offsets whose topics are still unsubscribed. `now_ms` is as in `Sweep`.
+    /// Begins, completes or cancels the expiry of offsets of unsubscribed topics. `now_ms` is as in `Sweep`.
     ExpireOffsets { now_ms: u64, unsubscribed: Vec<Unsubscribed> },
     /// Changes the catalog's trash. The outcome is [`Outcome::Each`].
     Trash(Vec<TrashChange>),

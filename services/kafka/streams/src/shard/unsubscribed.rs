@@ -1,7 +1,8 @@
 //! Expires the offsets of topics that a consumer group with members no longer reads (KIP-496).
 //!
 //! Subscriptions name topics, and only the catalog knows their ids. So the leader finds the candidates, and
-//! the command checks them again. The first command notes the time, and any commit removes that note.
+//! the command checks them again. The first command notes the time. Any commit removes that note, and so
+//! does a command that finds the topic subscribed again.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -49,8 +50,11 @@ impl<S: Storage> ShardState<S> {
             let is_unsubscribed = unsubscribed_by(&record, names);
             let next = |id: &TopicId| self.first_committed_topic(&group, id.0.checked_add(1)?);
             let due = core::iter::successors(self.first_committed_topic(&group, 0), next)
-                .filter_map(|id| catalog.by_id(id).filter(|it| is_unsubscribed(&it.name)))
-                .filter(|it| self.get::<u64>(&key(&group, it.id)).is_none_or(|ms| ms < before_ms))
+                .filter_map(|id| catalog.by_id(id))
+                .filter(|it| match self.get::<u64>(&key(&group, it.id)) {
+                    None => is_unsubscribed(&it.name),
+                    Some(since_ms) => since_ms < before_ms || !is_unsubscribed(&it.name),
+                })
                 .map(|it| Unsubscribed { group: group.clone(), topic: it.id, topic_name: it.name.clone() });
             found.extend(due.take(MAX_ITEMS - found.len()));
         }
@@ -84,7 +88,8 @@ impl<S: Storage> ShardState<S> {
                     self.keys(&[&keys::offsets(group)[..], &topic.0.to_be_bytes()].concat(), |_| true);
                 let key = key(group, *topic);
                 match self.get::<u64>(&key) {
-                    _ if offsets.is_empty() || self.is_fenced(*topic) || !is_unsubscribed(topic_name) => {}
+                    _ if !is_unsubscribed(topic_name) => self.cancel_expiry(group, *topic, writes),
+                    _ if offsets.is_empty() || self.is_fenced(*topic) => {}
                     None => writes.put(key, &now_ms.max(time_ms)),
                     Some(since_ms) if since_ms >= before_ms => {}
                     Some(_) => offsets.into_iter().chain([key]).for_each(|key| writes.remove(key)),

@@ -153,6 +153,19 @@ fn offsets_of_an_unsubscribed_topic_expire_unless_it_is_used_or_trashed_meanwhil
 }
 
 #[test]
+fn a_new_subscription_restarts_the_expiry_of_offsets() {
+    let (mut shard, catalog) = with_unsubscribed_topic();
+    for (after_ms, topic, expected) in [(0, b'a', 2), (1, b'b', 2), (70_000, b'a', 2), (130_001, b'a', 1)] {
+        let now_ms = START_MS + after_ms;
+        shard.apply(now_ms, subscribe(topic));
+        let query = Query::Unsubscribed { catalog: catalog.clone(), now_ms };
+        let Answer::Unsubscribed(unsubscribed) = shard.state.query(&query) else { panic!("another answer") };
+        shard.apply(now_ms, Command::ExpireOffsets { now_ms, unsubscribed });
+        assert_eq!(committed(&shard), expected);
+    }
+}
+
+#[test]
 fn producers_and_transactional_ids_expire_as_set() {
     let mut shard = Shard::new();
     shard.apply(0, first("producer.id.expiration.ms=10 transactional.id.expiration.ms=20"));
