@@ -169,6 +169,25 @@ mod long {
     }
 
     #[test]
+    fn a_restore_leaves_out_only_the_settings_that_are_refused() {
+        let [source, target] = &[start(), start()];
+        let kafka = &mut client(source, &[0]);
+        set(kafka, "group.min.session.timeout.ms=9000 shard.max.groups=7");
+        set(kafka, "group.consumer.heartbeat.interval.ms=7 group.consumer.min.heartbeat.interval.ms=7");
+        kafka.create_topic("t", 1, &[]);
+        let folder = source.home().join("backups");
+        let folder = folder.to_str().expect("a path");
+        source.ok(0, &["backup", folder]);
+
+        let kafka = &mut client(target, &[0]);
+        set(kafka, "group.max.session.timeout.ms=8000");
+        assert!(run(target, &format!("restore {folder}")).contains("timeout.ms=9000 is not restored"));
+        for name in ["shard.max.groups", "group.consumer.heartbeat.interval.ms"] {
+            assert!(describe(kafka, BROKER, "", name).starts_with("7/3"));
+        }
+    }
+
+    #[test]
     fn a_restore_brings_the_settings_back_and_shortens_no_retention() {
         let source = start();
         let kafka = &mut client(&source, &[0]);

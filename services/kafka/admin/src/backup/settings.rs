@@ -57,6 +57,28 @@ pub async fn restore(streams: &Streams, all: Vec<Saved>) -> Result<(), Status> {
             None => edits.push((name, Edit::Set(value))),
         }
     }
+    let edits = acceptable(streams, edits).await?;
     streams.edit_settings(&edits, false, false).await.map_err(status_of)?.map_err(invalid)?;
     if limits.is_empty() { Ok(()) } else { streams.set_limits(limits).await.map_err(status_of) }
+}
+
+/// Leaves out the edits that this cluster refuses, such as a `min.insync.replicas` above its majority. The
+/// client warns of them. A refused edit is tried again after the others, which may move its bounds.
+async fn acceptable(
+    streams: &Streams,
+    mut pending: Vec<(String, Edit)>,
+) -> Result<Vec<(String, Edit)>, Status> {
+    let mut accepted = Vec::new();
+    loop {
+        let before = accepted.len();
+        for edit in std::mem::take(&mut pending) {
+            accepted.push(edit);
+            if streams.edit_settings(&accepted, false, true).await.map_err(status_of)?.is_err() {
+                pending.extend(accepted.pop());
+            }
+        }
+        if accepted.len() == before {
+            return Ok(accepted);
+        }
+    }
 }

@@ -27,7 +27,7 @@ pub(super) fn broker_settings(session: &Session, saved: &[pb::SavedTopicSetting]
     for pb::SavedTopicSetting { name, value, .. } in saved.iter().filter(|it| !present.contains(it)) {
         session.warn(format_args!(
             "the broker setting {name}={value} is not restored, because the cluster has topics or another \
-             value: set it with kafka-configs"
+             value, or refuses this one: set it with kafka-configs"
         ));
     }
     Ok(())
