@@ -18,7 +18,7 @@ pub fn of_saved_topic(settings: &Settings) -> Vec<Saved> {
     settings.iter().map(saved).chain(inherited).collect()
 }
 
-/// An inherited value becomes the topic's own unless `catalog` has the same default.
+/// An inherited or built-in value becomes the topic's own unless `catalog` has the same default.
 pub fn of_restored_topic(all: &[Saved], catalog: &Catalog) -> Result<Settings, String> {
     let mut former = Settings::default();
     let mut restored = catalog.topic_defaults();
@@ -26,11 +26,15 @@ pub fn of_restored_topic(all: &[Saved], catalog: &Catalog) -> Result<Settings, S
         settings::check(name, value)?;
         let edit = Edit::Set(value.clone());
         former.edit(name, &edit);
-        if !inherited || restored.get(name) != value {
+        if !inherited {
             restored.edit(name, &edit);
         }
     }
-    restored.keep_as_much_as(&former);
+    for name in settings::ALL.iter().map(|it| it.name) {
+        if restored.get(name) != former.get(name) {
+            restored.edit(name, &Edit::Set(former.get(name).into()));
+        }
+    }
     Ok(restored)
 }
 
