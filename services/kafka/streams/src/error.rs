@@ -111,7 +111,7 @@ const NO_ROOM_FOR_SHARDS: &str = "\
     the groups for topics cannot be created: the cluster has too many groups, or a member is at \
     its limit of open files or threads";
 const TOPIC_IS_FOLLOWED: &str = "\
-    the topic follows another cluster, and refuses producers until `quorate topic follow --switch`";
+    the topic follows another cluster, and refuses writes and changes until `quorate topic follow --switch`";
 const TOO_MANY_TRANSACTIONS: &str = "\
     there are too many transactional ids: reuse them, or raise shard.max.transactional.ids";
 const TOO_MANY_PENDING_OFFSETS: &str = "\

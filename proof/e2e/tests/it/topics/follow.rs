@@ -2,13 +2,24 @@
 
 use quorate_harness::Cluster;
 use quorate_kafka::Code;
+use quorate_kafka::messages::{alter_configs, create_partitions};
 
-use super::client::batch;
+use super::client::{Client, batch};
 use super::commands::{assert_refused, ok, shown};
 use super::{client, start};
 
 fn follow(source: &Cluster, rest: &str) -> String {
     format!("topic follow --from 127.0.0.1:{} {rest}", source.kafka_port(0))
+}
+
+/// Resets the settings of the topic `t`, and adds partitions to it.
+fn change(kafka: &mut Client) -> [Code; 2] {
+    let resource =
+        alter_configs::RequestResource { resource_type: 2, resource_name: "t".into(), configs: vec![] };
+    let reset = alter_configs::Request { resources: vec![resource], validate_only: false };
+    let topic = create_partitions::RequestTopic { name: "t".into(), count: 9, assignments: None };
+    let grow = create_partitions::Request { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
+    [kafka.call(1, &reset).results[0].error, kafka.call(1, &grow).results[0].error]
 }
 
 #[test]
@@ -28,6 +39,8 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     assert_eq!(shown(target, 0, "topic show t")["settings"]["retention.ms"], "-1");
     assert_eq!(here.produce("t", 0, batch(&["early"], 0, None)), Err(Code::POLICY_VIOLATION));
     assert_refused(target, 0, "topic write t early", "follows another cluster");
+    assert_refused(target, 0, "topic set t --partitions 9", "follows another cluster");
+    assert_eq!(change(&mut here), [Code::POLICY_VIOLATION; 2]);
 
     assert_eq!(here.commit("moved", "t", 0, 3), Code::NONE);
     assert_eq!(there.commit("rewound", "t", 0, 1), Code::NONE);
@@ -40,6 +53,7 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     assert_eq!(here.produce("t", 0, batch(&["f"], 0, None)), Ok(4));
     producer.send(&mut there, &["late"]);
     assert_refused(target, 0, &follow(source, "--once"), "records from offset 4 on");
+    assert_eq!(change(&mut here), [Code::NONE; 2]);
 }
 
 mod long {

@@ -93,6 +93,7 @@ impl Call<'_> {
         let pb::TopicSetRequest { name, partitions, settings } = request;
         let topic = self.topic(Right::Manage, &name).await?;
         let edits = edits(settings)?;
+        self.streams.catalog().await.and_then(|it| it.check_not_followed(topic.id)).map_err(status_of)?;
         // Add partitions before changing settings. Only the first of these steps can be refused, so a refused
         // request changes nothing.
         let grow = (![0, topic.partitions].contains(&partitions))

@@ -255,5 +255,7 @@ fn configure(
         edit.check(name).map_err(|why| Refusal::new(Code::INVALID_CONFIG, why))?;
     }
     drop(once);
-    Ok(CatalogChange::Configure { topic: topic?.id, edits, is_replacing })
+    let topic = topic?.id;
+    known.catalog.check_not_followed(topic)?;
+    Ok(CatalogChange::Configure { topic, edits, is_replacing })
 }

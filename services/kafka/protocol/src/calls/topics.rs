@@ -207,6 +207,7 @@ impl Call<'_> {
             let topic = known.topic(Key::Name(&asked.name), Right::Manage)?;
             let partitions = u32::try_from(asked.count).map_err(|_| Error::PartitionsCannotShrink)?;
             known.catalog.check_grow(topic, partitions)?;
+            known.catalog.check_not_followed(topic.id)?;
             if asked.assignments.as_ref().is_some_and(|it| it.len() as u32 != partitions - topic.partitions) {
                 return Err(wrong_assignments());
             }

@@ -21,6 +21,14 @@ impl Catalog {
         self.entry(id).and_then(|it| it.origin.as_ref()).is_some_and(|it| it.starts_with(FOLLOWING))
     }
 
+    /// Checks that a client may change a topic's settings or partitions.
+    ///
+    /// # Errors
+    /// Fails for a followed topic: other settings could remove records, and more partitions would move keys.
+    pub fn check_not_followed(&self, id: TopicId) -> Result<(), Error> {
+        if self.is_followed(id) { Err(Error::TopicIsFollowed) } else { Ok(()) }
+    }
+
     /// Returns the source that a topic follows, or has followed.
     pub fn source(&self, id: TopicId) -> Option<&str> {
         let origin = self.entry(id)?.origin.as_ref()?;
