@@ -1,4 +1,4 @@
-//! What the status says of topics whose settings or names mislead.
+//! What the status says of topics whose settings or names mislead, and of followed topics.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use quorate_streams::settings::is_internal_topic;
 /// The maximum number of topics that one warning names.
 const MAX_NAMED: usize = 5;
 
-/// Returns one warning for each setting that does not hold, and for each topic with an internal name.
+/// Returns one warning for each setting that does not hold, and for each topic with an internal name. One
+/// more names the followed topics.
 pub fn of_topics(catalog: &Catalog, replicas: u32) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut unmet: BTreeMap<&str, (usize, Vec<String>)> = BTreeMap::new();
@@ -34,5 +35,16 @@ pub fn of_topics(catalog: &Catalog, replicas: u32) -> Vec<String> {
         named.extend((count > MAX_NAMED).then(|| format!("and {} more", count - MAX_NAMED)));
         format!("The topic setting {name} cannot hold: {}. See `quorate topic set`.", named.join("; "))
     }));
+    warnings.extend(of_followed(catalog));
     warnings
+}
+
+fn of_followed(catalog: &Catalog) -> Option<String> {
+    let mut followed = catalog.topics().filter(|it| catalog.is_followed(it.id));
+    let mut named = Vec::from_iter(followed.by_ref().take(MAX_NAMED).map(|it| it.name.clone()));
+    let more = followed.count();
+    named.extend((more > 0).then(|| format!("and {more} more")));
+    let names = named.join(", ");
+    let effect = "They take no producers and have no retention until `quorate topic follow --switch`.";
+    (!names.is_empty()).then(|| format!("These topics follow another cluster: {names}. {effect}"))
 }

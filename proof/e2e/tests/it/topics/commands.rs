@@ -26,7 +26,7 @@ pub(super) fn ok(cluster: &Cluster, at: usize, line: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn said(cluster: &Cluster, at: usize, line: &str) -> String {
+pub(super) fn said(cluster: &Cluster, at: usize, line: &str) -> String {
     String::from_utf8_lossy(&run(cluster, at, line).stderr).into()
 }
 

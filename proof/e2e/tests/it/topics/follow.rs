@@ -5,7 +5,7 @@ use quorate_kafka::Code;
 use quorate_kafka::messages::{alter_configs, create_partitions};
 
 use super::client::{Client, batch};
-use super::commands::{assert_refused, ok, shown};
+use super::commands::{assert_refused, ok, said, shown};
 use super::{client, start};
 
 fn follow(source: &Cluster, rest: &str) -> String {
@@ -41,6 +41,7 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     assert_refused(target, 0, "topic write t early", "follows another cluster");
     assert_refused(target, 0, "topic set t --partitions 9", "follows another cluster");
     assert_eq!(change(&mut here), [Code::POLICY_VIOLATION; 2]);
+    assert!(said(target, 0, "status").contains("follow another cluster: t."));
 
     assert_eq!(here.commit("moved", "t", 0, 3), Code::NONE);
     assert_eq!(there.commit("rewound", "t", 0, 1), Code::NONE);
@@ -54,6 +55,7 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
     producer.send(&mut there, &["late"]);
     assert_refused(target, 0, &follow(source, "--once"), "records from offset 4 on");
     assert_eq!(change(&mut here), [Code::NONE; 2]);
+    assert!(!said(target, 0, "status").contains("follow another cluster"));
 }
 
 mod long {
