@@ -53,6 +53,11 @@ pub fn check_identity(stored: &str, cluster_id: &str, topic_id: u128) -> Result<
     }
 }
 
+/// Returns true if both sides know the topic's id, so that [`check_identity`] notices a re-created topic.
+pub(crate) fn has_ids(stored: &str, topic_id: u128) -> bool {
+    topic_id != 0 && !stored.ends_with("/0")
+}
+
 /// Returns the settings for the copy of a topic.
 ///
 /// # Errors

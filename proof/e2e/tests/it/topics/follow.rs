@@ -1,5 +1,6 @@
 //! Tests `quorate topic follow`, with another cluster of Quorate as the source.
 
+use quorate_api::proto::quorate as pb;
 use quorate_harness::Cluster;
 use quorate_kafka::Code;
 use quorate_kafka::messages::{alter_configs, create_partitions};
@@ -60,6 +61,34 @@ fn a_topic_moves_with_its_offsets_settings_and_positions() {
 
 mod long {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_copy_without_a_topic_id_takes_no_settings_of_a_recreated_topic() {
+        let [source, target] = &[start(1), start(1)];
+        let mut there = client(source, &[0]);
+        let once = &follow(source, "--once t");
+        there.create_topic("t", 1, &[]);
+        there.producer("t", 0).send(&mut there, &["a", "b"]);
+        // A copy from Kafka before 2.8 has the topic id 0.
+        let identity = format!("{}/0", there.metadata("t").cluster_id.expect("an id"));
+        let request =
+            pb::TopicFollowRequest { name: "t".into(), source: identity, partitions: 1, settings: vec![] };
+        target.raw(0).call(request).await.expect("a copy");
+        ok(target, 0, once);
+        ok(source, 0, "topic set t --partitions 2 --config retention.ms=-1");
+        ok(target, 0, once);
+
+        for (partitions, records, why) in
+            [(1, 2, "fewer partitions"), (2, 1, "truncated"), (3, 3, "other records")]
+        {
+            assert_eq!(there.delete_topic("t"), Code::NONE);
+            there.create_topic("t", partitions, &[("retention.ms", "3600000")]);
+            there.producer("t", 0).send(&mut there, &vec!["new"; records]);
+            assert_refused(target, 0, once, why);
+            assert_eq!(shown(target, 0, "topic show t")["settings"]["retention.ms"], "-1");
+            assert_eq!(client(target, &[0]).metadata("t").topics[0].partitions.len(), 2);
+        }
+    }
 
     #[test]
     fn a_copy_that_cannot_continue_says_why() {

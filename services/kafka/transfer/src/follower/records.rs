@@ -75,11 +75,7 @@ impl Follower {
     }
 
     async fn try_copy_from(&self, broker: i32, tasks: &mut [Task], time: Duration) -> Result<()> {
-        let starts = self.offsets(broker, tasks, EARLIEST).await?;
-        let ends = self.offsets(broker, tasks, LATEST).await?;
-        for ((task, start), end) in tasks.iter_mut().zip(starts).zip(ends) {
-            task.failure = task.failure.take().or_else(|| task.set_offsets(start, end).err());
-        }
+        self.read_offsets(broker, tasks).await?;
         // A broker serves partitions in the order of the request. Each round begins with another one.
         tasks.rotate_left(now_ms() as usize % tasks.len().max(1));
         let began = Instant::now();
@@ -89,6 +85,42 @@ impl Follower {
         {
             let served = self.copy_once(broker, tasks).await?;
             tasks.rotate_left(served);
+        }
+        Ok(())
+    }
+
+    /// Checks that the source continues these partitions of one topic. Copies nothing.
+    pub(super) async fn verify(&self, mut tasks: Vec<Task>) -> Result<()> {
+        tasks.sort_by_key(|it| it.leader.0);
+        for tasks in tasks.chunk_by_mut(|a, b| a.leader.0 == b.leader.0) {
+            self.read_offsets(tasks[0].leader.0, tasks).await?;
+        }
+        for mut task in tasks {
+            let result = self.verify_partition(&mut task).await;
+            result.map_err(|it| it.about(format!("partition {}", task.key.1)))?;
+        }
+        Ok(())
+    }
+
+    async fn verify_partition(&self, task: &mut Task) -> Result<()> {
+        task.failure.take().map_or(Ok(()), Err)?;
+        if task.state.fetch_offset() >= task.state.cursor.end_offset {
+            // The two sides have no batch in common.
+            return Ok(());
+        }
+        let answer = self.fetch(task.leader.0, std::slice::from_ref(task)).await?;
+        if let Some(partition) = answer.topics.first().and_then(|it| it.partitions.first()) {
+            task.plan(partition)?;
+        }
+        let missing = || Failure::transient("the source has not sent the last copied batch");
+        task.state.is_verified.then_some(()).ok_or_else(missing)
+    }
+
+    async fn read_offsets(&self, broker: i32, tasks: &mut [Task]) -> Result<()> {
+        let starts = self.offsets(broker, tasks, EARLIEST).await?;
+        let ends = self.offsets(broker, tasks, LATEST).await?;
+        for ((task, start), end) in tasks.iter_mut().zip(starts).zip(ends) {
+            task.failure = task.failure.take().or_else(|| task.set_offsets(start, end).err());
         }
         Ok(())
     }

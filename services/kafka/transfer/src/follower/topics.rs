@@ -12,12 +12,13 @@ use super::{Follower, Task};
 use crate::failure::{Failure, Result, check};
 use crate::partition::{Cursor, Partition};
 use crate::report::{Report, TopicLag};
-use crate::topic::{check_identity, identity, is_selected, settings};
+use crate::topic::{check_identity, has_ids, identity, is_selected, settings};
 
 const TOPICS_PER_REQUEST: usize = 500;
 const TOPIC_RESOURCE: i8 = 2;
 
 type Copies = BTreeMap<String, pb::FollowedTopic>;
+type Settings = BTreeMap<String, String>;
 
 impl Follower {
     /// Returns the partitions of all topics that can be copied.
@@ -61,7 +62,8 @@ impl Follower {
             let copy = copies.get(name).ok_or_else(|| Failure::transient("it has been deleted here"));
             let checked =
                 failures.remove(name).map_or_else(|| check_topic(cluster, topic, copies.get(name)), Err);
-            match checked.and(copy).and_then(|copy| Ok((copy.id, self.tasks(topic, copy)?))) {
+            let settings = self.settings.get(name);
+            match checked.and(copy).and_then(|copy| Ok((copy.id, self.tasks(topic, copy, settings)?))) {
                 Ok((id, more)) => {
                     let lag =
                         TopicLag { id, partitions: more.len() as u32, lag: Some(0), is_unstable: false };
@@ -143,6 +145,11 @@ impl Follower {
         if has_partitions && self.settings.get(name) == Some(&wanted) {
             return Ok(Vec::new());
         }
+        if let Some(copy) = copy.filter(|it| !has_ids(&it.source, topic.topic_id)) {
+            // Without its entry, the topic is checked in each round until it passes.
+            self.settings.remove(name);
+            self.check_records(topic, copy, &wanted).await?;
+        }
         let setting = |(name, value)| pb::TopicSetting { name, value, is_default: false };
         let request = pb::TopicFollowRequest {
             name: name.clone(),
@@ -158,9 +165,30 @@ impl Follower {
         Ok(omitted)
     }
 
-    fn tasks(&self, topic: &ResponseTopic, copy: &pb::FollowedTopic) -> Result<Vec<Task>> {
-        let setting =
-            |name: &str| self.settings.get(&copy.name).and_then(|it| it.get(name)).map_or("", String::as_str);
+    /// Checks by its records that a topic without an id has not been created again, because the settings of
+    /// another topic could remove records from the copy. `wanted` must have been read before.
+    async fn check_records(
+        &self,
+        topic: &ResponseTopic,
+        copy: &pb::FollowedTopic,
+        wanted: &Settings,
+    ) -> Result<()> {
+        if topic.partitions.len() < copy.partitions.len() {
+            let why = "the source has fewer partitions, so it was created again: delete it here";
+            return Err(Failure::permanent(why));
+        }
+        let mut copied = topic.clone();
+        copied.partitions.retain(|it| (it.index as usize) < copy.partitions.len());
+        self.verify(self.tasks(&copied, copy, Some(wanted))?).await
+    }
+
+    fn tasks(
+        &self,
+        topic: &ResponseTopic,
+        copy: &pb::FollowedTopic,
+        settings: Option<&Settings>,
+    ) -> Result<Vec<Task>> {
+        let setting = |name: &str| settings.and_then(|it| it.get(name)).map_or("", String::as_str);
         let is_compacted = words(setting("cleanup.policy")).any(|word| word == "compact");
         let tombstones_ms = is_compacted.then(|| setting("delete.retention.ms").parse().unwrap_or(u64::MAX));
         let mut tasks = Vec::new();
