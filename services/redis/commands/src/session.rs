@@ -17,7 +17,7 @@ use crate::channels::{TOPICS, Topic};
 use crate::contract::{ClientId, SessionUpdate};
 use crate::tracking::Tracking;
 use crate::waits::Wait;
-use crate::watches::DbKey;
+use crate::watches::{DbKey, Stamp};
 
 /// A session is encoded as a list of changes. That list may always grow by this much before it is compacted.
 const SLACK_BYTES: usize = 1024;
@@ -139,8 +139,8 @@ pub(crate) struct Client {
     pub tracking: Option<Tracking>,
     /// The requests of the open transaction.
     queued: Vec<u8>,
-    /// The watched keys, with their versions.
-    pub watched: BTreeMap<DbKey, u64>,
+    /// The watched keys, with their states at the time of `WATCH`.
+    pub watched: BTreeMap<DbKey, Stamp>,
     pub watched_bytes: usize,
     /// The client watched keys at an earlier leader, or was refused a watch, so its transaction must fail.
     pub has_lost_watches: bool,

@@ -54,6 +54,8 @@ pub enum Effect {
     /// A key has changed. The id is that of the client that changed it: `None` if no client did, or if a
     /// whole database was replaced.
     Changed(DbKey, Option<ClientId>),
+    /// Expired fields of a hash have been deleted. They were hidden already, so `WATCH` ignores this.
+    FieldsExpired(DbKey),
     /// A client may cache this key.
     Read(Bytes, ClientId),
     /// All clients must forget all that they cache.
@@ -137,7 +139,7 @@ pub struct Database {
     pub system_changed_at: u64,
     /// This is set while a transaction or script runs.
     pub allowance: Option<Allowance>,
-    /// The memory of the current call's [`Effect::Changed`].
+    /// The memory of the current call's [`Effect::Changed`] and [`Effect::FieldsExpired`].
     changed_bytes: usize,
     pub stream_nodes: StreamNodes,
     /// The first script of a call sets the processor time at which all its scripts must have ended.

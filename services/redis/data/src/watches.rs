@@ -7,6 +7,14 @@ use quorate_table::Db;
 
 pub type DbKey = (Db, Vec<u8>);
 
+/// The state of a watched key. A transaction runs only if this is the same as at its `WATCH`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    pub(crate) version: Option<u64>,
+    /// The number of a hash's unexpired fields. It falls when a field expires, however late that is deleted.
+    pub(crate) fields: usize,
+}
+
 #[derive(Debug, Default)]
 struct Watched {
     clients: usize,
@@ -21,11 +29,9 @@ impl Watches {
         self.0.is_empty()
     }
 
-    /// Counts one more client that watches `key`, and returns the key's current version.
-    pub fn add(&mut self, key: DbKey) -> u64 {
-        let watched = self.0.entry(key).or_default();
-        watched.clients += 1;
-        watched.version
+    /// Counts one more client that watches `key`.
+    pub fn add(&mut self, key: DbKey) {
+        self.0.entry(key).or_default().clients += 1;
     }
 
     pub fn remove(&mut self, key: &DbKey) {

@@ -33,9 +33,13 @@ impl Engine {
         let mut has_lost_events = false;
         let mut has_room = true;
         for effect in take(&mut self.db.effects) {
+            let mut author = None;
+            if let Effect::Changed(key, client) = &effect {
+                self.db.watches.on_changed(key);
+                author = *client;
+            }
             match effect {
-                Effect::Changed(key, author) => {
-                    self.db.watches.on_changed(&key);
+                Effect::Changed(key, _) | Effect::FieldsExpired(key) => {
                     if is_complete || self.db.table.get(key.0, &key.1).is_none() {
                         self.db.waits.on_changed(&key);
                     }

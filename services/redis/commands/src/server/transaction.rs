@@ -109,8 +109,7 @@ impl Engine {
     fn are_watches_intact(&mut self, client: &Client) -> bool {
         client.watched.keys().for_each(|(db, key)| _ = self.db.open(*db, key, false));
         self.carry_out_effects();
-        !client.has_lost_watches
-            && client.watched.iter().all(|(key, version)| self.db.watches.version(key) == Some(*version))
+        !client.has_lost_watches && client.watched.iter().all(|(key, stamp)| self.db.stamp(key) == *stamp)
     }
 
     fn run_queued(&mut self, client: &mut Client, mut requests: &[u8], reply: &mut Reply) -> Result {
@@ -220,8 +219,9 @@ fn watch(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
     engine.carry_out_effects();
     for key in &args[1..] {
         if let Entry::Vacant(place) = client.watched.entry((client.profile.db, key.to_vec())) {
-            let version = engine.db.watches.add(place.key().clone());
-            place.insert(version);
+            engine.db.watches.add(place.key().clone());
+            let stamp = engine.db.stamp(place.key());
+            place.insert(stamp);
             client.watched_bytes += watch_bytes(key);
         }
     }

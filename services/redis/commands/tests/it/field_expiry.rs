@@ -135,3 +135,14 @@ fn a_hash_of_512_short_fields_keeps_their_order() {
         &format!("HSET h{pairs} => 512; HEXPIRE h 9 FIELDS 1 field7 => [1]; HKEYS h => [{names}]"),
     );
 }
+
+#[test]
+fn a_watch_notices_only_the_fields_that_expire_after_it() {
+    let mut driver = with_expired(1000);
+    expect(&mut driver, "WATCH h => OK; MULTI => OK; HSETEX h PX 5 FIELDS 1 late 1 => QUEUED; EXEC => [1]");
+    expect(&mut driver, "WATCH h => OK; HSET h kept 2 => 0; MULTI => OK; EXEC => *nil");
+    expect(&mut driver, "WATCH h => OK; MULTI => OK");
+    driver.set_time(START_MS + 12);
+    expect(&mut driver, "EXEC => *nil");
+    assert!(driver.engine.counters().expired_fields < 1000);
+}

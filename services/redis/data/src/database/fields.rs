@@ -6,8 +6,9 @@
 
 use quorate_table::{Db, Edit, Entry, Hash, Value};
 
-use super::{Class, Database};
+use super::{Class, Database, Effect};
 use crate::error::{Error, Result};
+use crate::watches::{DbKey, Stamp};
 
 /// The most fields that one step deletes, and the cost of each.
 const STEP_FIELDS: usize = 64;
@@ -68,19 +69,29 @@ impl Database {
             self.discard(db, key, Class::Generic, "del");
             return false;
         }
-        let author = self.author.take();
+        if !self.trackers.clients().is_empty() {
+            self.changed_bytes += size_of::<Effect>() + key.len();
+            self.effects.push(Effect::FieldsExpired((db, key.into())));
+        }
         for _ in 0..expired.min(STEP_FIELDS) {
             let Some((_, field)) = self.current_hash(db, key).and_then(Hash::first_expiring) else { break };
             let field = field.to_vec();
-            self.write_in(db, key, Edit::RemoveField(&field));
+            self.table.write(db, key, Edit::RemoveField(&field));
             self.counters.expired_fields += 1;
             _ = self.spend(DELETION_WORK).and(self.spend_bytes(key.len() + field.len()));
             if self.has_worked_long() {
                 break;
             }
         }
-        self.author = author;
         true
+    }
+
+    /// Returns the current state of a watched key.
+    pub fn stamp(&self, key: &DbKey) -> Stamp {
+        Stamp {
+            version: self.watches.version(key),
+            fields: self.current_hash(key.0, &key.1).map_or(0, Hash::len),
+        }
     }
 
     fn current_hash(&self, db: Db, key: &[u8]) -> Option<Hash<'_>> {
