@@ -146,3 +146,15 @@ fn a_watch_notices_only_the_fields_that_expire_after_it() {
     expect(&mut driver, "EXEC => *nil");
     assert!(driver.engine.counters().expired_fields < 1000);
 }
+
+#[test]
+fn random_fields_are_found_without_listing_the_hash() {
+    let mut driver = with_expired(3000);
+    let pairs = String::from_iter((0..2000).map(|at| format!(" kept{at} 1")));
+    expect(&mut driver, &format!("HSET h{pairs} => 2000"));
+    driver.slow_calls = 0;
+    for (line, count) in [("HRANDFIELD h", 1), ("HRANDFIELD h 50", 50), ("HRANDFIELD h -50", 50)] {
+        assert_eq!(driver.ask(OPERATOR, line).matches("kept").count(), count, "{line}");
+        assert_eq!(driver.slow_calls, 0, "{line}");
+    }
+}

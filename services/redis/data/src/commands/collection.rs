@@ -70,6 +70,11 @@ impl<'a> Collection<'a> {
         if let Some(Value::Hash(hash)) = self.0 { hash.expired_len() } else { 0 }
     }
 
+    /// Returns the number of stored fields if this is a packed hash, or else 0.
+    pub fn packed_fields(self) -> usize {
+        if let Some(Value::Hash(hash)) = self.0 { hash.packed_len() } else { 0 }
+    }
+
     pub fn get(self, name: &'a [u8]) -> Option<Element<'a>> {
         match self.0? {
             Value::Hash(hash) => Some(Element::field((name, hash.get(name)?))),
@@ -79,9 +84,10 @@ impl<'a> Collection<'a> {
         }
     }
 
+    /// Expired fields have indexes too, for which this returns `None`.
     pub fn nth(self, index: usize) -> Option<Element<'a>> {
         match self.0? {
-            Value::Hash(hash) => hash.nth(index).map(Element::field),
+            Value::Hash(hash) => hash.nth_stored(index).map(Element::field),
             Value::Set(set) => set.nth(index).map(Element::member),
             Value::SortedSet(set) => set.nth(index).map(Element::scored),
             _ => None,

@@ -1,7 +1,7 @@
 //! Random elements of hashes, sets and sorted sets.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -34,11 +34,31 @@ fn by_index<'a>(
     })
 }
 
+/// Returns true if a large hash has expired fields, and drawing `count` others costs less than listing them.
+fn prefers_drawing(collection: Collection, count: usize) -> bool {
+    collection.expired_len() > 0 && collection.packed_fields() == 0 && count <= collection.len() / 2
+}
+
+/// Draws indexes until one belongs to a field that has not expired. There must be such a field.
+fn draw<'a>(db: &Database, collection: Collection<'a>) -> Result<(usize, Element<'a>)> {
+    let stored = collection.len() + collection.expired_len();
+    loop {
+        db.spend(PICK_WORK)?;
+        let at = db.random() as usize % stored;
+        if let Some(element) = collection.nth(at) {
+            return Ok((at, element));
+        }
+    }
+}
+
 fn one<'a>(db: &Database, collection: Collection<'a>) -> Result<Option<Element<'a>>> {
+    if prefers_drawing(collection, 1) {
+        return Ok(Some(draw(db, collection)?.1));
+    }
     Ok((db.random() as usize).checked_rem(collection.len()).map(by_index(db, collection)?))
 }
 
-/// Picks up to `count` different elements by Floyd's algorithm. They keep their order.
+/// Picks up to `count` different elements, usually by Floyd's algorithm. They keep their order.
 pub(super) fn distinct<'a>(db: &Database, collection: Collection<'a>, count: usize) -> Result<Elements<'a>> {
     let len = collection.len();
     if count >= len {
@@ -46,6 +66,14 @@ pub(super) fn distinct<'a>(db: &Database, collection: Collection<'a>, count: usi
         return Ok(collection.iter());
     }
     db.spend(count * PICK_WORK)?;
+    if prefers_drawing(collection, count) {
+        let mut drawn = BTreeMap::new();
+        while drawn.len() < count {
+            let (at, element) = draw(db, collection)?;
+            drawn.insert(at, element);
+        }
+        return Ok(Box::new(drawn.into_values()));
+    }
     let mut indexes = BTreeSet::new();
     for last in len - count..len {
         if !indexes.insert(db.random() as usize % (last + 1)) {
@@ -82,6 +110,10 @@ pub(super) fn pick(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> 
         )));
     }
     db.spend(picks * PICK_WORK)?;
+    if prefers_drawing(collection, picks) {
+        let drawn = (0..picks).map(|_| draw(db, collection)).collect::<Result<Vec<_>>>()?;
+        return shape.reply(db, Box::new(drawn.into_iter().map(|(_, element)| element)), reply);
+    }
     let len = collection.len();
     let elements = (0..picks).map(|_| db.random() as usize % len).map(by_index(db, collection)?);
     shape.reply(db, Box::new(elements), reply)

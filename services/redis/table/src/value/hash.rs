@@ -100,10 +100,20 @@ impl<'a> Hash<'a> {
         }
     }
 
+    /// Returns the number of fields that one lookup may have to pass. It is 0 unless the hash is packed.
+    pub fn packed_len(self) -> usize {
+        if let Map::Packed(run) = self.map() { run.len } else { 0 }
+    }
+
+    /// Like `nth`, but hidden fields have indexes too, for which this returns `None`.
+    pub fn nth_stored(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
+        self.map().items().get(index).filter(|item| self.shows(*item)).map(|item| (item.name, item.data))
+    }
+
     /// Takes linear time if fields are hidden.
     pub fn nth(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
         match self.now_ms {
-            0 => self.map().items().get(index).map(|item| (item.name, item.data)),
+            0 => self.nth_stored(index),
             _ => self.iter().nth(index),
         }
     }
