@@ -32,6 +32,7 @@ pub use typed::system_hash;
 pub const QUICK_WORK: usize = 16_000;
 const BYTES_PER_WORK: usize = 256;
 const GLOB_STEPS_PER_WORK: usize = 32;
+const PACKED_FIELDS_PER_WORK: usize = 16;
 
 /// The work that a call may spend on matching keyspace events against subscribed patterns: on a shared thread
 /// (quick), and on a thread of its own (slow).
@@ -221,6 +222,18 @@ impl Database {
         self.spend(bytes / BYTES_PER_WORK)
     }
 
+    /// Charges the call for passing over a packed hash of `fields` fields `scans` times.
+    #[inline]
+    pub fn spend_scans(&self, fields: usize, scans: usize) -> Result {
+        self.spend((fields / PACKED_FIELDS_PER_WORK).saturating_mul(scans))
+    }
+
+    /// Fails if the call has done too much work for a shared thread.
+    #[inline]
+    pub fn check_work(&self) -> Result {
+        self.spend(0)
+    }
+
     /// Charges the call for looking `key` up `edits` times. This is free unless the key is long.
     pub fn spend_lookups(&self, key: &[u8], edits: usize) -> Result {
         match key.len().saturating_mul(edits) {
@@ -262,11 +275,14 @@ impl Database {
     }
 
     /// Makes the current call depend on a key, and deletes the key if it has expired. Returns true if it
-    /// exists. A command calls this itself only for a key in another database.
+    /// exists. A command calls this itself only for a key in another database. The work is charged, so a
+    /// caller that opens many keys must [check](Self::check_work) it.
     #[inline]
     pub fn open(&mut self, db: Db, key: &[u8], touches: bool) -> bool {
         let access = self.table.access(db, key, touches);
         self.needs = self.needs.max(access.changed_at);
+        // The second scan is that of the command, when it takes its view of the hash.
+        _ = self.spend_scans(access.scanned_fields, 2);
         let is_expired = self.is_expired(access.expires_ms);
         if is_expired {
             self.expire(db, key);

@@ -173,11 +173,17 @@ impl Record {
     /// Returns the earliest time at which a field of a hash expires.
     #[inline]
     pub fn field_expires_ms(&self) -> Option<u64> {
+        self.expiring_hash()?.first_expiring().map(|(ms, _)| ms)
+    }
+
+    /// Returns the value if it is a hash in which a field has had a time of expiry.
+    #[inline]
+    pub fn expiring_hash(&self) -> Option<Hash<'_>> {
         if self.head()[0] & (TYPE | EXPIRING_FIELDS) != Type::Hash as u8 | EXPIRING_FIELDS {
             return None;
         }
         let Value::Hash(hash) = self.entry().value else { return None };
-        hash.first_expiring().map(|(ms, _)| ms)
+        Some(hash)
     }
 
     pub fn payload(&self) -> &[u8] {

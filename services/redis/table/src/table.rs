@@ -44,6 +44,8 @@ pub struct Access {
     pub expires_ms: Option<u64>,
     /// The earliest time at which a field of a hash expires.
     pub field_expires_ms: Option<u64>,
+    /// The number of fields that were read to find that time.
+    pub scanned_fields: usize,
     /// The key's state is committed once this position is. It may be higher than necessary, but never above
     /// [`Table::position`].
     pub changed_at: u64,
@@ -103,7 +105,13 @@ impl Table {
         let hash = self.seed.hash(key);
         let changed_at = self.history.changed_at(db, hash);
         let Some(record) = self.databases[usize::from(db)].slots.get_mut(hash, key) else {
-            return Access { exists: false, expires_ms: None, field_expires_ms: None, changed_at };
+            return Access {
+                exists: false,
+                expires_ms: None,
+                field_expires_ms: None,
+                scanned_fields: 0,
+                changed_at,
+            };
         };
         if touches {
             self.clock.touch(record);
@@ -112,6 +120,7 @@ impl Table {
             exists: true,
             expires_ms: record.expires_ms(),
             field_expires_ms: record.field_expires_ms(),
+            scanned_fields: record.expiring_hash().map_or(0, crate::Hash::expiry_scan_len),
             changed_at,
         }
     }

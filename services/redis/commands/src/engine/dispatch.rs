@@ -93,6 +93,29 @@ fn spend_on_arguments(db: &Database, command: &Command, args: Args) -> Result {
     if keys.iter().any(|key| key.len() > LONG_KEY_BYTES) { db.spend(QUICK_WORK) } else { Ok(()) }
 }
 
+/// Opens a command's keys. Returns the numbers of absent and of present ones, and those that raise `keymiss`.
+#[inline]
+fn open_keys<'a>(
+    db: &mut Database,
+    command: &Command,
+    args: Args<'a>,
+    touches: bool,
+) -> Result<([u64; 2], Vec<&'a [u8]>)> {
+    let mut lookups = [0, 0];
+    let mut missed = Vec::new();
+    command.for_each_key(args, &mut |at| {
+        if db.check_work().is_err() {
+            return;
+        }
+        let exists = db.open(db.selected, args[at], touches);
+        lookups[usize::from(exists)] += 1;
+        if db.events.has(Class::Miss) && !exists && reports_miss(command, args, at) {
+            missed.push(args[at]);
+        }
+    });
+    db.check_work().map(|()| (lookups, missed))
+}
+
 /// Returns the flags and the size of a request. Those of `EXEC` are the ones of its transaction.
 fn demands(client: &Client, command: &Command, request: &[u8]) -> (u32, usize) {
     match command.name {
@@ -196,16 +219,8 @@ impl Engine {
         spend_on_arguments(db, command, args)?;
         db.selected = client.profile.db;
         let touches = !command.has(NO_TOUCH) && (!client.profile.never_touches || command.name == "touch");
+        let (lookups, missed) = open_keys(db, command, args, touches)?;
         db.author = Some(client.id);
-        let mut lookups = [0, 0];
-        let mut missed = Vec::new();
-        command.for_each_key(args, &mut |at| {
-            let exists = db.open(db.selected, args[at], touches);
-            lookups[usize::from(exists)] += 1;
-            if db.events.has(Class::Miss) && !exists && reports_miss(command, args, at) {
-                missed.push(args[at]);
-            }
-        });
         if command.has(ANY_KEY) {
             db.needs = db.table.position();
         }

@@ -103,7 +103,11 @@ impl<'a> Reader<'a> {
         let rest = &pattern[star + 1..];
         let arrow = rest.windows(3).position(|bytes| bytes.starts_with(b"->"));
         let key = [&pattern[..star], element, &rest[..arrow.unwrap_or(rest.len())]].concat();
-        match (self.db.get(&key), arrow) {
+        let Some(entry) = self.db.table.get(self.db.selected, &key) else { return Ok(None) };
+        if let Value::Hash(hash) = entry.value {
+            self.db.spend_scans(hash.packed_len() + hash.expiry_scan_len(), 1)?;
+        }
+        match (self.db.unexpired(entry).map(|entry| entry.value), arrow) {
             (Some(Value::String(text)), None) => self.charge(0, text.len()).map(|()| Some(text.bytes())),
             (Some(Value::Hash(hash)), Some(arrow)) => {
                 let value = hash.get(&rest[arrow + 2..]);

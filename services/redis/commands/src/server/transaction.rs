@@ -106,10 +106,13 @@ impl Engine {
         ])
     }
 
-    fn are_watches_intact(&mut self, client: &Client) -> bool {
-        client.watched.keys().for_each(|(db, key)| _ = self.db.open(*db, key, false));
+    fn are_watches_intact(&mut self, client: &Client) -> Result<bool> {
+        for (db, key) in client.watched.keys() {
+            self.db.open(*db, key, false);
+            self.db.check_work()?;
+        }
         self.carry_out_effects();
-        !client.has_lost_watches && client.watched.iter().all(|(key, stamp)| self.db.stamp(key) == *stamp)
+        Ok(!client.has_lost_watches && client.watched.iter().all(|(key, stamp)| self.db.stamp(key) == *stamp))
     }
 
     fn run_queued(&mut self, client: &mut Client, mut requests: &[u8], reply: &mut Reply) -> Result {
@@ -164,7 +167,7 @@ fn exec(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply)
     }
     // Eviction comes first, because it may remove a watched key.
     let room = if has_scripts { engine.make_room() } else { Ok(()) };
-    if !engine.are_watches_intact(client) {
+    if !engine.are_watches_intact(client)? {
         engine.end_transaction(client);
         reply.null_array();
         return Ok(());

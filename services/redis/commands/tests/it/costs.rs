@@ -34,3 +34,33 @@ fn a_repeated_hyperloglog_is_read_once() {
     assert_eq!(driver.ask(OPERATOR, &format!("PFCOUNT{}", " h".repeat(1000))), "1");
     assert_eq!(driver.slow_calls, slow_calls);
 }
+
+#[test]
+fn many_scans_of_a_packed_hash_are_slow() {
+    let mut driver = Driver::new();
+    driver.ask(OPERATOR, &format!("HSET h{}", String::from_iter((0..512).map(|at| format!(" {at} 1")))));
+    assert_eq!(driver.ask(OPERATOR, "HEXPIRE h 99 FIELDS 1 7"), "[1]");
+    for (count, slow_calls) in [(1, 0), (550, 1)] {
+        let fields = " 0".repeat(count);
+        for at in 0..count {
+            driver.ask(OPERATOR, &format!("COPY h h{at}"));
+        }
+        driver.ask(OPERATOR, &format!("RPUSH l{fields}"));
+        for line in [
+            format!("EXISTS{}", " h".repeat(count)),
+            format!("HMGET h{fields}"),
+            format!("HSET h{fields}{fields}"),
+            format!("HTTL h FIELDS {count}{fields}"),
+            format!("HPERSIST h FIELDS {count}{fields}"),
+            format!("HSETEX h FIELDS {count}{fields}{fields}"),
+            format!("HDEL h{}", " absent".repeat(count)),
+            format!("HRANDFIELD h -{count}"),
+            "SORT l BY nosort GET h*->0".into(),
+            "KEYS absent".into(),
+        ] {
+            driver.slow_calls = 0;
+            assert!(!driver.ask(OPERATOR, &line).starts_with('-'), "{line}");
+            assert_eq!(driver.slow_calls, slow_calls, "{line}");
+        }
+    }
+}

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use quorate_resp::{Reply, format_double};
-use quorate_table::{Edit, Type, Value};
+use quorate_table::{Edit, Hash, Type, Value};
 
 use super::scan::{ScanOptions, cursor, reply_with_cursor};
 use crate::command::Args;
@@ -13,6 +13,9 @@ use crate::error::{Result, WRONG_TYPE};
 
 /// The cost of writing one element, for `Database::spend`. Reading one costs 1.
 pub(super) const WRITE_WORK: usize = 8;
+
+/// How often a command passes over a packed hash to write one field: to find it, and to replace it.
+pub(super) const WRITE_SCANS: usize = 2;
 
 /// The cost of finding one element by its index or name. Reading one in sequence costs 1.
 pub(super) const PICK_WORK: usize = 4;
@@ -73,6 +76,14 @@ impl<'a> Collection<'a> {
     /// Returns the number of stored fields if this is a packed hash, or else 0.
     pub fn packed_fields(self) -> usize {
         if let Some(Value::Hash(hash)) = self.0 { hash.packed_len() } else { 0 }
+    }
+
+    /// Returns a bound on `packed_fields` while this many fields are added to a hash.
+    pub fn packed_fields_with(self, added: usize) -> usize {
+        match self.packed_fields() {
+            0 if self.0.is_some() => 0,
+            fields => (fields + added).min(Hash::MAX_PACKED_LEN),
+        }
     }
 
     pub fn get(self, name: &'a [u8]) -> Option<Element<'a>> {
@@ -190,6 +201,7 @@ pub(super) fn all(db: &Database, args: Args, reply: &mut Reply, kind: Type, shap
 /// Replies for each name with its value in a hash, its presence in a set, or its score in a sorted set.
 pub(super) fn get(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> Result {
     let collection = Collection::of(db, args[1], kind)?;
+    db.spend_scans(collection.packed_fields(), args[2..].len())?;
     for element in args[2..].iter().map(|name| collection.get(name)) {
         match kind {
             _ if reply.is_full() => break,
@@ -208,6 +220,9 @@ pub(super) fn get_many(db: &Database, args: Args, reply: &mut Reply, kind: Type)
 
 pub(super) fn remove(db: &mut Database, args: Args, reply: &mut Reply, kind: Type) -> Result {
     db.spend(args[2..].len() * WRITE_WORK)?;
+    if kind == Type::Hash {
+        db.spend_scans(Collection::of(db, args[1], kind)?.packed_fields(), args[2..].len() * WRITE_SCANS)?;
+    }
     let mut removed = 0;
     for name in &args[2..] {
         if Collection::of(db, args[1], kind)?.get(name).is_some() {

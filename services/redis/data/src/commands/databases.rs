@@ -41,7 +41,7 @@ fn reply_with_keys(
     let mark = reply.mark();
     let mut count = 0;
     for entry in entries {
-        if db.unexpired(entry).is_some() && db.matches(pattern, entry.key)? {
+        if db.is_live(entry)? && db.matches(pattern, entry.key)? {
             reply.bulk(entry.key);
             count += 1;
         }
@@ -81,7 +81,13 @@ fn randomkey(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
         }
     }
     db.spend(db.table.len(db.selected))?;
-    let key = db.table.iter(db.selected).find_map(|entry| db.unexpired(entry)).map(|it| it.key);
+    let mut key = None;
+    for entry in db.table.iter(db.selected) {
+        if db.is_live(entry)? {
+            key = Some(entry.key);
+            break;
+        }
+    }
     db.spend_bytes(key.map_or(0, <[u8]>::len))?;
     reply.bulk_or_null(key);
     Ok(())

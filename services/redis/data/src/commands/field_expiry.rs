@@ -1,9 +1,9 @@
 //! The commands of hashes that take a list of `FIELDS`, most of which are about their times of expiry.
 
 use quorate_resp::Reply;
-use quorate_table::{Edit, Type};
+use quorate_table::{Edit, Hash, Type};
 
-use super::collection::WRITE_WORK;
+use super::collection::{Collection, WRITE_WORK};
 use super::expiry::{Condition, EX, EXAT, Lifetime, PX, PXAT, TimeUnit};
 use crate::args::{Options, integer, is};
 use crate::command::flags::*;
@@ -13,6 +13,9 @@ use crate::error::{Error, OUT_OF_MEMORY, Result, SYNTAX};
 
 /// An expiring field of a large hash is in three trees.
 const FIELD_WORK: usize = 3 * WRITE_WORK;
+
+/// The passes over a packed hash for changing one field. Each view and each edit seeks the earliest time.
+const FIELD_SCANS: usize = 8;
 
 const WRONG_COUNT: Error =
     Error::text("ERR numfields should be greater than 0 and match the provided number of fields");
@@ -103,7 +106,7 @@ impl Change {
         returns_values: bool,
         reply: &mut Reply,
     ) -> Result {
-        db.hash(key)?;
+        db.spend_scans(db.hash(key)?.map_or(0, Hash::packed_len), fields.len() * FIELD_SCANS)?;
         db.spend(fields.len() * FIELD_WORK)?;
         if returns_values {
             db.spend_bytes(
@@ -185,6 +188,7 @@ fn httl(db: &mut Database, args: Args, reply: &mut Reply, unit: TimeUnit) -> Res
     let fields = counted(&args[3..], 1, SYNTAX)?;
     let hash = db.hash(args[1])?;
     db.spend(fields.len() * WRITE_WORK)?;
+    db.spend_scans(hash.map_or(0, Hash::packed_len), 2 * fields.len())?;
     reply.array(fields.len());
     for field in fields {
         let holder = hash.filter(|hash| hash.get(field).is_some());
@@ -243,6 +247,8 @@ fn hsetex(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
         _ => Change::Nothing,
     };
     db.spend(pairs.len() * FIELD_WORK)?;
+    let packed_fields = Collection::of(db, key, Type::Hash)?.packed_fields_with(pairs.len());
+    db.spend_scans(packed_fields, pairs.len() * FIELD_SCANS)?;
     let all_are =
         |present: bool| pairs.iter().all(|[field, _]| value_of(db, key, field).is_some() == present);
     let is_allowed = is_key_allowed && fields_must_exist.is_none_or(all_are);

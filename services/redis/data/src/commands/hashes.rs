@@ -5,7 +5,7 @@ use quorate_resp::{Decimal, Reply, parse_integer};
 use quorate_table::Edit;
 use quorate_table::Type::Hash;
 
-use super::collection::{Collection, Shape, WRITE_WORK, all, get, get_many, len, remove, scan};
+use super::collection::{Collection, Shape, WRITE_SCANS, WRITE_WORK, all, get, get_many, len, remove, scan};
 use super::field_expiry::{expiry_of, set_field};
 use super::picks::pick;
 use crate::args::{NOT_FLOAT, integer};
@@ -50,7 +50,9 @@ fn write_field(db: &mut Database, args: Args, value: &[u8], event: &str) {
 /// Stores the field-value pairs of `args[2..]` in the hash `args[1]`. Returns how many fields are new.
 fn set(db: &mut Database, args: Args, command: &str) -> Result<usize> {
     let (pairs, []) = args[2..].as_chunks() else { return Err(Error::arity(command)) };
-    let old_len = Collection::of(db, args[1], Hash)?.len();
+    let old = Collection::of(db, args[1], Hash)?;
+    let old_len = old.len();
+    db.spend_scans(old.packed_fields_with(pairs.len()), pairs.len() * WRITE_SCANS)?;
     db.spend(pairs.len() * WRITE_WORK)?;
     db.create_if_absent(args[1], Hash);
     pairs.iter().for_each(|[field, value]| db.write(args[1], Edit::SetField { field, value }));

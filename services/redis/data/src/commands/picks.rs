@@ -66,6 +66,7 @@ pub(super) fn distinct<'a>(db: &Database, collection: Collection<'a>, count: usi
         return Ok(collection.iter());
     }
     db.spend(count * PICK_WORK)?;
+    db.spend_scans(collection.packed_fields(), count)?;
     if prefers_drawing(collection, count) {
         let mut drawn = BTreeMap::new();
         while drawn.len() < count {
@@ -110,6 +111,7 @@ pub(super) fn pick(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> 
         )));
     }
     db.spend(picks * PICK_WORK)?;
+    db.spend_scans(collection.packed_fields(), picks)?;
     if prefers_drawing(collection, picks) {
         let drawn = (0..picks).map(|_| draw(db, collection)).collect::<Result<Vec<_>>>()?;
         return shape.reply(db, Box::new(drawn.into_iter().map(|(_, element)| element)), reply);

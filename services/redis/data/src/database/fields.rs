@@ -31,6 +31,14 @@ impl Database {
         (!self.is_expired(entry.expires_ms)).then_some(entry)
     }
 
+    /// Returns true unless an entry has expired. This is for keys that are not opened, and charges the work.
+    pub fn is_live(&self, entry: Entry<'_>) -> Result<bool> {
+        if let Value::Hash(hash) = entry.value {
+            self.spend_scans(hash.expiry_scan_len(), 1)?;
+        }
+        Ok(self.unexpired(entry).is_some())
+    }
+
     /// Checks that all members can replay these edits.
     pub fn check_level<'a>(&self, edits: impl IntoIterator<Item = Edit<'a>>) -> Result {
         let is_new = |edit| matches!(edit, Edit::ExpireField { .. });

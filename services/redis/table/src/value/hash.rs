@@ -52,6 +52,8 @@ pub struct Hash<'a> {
 }
 
 impl<'a> Hash<'a> {
+    pub const MAX_PACKED_LEN: usize = super::map_edits::PACKED_FIELDS;
+
     pub(crate) fn new(form: Form<'a>) -> Self {
         Hash { form, now_ms: 0 }
     }
@@ -103,6 +105,11 @@ impl<'a> Hash<'a> {
     /// Returns the number of fields that one lookup may have to pass. It is 0 unless the hash is packed.
     pub fn packed_len(self) -> usize {
         if let Map::Packed(run) = self.map() { run.len } else { 0 }
+    }
+
+    /// Returns the number of fields that `first_expiring` and `as_of` have to pass.
+    pub fn expiry_scan_len(self) -> usize {
+        if let Form::Packed(run) = self.form { run.len } else { 0 }
     }
 
     /// Like `nth`, but hidden fields have indexes too, for which this returns `None`.

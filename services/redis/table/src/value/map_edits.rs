@@ -12,7 +12,7 @@ use crate::tree::Tree;
 
 /// Redis keeps this many fields in the order of their insertion. Each edit copies a packed value, so beyond
 /// `PACKED_ENTRIES` its size is limited as well.
-const PACKED_FIELDS: usize = 512;
+pub(super) const PACKED_FIELDS: usize = 512;
 const PACKED_BYTES: usize = 2 * PACKED_ENTRIES * PACKED_ENTRY_BYTES;
 
 const PACKED_INTEGERS: usize = 512;
