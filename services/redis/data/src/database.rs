@@ -402,7 +402,10 @@ impl Database {
         self.audited.truncate(to.audited);
         self.needs = to.needs;
         self.system_changed_at = to.system_changed_at;
-        self.counters = to.counters;
+        // Other clients get answers during a slow call's script. Only a quick call is run and counted again.
+        let Counters { input_bytes, output_bytes, errors, .. } = self.counters;
+        let errors = if self.conditions.may_take_long { errors } else { to.counters.errors };
+        self.counters = Counters { input_bytes, output_bytes, errors, ..to.counters };
     }
 
     fn on_changed(&mut self, db: Db, key: &[u8]) {

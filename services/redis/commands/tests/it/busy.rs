@@ -139,3 +139,13 @@ fn the_calls_of_a_sentinel_client_never_get_busy() {
     let waiting = "AUTH p; SENTINEL get-master-addr-by-name other; SUBSCRIBE +switch-master";
     assert_eq!(run(&lines, waiting), ("OK *nil".into(), false));
 }
+
+#[test]
+fn a_kill_keeps_the_counts_of_other_clients() {
+    for lines in [ENDLESS.to_owned(), format!("MULTI; {ENDLESS}; EXEC")] {
+        let [fewer, more] = ["AUTH p; SCRIPT KILL", "AUTH wrong; AUTH p; SCRIPT KILL"]
+            .map(|waiting| run_with_newcomer(&lines, waiting).0.engine.counters());
+        assert_eq!(more.errors, fewer.errors + 1);
+        assert!(more.input_bytes > fewer.input_bytes && more.output_bytes > fewer.output_bytes);
+    }
+}
