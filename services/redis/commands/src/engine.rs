@@ -221,7 +221,6 @@ impl Engine {
     /// Fails if the session cannot be decoded.
     pub fn attach(&mut self, id: ClientId, session: Bytes, now_ms: u64) -> Result<(), Malformed> {
         let mut client = Client::restore(id, session, now_ms)?;
-        self.restore_provisional_login(&mut client);
         self.detach(id);
         client.written_at = self.db.table.position();
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
@@ -379,7 +378,7 @@ impl Engine {
         Response::Answer(Answer {
             consumed: consumed as u32,
             replies: reply.into_bytes().into(),
-            session: self.session_update(client),
+            session: client.take_update(),
             is_authenticated: self.users.is_logged_in(&client.profile),
             is_subscribed,
             is_tracking: is_tracking || client.is_subscribed() && !is_subscribed,

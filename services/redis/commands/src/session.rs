@@ -22,6 +22,9 @@ use crate::watches::{DbKey, Stamp};
 /// A session is encoded as a list of changes. That list may always grow by this much before it is compacted.
 const SLACK_BYTES: usize = 1024;
 
+/// A client that attaches with this id in its login is closed, like that of a deleted user.
+const NO_USER_ID: u64 = u64::MAX;
+
 /// Returns the memory for a subscription, which both the client and the database keep in a map.
 pub(crate) fn subscription_bytes(name: &[u8]) -> usize {
     const MAP_ENTRIES_BYTES: usize = 300;
@@ -121,6 +124,7 @@ pub fn updated_user(update: &SessionUpdate) -> Option<Bytes> {
 #[derive(Debug, Default)]
 struct Saved {
     profile: Profile,
+    is_login_provisional: bool,
     bookmark: Bookmark,
     tracking: Option<Tracking>,
     queued: usize,
@@ -184,12 +188,16 @@ impl Client {
         Ok(client)
     }
 
-    /// Masks the user's id with the epoch, or removes that mask. A session holds a provisional login in the
-    /// masked form, which the leaders of other epochs, in any release, treat as that of a deleted user.
-    pub fn toggle_login_mask(&mut self, epoch: u64) {
-        if let Some(login) = &mut self.profile.user {
-            login.id ^= !epoch;
+    /// Returns the profile for the session, without the id of a provisional login. The user's name stays,
+    /// because the host charges requests to it.
+    fn profile_to_save(&self) -> Profile {
+        let mut profile = self.profile.clone();
+        if self.is_login_provisional
+            && let Some(login) = &mut profile.user
+        {
+            login.id = NO_USER_ID;
         }
+        profile
     }
 
     /// Returns the memory that the client keeps in use between its calls.
@@ -260,14 +268,15 @@ impl Client {
         if self.tracking != self.saved.tracking {
             self.unsaved.push(Change::Tracking(self.tracking.clone()));
         }
-        let has_new_profile = self.profile != self.saved.profile;
+        let has_new_profile = self.profile != self.saved.profile
+            || self.is_login_provisional != self.saved.is_login_provisional;
         if !has_new_profile && kept == queued && kept == self.queued.len() && self.unsaved.is_empty() {
             return SessionUpdate::Keep;
         }
         let replaces = kept + self.subscribed_bytes < queued || bytes > 2 * replaced_bytes + SLACK_BYTES;
         let mut out = Writer::new();
         if has_new_profile || replaces {
-            Change::Profile(self.profile.clone()).encode(&mut out);
+            Change::Profile(self.profile_to_save()).encode(&mut out);
         }
         if replaces {
             self.unsaved =
@@ -293,6 +302,7 @@ impl Client {
     fn mark_saved(&mut self) {
         self.unsaved = Vec::new();
         self.saved.profile.clone_from(&self.profile);
+        self.saved.is_login_provisional = self.is_login_provisional;
         self.saved.bookmark.clone_from(&self.bookmark);
         self.saved.tracking.clone_from(&self.tracking);
         self.saved.queued = self.queued.len();

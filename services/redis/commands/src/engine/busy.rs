@@ -10,7 +10,7 @@
 //! those of clients that get pushes or are in a transaction.
 //!
 //! No lease covers these answers, so a newer leader may have revoked a password. A login is therefore
-//! *provisional*: it holds only in this epoch, until a call of the client has run under a lease.
+//! *provisional*: only this engine knows it, and the session gets it once a call has run under a lease.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -23,7 +23,7 @@ use crate::access::Source;
 use crate::args::is;
 use crate::command::flags::NOT_QUEUED;
 use crate::command::{Args, Command, Handler};
-use crate::contract::{ClientId, Response, SessionUpdate, WaitingCall};
+use crate::contract::{ClientId, Response, WaitingCall};
 use crate::error::{Error, Result};
 use crate::registry::resolve;
 use crate::session::Client;
@@ -59,26 +59,6 @@ impl Engine {
         let exists = self.clients.contains_key(&id);
         self.db.counters.connections += u64::from(exists);
         exists
-    }
-
-    /// Returns the changes of the session, in which a provisional login is masked.
-    pub(super) fn session_update(&self, client: &mut Client) -> SessionUpdate {
-        if !client.is_login_provisional {
-            return client.take_update();
-        }
-        client.toggle_login_mask(self.epoch);
-        let update = client.take_update();
-        client.toggle_login_mask(self.epoch);
-        update
-    }
-
-    /// Unmasks the login of a restored session if it is a provisional one of this epoch.
-    pub(super) fn restore_provisional_login(&self, client: &mut Client) {
-        client.toggle_login_mask(self.epoch);
-        client.is_login_provisional = self.users.of(&client.profile).is_some();
-        if !client.is_login_provisional {
-            client.toggle_login_mask(self.epoch);
-        }
     }
 
     /// Serves the waiting calls if that is due. Fails if one of them has killed the script.
@@ -121,7 +101,6 @@ impl Engine {
         };
         let mut client =
             Client::restore(call.client, session.clone(), self.db.conditions.monotonic_ms).ok()?;
-        self.restore_provisional_login(&mut client);
         // Only committed users may log in.
         if self.clients.contains_key(&call.client)
             || self.users.changed_at > self.committed

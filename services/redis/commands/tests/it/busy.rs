@@ -26,11 +26,16 @@ impl Newcomer {
         }
     }
 
-    /// Attaches in `epoch`, and makes an empty call. Returns true if the connection is still logged in.
+    /// Attaches in `epoch`. Returns true if the connection is still logged in.
     fn survives_in(&self, driver: &mut Driver, epoch: u64) -> bool {
         driver.change_leader_after(epoch, "PING");
         let session = self.1.lock().unwrap().clone();
         driver.engine.attach(99, session.into(), 0).unwrap();
+        self.is_logged_in(driver)
+    }
+
+    /// Makes an empty call under a lease.
+    fn is_logged_in(&self, driver: &mut Driver) -> bool {
         driver.engine.run(99, b"", 0, driver.conditions).unwrap();
         let response = driver.engine.responses().next().unwrap().response;
         let Response::Answer(answer) = response else { panic!("the call has no answer") };
@@ -128,7 +133,7 @@ fn a_login_during_a_script_outlives_the_epoch_only_after_a_lease() {
         let (mut driver, newcomer, _) = run_with_newcomer(&lines, waiting);
         assert!(!newcomer.survives_in(&mut driver, 2));
         let (mut driver, newcomer, _) = run_with_newcomer(&lines, waiting);
-        assert!(newcomer.survives_in(&mut driver, 1));
+        assert!(newcomer.is_logged_in(&mut driver));
         assert!(newcomer.survives_in(&mut driver, 2));
     }
 }
