@@ -162,3 +162,16 @@ fn a_client_cannot_publish_an_event() {
     assert!(driver.ask(AT_LEADER, "PUBLISH +switch-master 'jobs a 1 z 1'").contains("is reserved"));
     assert_eq!(driver.ask(AT_LEADER, "PUBLISH +15550100 hello"), "0");
 }
+
+#[test]
+fn the_subscription_of_lettuce_outlives_the_leader() {
+    let (mut driver, _) = start();
+    let line = "SUBSCRIBE +elected-leader +reset-master +switch-master +slave +sdown -sdown fix-slave-config \
+                +convert-to-slave +role-change failover-end failover-end-for-timeout +sentinel -odown";
+    let (lettuce, _) = subscribe(&mut driver, "Lettuce", line);
+    let (ordinary, _) = subscribe(&mut driver, "Lettuce", "SUBSCRIBE failover-end");
+    driver.change_leader_after(3, "PUBLISH failover-end missed");
+    assert!(show_all(&driver.pushes(lettuce)).starts_with(SWITCH));
+    driver.ask(ordinary, "PING");
+    assert!(driver.is_closed(ordinary));
+}

@@ -37,7 +37,15 @@ const EVENTS: &[&str] = &[
     "reboot",
     "slave-reconf-done",
     "replica-reconf-done",
+    "elected-leader",
+    "reset-master",
+    "convert-to-slave",
+    "role-change",
 ];
+
+/// Lettuce also subscribes to these names, which lack the signs of Sentinel's events. An application may use
+/// them as ordinary channels.
+const UNSIGNED_EVENTS: &[&[u8]] = &[b"fix-slave-config", b"failover-end", b"failover-end-for-timeout"];
 
 /// What may precede an event's name in a pattern.
 const SIGN_PATTERNS: &[&str] = &["+", "-", "[-+]", "[+-]", "?", "*"];
@@ -80,8 +88,11 @@ impl Client {
     /// Returns true if the client has subscribed to more than Sentinel's events. Those are repeated by the
     /// next leader, so they are no reason to close a connection, after which Jedis would pause for 5 s.
     pub(crate) fn can_miss_messages(&self) -> bool {
-        let is_ordinary =
-            |topic, name: &[u8]| !is_for_events(topic, name) || matches!(name, [b'*' | b'?', ..]);
+        let follows_switches = || self.subscriptions(Topic::Channel).contains(SWITCH.as_bytes());
+        let is_ordinary = |topic, name: &[u8]| match topic {
+            Topic::Channel if UNSIGNED_EVENTS.contains(&name) => !follows_switches(),
+            _ => !is_for_events(topic, name) || matches!(name, [b'*' | b'?', ..]),
+        };
         let has_ordinary = |topic| self.subscriptions(topic).iter().any(|name| is_ordinary(topic, name));
         self.is_subscribed() && TOPICS.into_iter().any(has_ordinary)
     }
@@ -141,7 +152,7 @@ impl Engine {
         }
     }
 
-    /// Lettuce subscribes to `*` at a sentinel, and its older releases do not name themselves. Other
+    /// Older releases of Lettuce subscribe to `*` at a sentinel, and the oldest do not name themselves. Other
     /// libraries use `*` only for an application, which does not expect Sentinel's events.
     fn is_sentinel_subscription(&self, client: &Client, topic: Topic, name: &[u8]) -> bool {
         if topic == Topic::Pattern && name == b"*" {
