@@ -28,6 +28,8 @@ pub struct LocalCall<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingCall<'a> {
     pub client: ClientId,
+    /// The host's number for the link to the connection's member.
+    pub link: u64,
     /// The number of times that the connection has presented its session to a leader.
     pub attachment: u32,
     /// Only the call that attaches the client has its session.

@@ -241,6 +241,13 @@ impl Engine {
         Ok(())
     }
 
+    /// Notes the link over which an attached client arrives, for [`Environment::address_behind`].
+    pub fn set_link(&mut self, id: ClientId, link: u64) {
+        if let Some(Some(client)) = self.clients.get_mut(&id) {
+            client.link = link;
+        }
+    }
+
     pub fn detach(&mut self, id: ClientId) {
         if let Some(mut client) = self.clients.remove(&id).flatten() {
             self.pinned_bytes -= client.pinned_bytes();

@@ -51,6 +51,11 @@ pub trait Environment: Send {
         None
     }
 
+    /// Returns the advertised host and port of the member whose clients arrive over a link.
+    fn address_behind(&self, _link: u64) -> Option<(String, u16)> {
+        None
+    }
+
     /// Returns true if this member has the client's socket.
     fn is_connected_here(&self, _client: ClientId) -> bool {
         true

@@ -138,6 +138,8 @@ struct Saved {
 #[derive(Debug, Default)]
 pub(crate) struct Client {
     pub id: ClientId,
+    /// The host's number for the link to the connection's member.
+    pub link: u64,
     pub profile: Profile,
     pub bookmark: Bookmark,
     pub tracking: Option<Tracking>,

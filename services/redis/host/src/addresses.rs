@@ -6,6 +6,7 @@ use quorate_kv::{DirectoryEntry, GroupKind};
 use quorate_node::groups::GroupId;
 use quorate_protocol::NodeId;
 
+use crate::link::LOCAL_LINK;
 use crate::shared::Shared;
 
 impl Shared {
@@ -30,7 +31,16 @@ impl Shared {
 
     pub fn previous_leader(&self, group: GroupId) -> Option<(String, u16)> {
         let route = self.routes.read().get(&group).cloned()?;
-        let member = route.predecessor()?;
+        self.address_in(group, route.predecessor()?)
+    }
+
+    pub fn address_behind(&self, group: GroupId, link: u64) -> Option<(String, u16)> {
+        let member =
+            if link == LOCAL_LINK { self.cluster.member() } else { self.links.read().get(&link)?.peer() };
+        self.address_in(group, member)
+    }
+
+    fn address_in(&self, group: GroupId, member: u64) -> Option<(String, u16)> {
         let directory = self.cluster.directory();
         let (_, cache) = directory.of_kind(GroupKind::Cache).find(|(_, entry)| entry.id == group)?;
         self.address_of(cache, member)

@@ -96,6 +96,10 @@ impl Environment for MemberEnvironment {
         self.shared.upgrade()?.previous_leader(self.group)
     }
 
+    fn address_behind(&self, link: u64) -> Option<(String, u16)> {
+        self.shared.upgrade()?.address_behind(self.group, link)
+    }
+
     fn is_connected_here(&self, client: ClientId) -> bool {
         let route = self.shared.upgrade().and_then(|shared| shared.routes.read().get(&self.group).cloned());
         route.is_some_and(|route| route.has_session(client))

@@ -12,7 +12,7 @@ mod transport;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,9 +40,15 @@ const UNEXPECTED: Malformed = Malformed("message of a cache's link: wrong direct
 pub struct Link {
     outbox: Mutex<Outbox>,
     filled: Notify,
+    peer: AtomicU64,
 }
 
 impl Link {
+    /// Returns the member at the other end, or 0 before its first heartbeat.
+    pub fn peer(&self) -> u64 {
+        self.peer.load(Ordering::Relaxed)
+    }
+
     /// Queues a message that is not a response. A request is charged to its session until it is answered.
     pub fn send(&self, message: Message) {
         self.outbox.lock().push(message, None);

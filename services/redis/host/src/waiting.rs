@@ -22,6 +22,7 @@ impl WaitingCalls for Waiting {
             let session = call.session.as_ref();
             let call = WaitingCall {
                 client: address.client,
+                link: address.link,
                 attachment: address.attachment,
                 session,
                 requests: &call.requests,

@@ -33,6 +33,12 @@ fn old_and_new_subscribers_hear_of_a_killed_leader_and_the_roles_agree() {
     await_event(&mut failures, &format!("slave 127.0.0.1:{old_port} "));
     await_event(&mut subscribe(Redis::at(&cluster, others[1]), "+switch-master"), &switch);
 
+    for asked in others {
+        let listed = retry(&cluster, asked, "SENTINEL SENTINELS jobs");
+        let lists = |at| listed.contains(&format!("\"{}\"", cluster.cache_port(at)));
+        assert_eq!(others.map(lists), others.map(|at| at != asked));
+    }
+
     let masters = || others.map(|at| retry(&cluster, at, "INFO replication").contains("role:master"));
     assert_eq!(masters(), [true; 2]);
     retry(&cluster, others[0], "SENTINEL REPLICAS jobs");

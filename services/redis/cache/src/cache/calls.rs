@@ -87,6 +87,7 @@ impl<R: Rules> Cache<R> {
             Some(session) if known.is_none_or(|known| known.attachment < address.attachment) => {
                 known.inspect(|known| self.detach(*known));
                 if self.engine.attach(address.client, session, self.now_ms).is_ok() {
+                    self.engine.set_link(address.client, address.link);
                     self.clients.insert(address);
                     return true;
                 }

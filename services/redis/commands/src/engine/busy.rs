@@ -108,6 +108,7 @@ impl Engine {
         {
             return None;
         }
+        client.link = call.link;
         client.written_at = self.db.table.position();
         client.is_login_provisional |= client.profile.user.is_none();
         self.users.log_in_without_password(&mut client.profile);

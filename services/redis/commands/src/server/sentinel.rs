@@ -153,9 +153,17 @@ fn replicas(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Re
     Ok(())
 }
 
+/// Returns the address under which the others list the client's member. With host names or a NAT, it differs
+/// from that of the socket.
+fn own_address(engine: &Engine, client: &Client) -> String {
+    let advertised = engine.environment.address_behind(client.link);
+    advertised.as_ref().map_or_else(|| client.profile.origin.local_address.clone(), text)
+}
+
 fn sentinels(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     let facts = facts(engine, client, args)?;
-    let is_other = |address: &&Address| text(address) != client.profile.origin.local_address;
+    let own = own_address(engine, client);
+    let is_other = |address: &&Address| text(address) != own;
     let others = Vec::from_iter(facts.replicas.iter().chain([&facts.address]).filter(is_other));
     reply.array(others.len());
     for address in others {
@@ -164,8 +172,8 @@ fn sentinels(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut R
     Ok(())
 }
 
-fn own_id(_: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
-    reply.bulk(id(&client.profile.origin.local_address).as_bytes());
+fn own_id(engine: &mut Engine, client: &mut Client, _: Args, reply: &mut Reply) -> Result {
+    reply.bulk(id(&own_address(engine, client)).as_bytes());
     Ok(())
 }
 

@@ -49,7 +49,7 @@ impl WaitingCalls for Newcomer {
     fn offer(&self, _: bool, answer: &mut dyn FnMut(WaitingCall) -> Option<Response>) {
         let (requests, replies) = &mut *self.0.lock().unwrap();
         let session = replies.is_empty().then(|| new_session(Origin::default()));
-        let call = WaitingCall { client: 99, attachment: 1, session: session.as_ref(), requests };
+        let call = WaitingCall { client: 99, link: 0, attachment: 1, session: session.as_ref(), requests };
         if let Some(Response::Answer(answer)) = answer(call) {
             self.save(&answer.session);
             requests.drain(..answer.consumed as usize);

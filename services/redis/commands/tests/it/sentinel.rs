@@ -37,6 +37,10 @@ impl Environment for Members {
         Some(("b".into(), 1))
     }
 
+    fn address_behind(&self, link: u64) -> Option<(String, u16)> {
+        Some((["a", "b", "c"][link as usize].into(), 1))
+    }
+
     fn is_connected_here(&self, client: ClientId) -> bool {
         client <= AT_LEADER
     }
@@ -174,4 +178,16 @@ fn the_subscription_of_lettuce_outlives_the_leader() {
     assert!(show_all(&driver.pushes(lettuce)).starts_with(SWITCH));
     driver.ask(ordinary, "PING");
     assert!(driver.is_closed(ordinary));
+}
+
+#[test]
+fn a_sentinel_with_a_host_name_lists_only_the_others() {
+    let (mut driver, _) = start();
+    let at_follower = connect(&mut driver, "x:2", "jedis");
+    driver.engine.set_link(at_follower, 1);
+    let ids = [AT_LEADER, at_follower].map(|client| driver.ask(client, "SENTINEL MYID"));
+    for (client, expected) in [(AT_LEADER, [false, true]), (at_follower, [true, false])] {
+        let listed = driver.ask(client, "SENTINEL SENTINELS jobs");
+        assert_eq!(ids.each_ref().map(|id| listed.contains(id)), expected, "{listed}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_node::NodeContext;
@@ -37,12 +37,6 @@ const MAX_SILENT_CHECKS: u32 = 50;
 
 type Receive<'a> = &'a mut (dyn FnMut(Message) -> Result<(), Malformed> + Send);
 
-#[derive(Default)]
-struct Liveness {
-    peer: AtomicU64,
-    silent_checks: AtomicU32,
-}
-
 pub async fn run(
     node: &NodeContext,
     link: &Link,
@@ -52,12 +46,12 @@ pub async fn run(
     let socket = Socket::from_tunnel(tunnel)?;
     socket.limit_unsent(MAX_UNSENT_BYTES);
     let (input, output) = tokio::io::split(socket);
-    let liveness = Liveness::default();
+    let silent_checks = AtomicU32::new(0);
     tokio::select! {
         biased;
-        ended = read(node, link, input, &liveness, receive) => ended,
+        ended = read(node, link, input, &silent_checks, receive) => ended,
         ended = write(output, link) => ended,
-        ended = watch(node, link, &liveness) => ended,
+        ended = watch(node, link, &silent_checks) => ended,
     }
 }
 
@@ -65,7 +59,7 @@ async fn read(
     node: &NodeContext,
     link: &Link,
     mut input: ReadHalf<Socket>,
-    liveness: &Liveness,
+    silent_checks: &AtomicU32,
     receive: Receive<'_>,
 ) -> io::Result<Infallible> {
     let mut decoder = FrameDecoder::default();
@@ -76,7 +70,7 @@ async fn read(
         if input.read_buf(decoder.buffer()).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        liveness.silent_checks.store(0, Ordering::Relaxed);
+        silent_checks.store(0, Ordering::Relaxed);
         while let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
             if let Some(bytes) = window.on_frame(frame.payload.len(), node.level.get()) {
                 link.send(Message::Acknowledge { bytes });
@@ -88,7 +82,7 @@ async fn read(
                     .and_then(|it| assembly.add(it))
                     .map_err(io::Error::other)?
                 {
-                    Some(Message::Heartbeat { member }) => liveness.peer.store(member, Ordering::Relaxed),
+                    Some(Message::Heartbeat { member }) => link.peer.store(member, Ordering::Relaxed),
                     Some(Message::Acknowledge { bytes }) => link.on_acknowledged(bytes),
                     Some(message) => receive(message).map_err(io::Error::other)?,
                     None => {}
@@ -121,13 +115,13 @@ async fn write(mut output: WriteHalf<Socket>, link: &Link) -> io::Result<Infalli
 
 /// Sends heartbeats, and fails once the peer has been silent for too long. It counts checks rather than time,
 /// so that a pause of this member is not held against the peer.
-async fn watch(node: &NodeContext, link: &Link, liveness: &Liveness) -> io::Result<Infallible> {
+async fn watch(node: &NodeContext, link: &Link, silent_checks: &AtomicU32) -> io::Result<Infallible> {
     loop {
         link.send(Message::Heartbeat { member: node.identity.member });
         for _ in 0..CHECKS_PER_HEARTBEAT {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let checks = liveness.silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
-            let peer = NodeId(liveness.peer.load(Ordering::Relaxed));
+            let checks = silent_checks.fetch_add(1, Ordering::Relaxed) + 1;
+            let peer = NodeId(link.peer.load(Ordering::Relaxed));
             if checks >= MAX_SILENT_CHECKS || checks >= SILENT_CHECKS && !node.peers.is_reachable(peer) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
