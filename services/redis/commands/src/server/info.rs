@@ -148,7 +148,7 @@ fn memory(engine: &Engine, facts: &Facts, report: &mut Report) {
     report.field("maxmemory_policy", &engine.settings.eviction_name());
     report.field("mem_clients_normal", &engine.pinned_bytes);
     report.field("mem_not_counted_for_evict", &engine.overhead());
-    report.zeros("used_memory_startup mem_clients_slaves mem_replication_backlog active_defrag_running");
+    report.zeros("used_memory_startup mem_replication_backlog active_defrag_running");
     scripts(engine, report);
 }
 

@@ -89,6 +89,7 @@ fn only_a_program_that_has_asked_for_the_replicas_finds_them() {
     assert_eq!(roles(&mut driver), [false, true, false, false]);
     assert!(driver.ask(AT_LEADER, "ROLE").contains("[['b' '1'"));
     assert!(driver.ask(AT_LEADER, "INFO").contains("slave1:ip=c,port=1,"));
+    assert!(!driver.ask(AT_LEADER, "INFO").contains("mem_clients_slaves"), "nothing measures it");
     assert_eq!(driver.ask(same, "SET a 1"), "OK");
     driver.advance(60_000);
     assert_eq!(roles(&mut driver), [false; 4]);
