@@ -45,6 +45,8 @@ struct Session {
     deadline_ms: Option<u64>,
     /// The consumer is known to have its current assignment.
     is_acknowledged: bool,
+    /// The member's last heartbeat or join found new partitions for which there was no room.
+    has_deferred_partitions: bool,
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +63,13 @@ pub struct Group {
 
 impl Session {
     fn new(member: Member, now: Now) -> Self {
-        Session { member, seen: now, deadline_ms: None, is_acknowledged: false }
+        Session {
+            member,
+            seen: now,
+            deadline_ms: None,
+            is_acknowledged: false,
+            has_deferred_partitions: false,
+        }
     }
 
     fn start_deadline(&mut self, now_ms: u64) {
@@ -110,6 +118,11 @@ impl Group {
 
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
+    }
+
+    /// Returns true while new partitions [wait for room](Self::defer_new_partitions).
+    pub fn has_deferred_partitions(&self) -> bool {
+        self.sessions.values().any(|session| session.has_deferred_partitions)
     }
 
     fn members(&self) -> impl Iterator<Item = &Member> {

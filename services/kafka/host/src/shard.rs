@@ -160,7 +160,11 @@ impl ShardReplica {
             return vec![("partitions", used, MAX_PARTITIONS.into())];
         }
         let machine = self.machine.lock();
-        Limit::ALL.map(|it| (it.name(), machine.kind.used(&state, it), state.limit(it))).into()
+        let limits = Limit::ALL.map(|it| (it.name(), machine.kind.used(&state, it), state.limit(it)));
+        // A group can lack room while its shard is far from full, and no client is told. So even one such
+        // group counts as exceeding a limit.
+        let deferred = machine.kind.deferred_assignments();
+        limits.into_iter().chain((deferred > 0).then_some(("deferred.assignments", deferred, 0))).collect()
     }
 
     fn send_txn(&self, to: GroupId, message: &TxnMessage) {

@@ -100,6 +100,10 @@ impl Coordinator {
         if self.group_count() == 0 { 0 } else { self.bytes }
     }
 
+    pub fn deferred_assignments(&self) -> u64 {
+        self.consumers.values().filter(|it| it.group.has_deferred_partitions()).count() as u64
+    }
+
     /// Fails all requests that wait, because this replica no longer leads.
     pub fn resign(self, context: &mut Context<Output>) {
         let mut answers = Answers::new();

@@ -114,6 +114,11 @@ impl<S: Storage> ShardKind<S> {
         }
     }
 
+    /// Returns the number of consumer groups whose new partitions wait for room. Only the leader counts them.
+    pub fn deferred_assignments(&self) -> u64 {
+        self.coordinator.as_ref().map_or(0, Coordinator::deferred_assignments)
+    }
+
     /// Returns the transactions with keys that the shard has prepared, and whose decision it does not know.
     pub fn in_doubt(&self, state: &ShardSite<S>) -> Vec<InDoubt> {
         self.transactions.commits.driver().in_doubt(&state.site).collect()

@@ -89,6 +89,26 @@ fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
 
 mod long {
     use super::*;
+    use crate::topics::limits::set_limit;
+
+    #[test]
+    fn the_status_warns_while_new_partitions_wait_for_room() {
+        let cluster = start(1);
+        let kafka = &mut client(&cluster, &[0]);
+        let has_warning = || {
+            String::from_utf8_lossy(&cluster.run(&[0], &["status"]).stderr).contains("Near a limit of topics")
+        };
+        let small = kafka.create_topic("small", 1, &[]);
+        let mut epoch = send(kafka, &joining(".*")).member_epoch;
+        assert_eq!(set_limit(kafka, "shard.max.membership.bytes", "8000"), Code::NONE);
+        let large = kafka.create_topic("large", 100, &[]);
+        assert!(!has_warning());
+        await_topics(kafka, &mut epoch, &[small]);
+        wait_until!(has_warning(), TIMEOUT, "a warning");
+        assert_eq!(set_limit(kafka, "shard.max.membership.bytes", "80000"), Code::NONE);
+        await_topics(kafka, &mut epoch, &[small, large]);
+        wait_until!(!has_warning(), TIMEOUT, "the end of the warning");
+    }
 
     #[test]
     fn the_settings_of_a_group_are_restored() {

@@ -25,7 +25,7 @@ fn zstd(header: [u8; 2], value: &[u8], trailer: &[u8]) -> Bytes {
     records::seal(BytesMut::from(&[&out, &[1, 0, 0][..], trailer].concat()[..]))
 }
 
-fn set_limit(kafka: &mut Client, name: &str, value: &str) -> Code {
+pub(super) fn set_limit(kafka: &mut Client, name: &str, value: &str) -> Code {
     use incremental_alter_configs::{Request, RequestConfig, RequestResource};
     let configs = vec![RequestConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
     let resources = vec![RequestResource { resource_type: 4, resource_name: String::new(), configs }];

@@ -155,6 +155,7 @@ impl Group {
             profile: Profile { rack, ..profile },
             subscription: Subscription { user, pattern: String::new(), names },
             owned: Some(owned),
+            has_deferred_partitions: false,
         })
     }
 
@@ -183,6 +184,7 @@ impl Group {
             profile: member.profile.clone(),
             subscription: Subscription { user, ..self.subscriptions.of(member).subscription.clone() },
             owned: None,
+            has_deferred_partitions: false,
         })
     }
 

@@ -31,6 +31,7 @@ pub struct Update {
     pub(super) profile: Profile,
     pub(super) subscription: Subscription,
     pub(super) owned: Option<BTreeSet<Partition>>,
+    pub(super) has_deferred_partitions: bool,
 }
 
 impl Group {
@@ -66,6 +67,7 @@ impl Group {
                 names: heartbeat.names.unwrap_or(subscription.names),
             },
             owned: if is_joining { Some(BTreeSet::new()) } else { heartbeat.owned },
+            has_deferred_partitions: false,
         })
     }
 
@@ -125,12 +127,13 @@ impl Group {
 
     /// Removes new topics and partitions from a resolution, if the member keeps its subscription. Topics
     /// that have been deleted or hidden from the user still leave the subscription.
-    pub fn defer_new_partitions(&self, update: &Update, resolution: &mut Resolution) {
+    pub fn defer_new_partitions(&self, update: &mut Update, resolution: &mut Resolution) {
         let (from, to) = self.numbers(update);
         if let Some(topics) = resolution.topics.as_mut().filter(|_| from == Some(to)) {
             let mut known = self.subscriptions.get(to).topics.clone();
             known.retain(|id, _| topics.contains_key(id));
             *topics = known;
+            update.has_deferred_partitions = true;
         }
     }
 
@@ -190,6 +193,7 @@ impl Group {
             session.deadline_ms = session.deadline_ms.filter(|_| !member.revoking.is_empty());
         }
         session.seen = now;
+        session.has_deferred_partitions = update.has_deferred_partitions;
         self.sessions.insert(update.id.clone(), session);
         if needs_targets {
             self.raise_epoch();

@@ -150,7 +150,7 @@ impl Coordinator {
         &mut self,
         scope: &Scope<'_, S>,
         group: &mut Group,
-        update: Update,
+        mut update: Update,
         resolution: Option<Resolution>,
         answer: impl FnOnce(Progress) -> GroupAnswer,
     ) -> Result<Served, Error> {
@@ -160,7 +160,7 @@ impl Coordinator {
         let mut more_bytes = group.growth(&update, &resolution);
         if self.check_room(scope.state, scope.owner, false, &|| group.bytes(), more_bytes).is_err() {
             // A refusal is fatal for a consumer. Its next heartbeat finds the new partitions again.
-            group.defer_new_partitions(&update, &mut resolution);
+            group.defer_new_partitions(&mut update, &mut resolution);
             more_bytes = group.growth(&update, &resolution);
             self.check_room(scope.state, scope.owner, false, &|| group.bytes(), more_bytes)?;
         }

@@ -287,8 +287,10 @@ fn new_partitions_wait_for_room_in_a_full_shard() {
     test.leader.shard.apply(0, Command::SetLimits(vec![(Limit::MembershipBytes, 2_000)]));
     test.topics = topics([30]);
     assert_eq!(test.beat(full("a", 2, &[0])), Ok((3, vec![0])));
+    assert_eq!(test.leader.kind.deferred_assignments(), 1);
     test.leader.shard.apply(0, Command::SetLimits(vec![(Limit::MembershipBytes, 1_000_000)]));
     assert_eq!(test.beat(full("a", 3, &[0])).unwrap().1.len(), 15);
+    assert_eq!(test.leader.kind.deferred_assignments(), 0);
 }
 
 #[test]

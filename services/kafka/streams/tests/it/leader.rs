@@ -44,7 +44,7 @@ pub struct Leader {
     /// The tokens of the requests without an answer.
     pub open: BTreeSet<u64>,
     pub plant: Option<Plant>,
-    kind: Coordinator,
+    pub kind: Coordinator,
     replies: BTreeMap<u64, Reply>,
     next_token: u64,
     /// The proposals that the previous leader did not commit.
