@@ -9,11 +9,14 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::sync::{Arc, Weak};
 
+use quorate_kv::Auth;
 use quorate_streams::{Catalog, TopicId};
 use regex_automata::dfa::{Automaton, StartKind, dense};
 use regex_automata::nfa::thompson;
 use regex_automata::util::{start, syntax};
 use regex_automata::{Anchored, MatchKind, hybrid};
+
+use crate::rights::Rights;
 
 /// The limit for the automaton, and for each intermediate form of it.
 pub(crate) const MAX_AUTOMATON_BYTES: usize = 2 << 20;
@@ -112,29 +115,42 @@ fn without_quotations(expression: &str) -> String {
     out + rest
 }
 
-/// The topics that expressions match in one version of the catalog, so that a heartbeat compiles nothing.
+/// The topics that each user's expressions match in one version of the catalog and of the rights, so that a
+/// heartbeat compiles nothing.
 #[derive(Default)]
 pub(crate) struct Matches {
     /// A catalog moves to another allocation when it changes, as long as this reference exists.
     catalog: Weak<Catalog>,
-    topics: HashMap<String, Arc<[TopicId]>>,
+    /// Likewise for the users and their rights.
+    auth: Option<Weak<Auth>>,
+    /// The key is a user and an expression.
+    topics: HashMap<(Option<String>, String), Arc<[TopicId]>>,
     bytes: usize,
 }
 
 impl Matches {
-    fn is_of(&self, catalog: &Arc<Catalog>) -> bool {
+    fn is_of(&self, catalog: &Arc<Catalog>, rights: &Rights) -> bool {
         std::ptr::eq(self.catalog.as_ptr(), Arc::as_ptr(catalog))
+            && self.auth.as_ref().map(Weak::as_ptr) == rights.auth().map(Arc::as_ptr)
     }
 
-    pub fn get(&self, expression: &str, catalog: &Arc<Catalog>) -> Option<Arc<[TopicId]>> {
-        self.topics.get(expression).filter(|_| self.is_of(catalog)).cloned()
+    pub fn get(&self, expression: &str, catalog: &Arc<Catalog>, rights: &Rights) -> Option<Arc<[TopicId]>> {
+        let key = (rights.user().map(String::from), expression.to_owned());
+        self.topics.get(&key).filter(|_| self.is_of(catalog, rights)).cloned()
     }
 
-    pub fn insert(&mut self, expression: &str, catalog: &Arc<Catalog>, topics: Arc<[TopicId]>) {
-        if !self.is_of(catalog) || self.bytes > MAX_CACHE_BYTES {
-            *self = Matches { catalog: Arc::downgrade(catalog), ..Matches::default() };
+    pub fn insert(
+        &mut self,
+        expression: &str,
+        catalog: &Arc<Catalog>,
+        rights: &Rights,
+        topics: Arc<[TopicId]>,
+    ) {
+        if !self.is_of(catalog, rights) || self.bytes > MAX_CACHE_BYTES {
+            let auth = rights.auth().map(Arc::downgrade);
+            *self = Matches { catalog: Arc::downgrade(catalog), auth, ..Matches::default() };
         }
-        self.bytes += 128 + expression.len() + size_of_val(&*topics);
-        self.topics.insert(expression.into(), topics);
+        self.bytes += 128 + rights.user().map_or(0, str::len) + expression.len() + size_of_val(&*topics);
+        self.topics.insert((rights.user().map(String::from), expression.into()), topics);
     }
 }

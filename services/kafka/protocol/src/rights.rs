@@ -137,6 +137,7 @@ pub(crate) struct Login {
 }
 
 /// The rights of a caller during one request.
+#[derive(Clone)]
 pub(crate) struct Rights {
     auth: Option<Arc<Auth>>,
     principal: Principal,

@@ -41,7 +41,7 @@ pub trait Viewer: Sync {
 
     fn can_see(&self, topic: &str) -> bool;
 
-    /// Returns the topics whose whole names match a regular expression, regardless of rights.
+    /// Returns the visible topics whose whole names match a regular expression.
     fn matching<'a>(
         &'a self,
         pattern: &'a str,

@@ -52,17 +52,24 @@ fn set(client: &mut Client, name: &str, value: &str) -> Code {
         .error
 }
 
-#[test]
-fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
+/// Returns a cluster, a client of `root`, and one of a user who sees only the topics that begin with `shop.`.
+fn start_with_users() -> (Cluster, Client, Client) {
     let cluster = Cluster::start(setup(1).flag("--bcrypt-cost=4"));
     let run = |line: &str| cluster.ok(0, &Vec::from_iter(line.split(' ')));
     let lines = "user add root:root-secret,user grant-role root root,user add alice:secret,role add shop,\
         user grant-role alice shop,role grant-permission shop read --prefix kafka/topic/shop.,\
         role grant-permission shop write --prefix kafka/group/,auth enable";
     lines.split(',').for_each(|line| drop(run(line)));
-    let mut root = client(&cluster, &[0]).with_login("root", "root-secret");
-    let mut alice = client(&cluster, &[0]).with_login("alice", "secret");
-    let [first, ..] =
+    let root = client(&cluster, &[0]).with_login("root", "root-secret");
+    let alice = client(&cluster, &[0]).with_login("alice", "secret");
+    (cluster, root, alice)
+}
+
+#[test]
+fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
+    let (cluster, mut root, mut alice) = start_with_users();
+    let run = |line: &str| cluster.ok(0, &Vec::from_iter(line.split(' ')));
+    let [first, bank, _] =
         ["shop.eu.orders", "bank.orders", "shop.orders.old"].map(|it| root.create_topic(it, 2, &[]));
     assert_eq!(set(&mut alice, "consumer.heartbeat.interval.ms", "1"), Code::INVALID_CONFIG);
     assert_eq!(set(&mut alice, "consumer.assignment.interval.ms", "0"), Code::NONE);
@@ -85,11 +92,32 @@ fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
     assert_eq!(alice.call(1, &describe).groups[0].members[0].member_epoch, epoch);
     assert_eq!(send(&mut root, &Request { member_id: "n".into(), ..hidden }).error, Code::NONE);
     assert_eq!(alice.call(1, &describe).groups[0].error, Code::TOPIC_AUTHORIZATION_FAILED);
+
+    assert_eq!(
+        send(&mut root, &Request { member_id: "n".into(), member_epoch: -1, ..joining("") }).error,
+        Code::NONE
+    );
+    run("role grant-permission shop read kafka/topic/bank.orders --user=root:root-secret");
+    await_topics(&mut alice, &mut epoch, &[bank, second]);
 }
 
 mod long {
     use super::*;
     use crate::topics::limits::set_limit;
+
+    #[test]
+    fn hidden_topics_do_not_make_an_expression_too_complex() {
+        let (_cluster, mut root, mut alice) = start_with_users();
+        // Nearly every digit of these names leads to a new state, and many distinct bytes make states large.
+        let digits = |seed: u32| format!("{:0120b}", 3_u128.wrapping_pow(1_000 * seed) >> 8);
+        for seed in 1..=100 {
+            root.create_topic(&(digits(seed) + &digits(100 + seed)), 1, &[]);
+        }
+        let bytes = String::from_iter((0..=u8::MAX).map(|byte| format!("\\x{byte:02x}")));
+        let request = joining(&format!(".*1.{{40}}|{bytes}"));
+        assert_eq!(send(&mut alice, &request).error, Code::NONE);
+        assert_eq!(send(&mut root, &request).error, Code::INVALID_REGULAR_EXPRESSION);
+    }
 
     #[test]
     fn the_status_warns_while_new_partitions_wait_for_room() {

@@ -109,28 +109,33 @@ impl Viewer for Call<'_> {
 
 impl Call<'_> {
     /// Returns the topics that a regular expression matches. The inner error says why it cannot be used.
+    ///
+    /// Only the names that the user may see are tried, so that others cannot make the expression too complex.
     async fn match_topics(
         &self,
         expression: &str,
         catalog: &Arc<Catalog>,
     ) -> Result<Result<Arc<[TopicId]>, String>, Error> {
-        let cached = self.service.matches.lock().get(expression, catalog);
+        let cached = self.service.matches.lock().get(expression, catalog, &self.rights);
         if let Some(topics) = cached {
             return Ok(Ok(topics));
         }
         let text = expression.to_owned();
         let all = Arc::clone(catalog);
+        let rights = self.rights.clone();
         let work = move || -> Result<Arc<[TopicId]>, String> {
-            let matches = match_all(&text, all.topics().map(|topic| topic.name.as_str()))?;
-            Ok(all
-                .topics()
+            let visible = Vec::from_iter(all.topics().filter(|it| rights.has(Right::Describe, &it.name)));
+            let matches = match_all(&text, visible.iter().map(|topic| topic.name.as_str()))?;
+            Ok(visible
+                .iter()
                 .zip(matches)
                 .filter_map(|(topic, is_match)| is_match.then_some(topic.id))
                 .collect())
         };
         let found = self.decompressing(&self.service.budgets.bulk, 2 * MAX_AUTOMATON_BYTES, work).await?;
-        Ok(found
-            .inspect(|topics| self.service.matches.lock().insert(expression, catalog, Arc::clone(topics))))
+        Ok(found.inspect(|topics| {
+            self.service.matches.lock().insert(expression, catalog, &self.rights, Arc::clone(topics))
+        }))
     }
 
     async fn call_while_open(&self, group: &str, call: MemberCall) -> Result<GroupAnswer, Error> {
