@@ -13,6 +13,9 @@ pub const PROTOCOL_TYPE: &str = "consumer";
 /// The maximum number of items in all lists of one value.
 const MAX_ITEMS: usize = 100_000;
 
+/// The maximum number of topics that a member of a group in the consumer protocol can name.
+pub const MAX_SUBSCRIBED_NAMES: usize = 20_000;
+
 /// Indexes of partitions, by the name of their topic.
 pub type NamedPartitions = BTreeMap<String, Vec<u32>>;
 
@@ -35,6 +38,9 @@ impl Metadata {
         let ((_, bytes), others) = protocols.split_first()?;
         let mut input = Input { bytes, items_left: MAX_ITEMS };
         let mut first = Self::read(&mut input)?;
+        if first.names.len() > MAX_SUBSCRIBED_NAMES {
+            return None;
+        }
         // Some clients list their partitions only with the protocols that are cooperative.
         for (_, bytes) in others {
             if first.owned.is_empty() {

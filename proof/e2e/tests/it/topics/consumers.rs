@@ -78,6 +78,11 @@ fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
     assert_eq!(send(&mut alice, &unknown).error, Code::UNSUPPORTED_ASSIGNOR);
     let hidden = Request { subscribed_topic_names: Some(vec!["bank.orders".into()]), ..joining("") };
     assert_eq!(send(&mut alice, &hidden).error, Code::TOPIC_AUTHORIZATION_FAILED);
+    for (count, code) in [(20_000, Code::TOPIC_AUTHORIZATION_FAILED), (20_001, Code::INVALID_REQUEST)] {
+        let names = (0..count).map(|number| format!("t{number}")).collect();
+        let many = Request { subscribed_topic_names: Some(names), ..joining("") };
+        assert_eq!(send(&mut alice, &many).error, code);
+    }
 
     let mut epoch = send(&mut alice, &joining(".*orders")).member_epoch;
     await_topics(&mut alice, &mut epoch, &[first]);

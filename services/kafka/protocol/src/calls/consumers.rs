@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_streams::consumer::classic::MAX_SUBSCRIBED_NAMES;
 use quorate_streams::consumer::{
     self, Assignment, Assignor, DescribedMember, Heartbeat, JOIN_EPOCH, MemberCall, Progress,
     STATIC_LEAVE_EPOCH, Viewer,
 };
 use quorate_streams::group::{GroupAnswer, GroupCall};
-use quorate_streams::limits::{MAX_MEMBER_ID_BYTES, MAX_PARTITIONS};
+use quorate_streams::limits::MAX_MEMBER_ID_BYTES;
 use quorate_streams::{Catalog, Error, Task, TopicId};
 
 use super::Call;
@@ -48,7 +49,7 @@ fn flaw_of(request: &consumer_group_heartbeat::Request, version: i16) -> Option<
         (request.member_id.len() > MAX_MEMBER_ID_BYTES, "the member id has more than 1,024 bytes"),
         (request.instance_id.as_ref().is_some_and(is_blank), "the instance id is empty"),
         (request.rack_id.as_ref().is_some_and(is_blank), "the rack id is empty"),
-        (name_count > MAX_PARTITIONS as usize, "the subscription names more than 20,000 topics"),
+        (name_count > MAX_SUBSCRIBED_NAMES, "the subscription names more than 20,000 topics"),
         (request.member_epoch < STATIC_LEAVE_EPOCH, "the member epoch is below -2"),
         (is_static_leave && request.instance_id.is_none(), "the member epoch -2 needs an instance id"),
         (is_joining && request.rebalance_timeout_ms < 0, "the first heartbeat needs a rebalance timeout"),

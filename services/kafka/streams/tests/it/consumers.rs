@@ -294,6 +294,16 @@ fn new_partitions_wait_for_room_in_a_full_shard() {
 }
 
 #[test]
+fn a_classic_member_names_at_most_20_000_topics() {
+    for (count, refusal) in [(20_000, None), (20_001, Some(Error::InconsistentProtocol))] {
+        let names = (0..count).map(|number| format!("t{number}")).collect();
+        let mut large = join(&named(""), "old");
+        large.member.protocols[0].1 = Metadata { names, ..Metadata::default() }.encode();
+        assert_eq!(Test::with_two().call(MemberCall::ClassicJoin(large)).err(), refusal);
+    }
+}
+
+#[test]
 fn the_protocols_of_a_join_share_one_limit_of_items() {
     let names = (0..7_000).map(|number| format!("t{number}")).collect();
     let metadata = Metadata { names, ..Metadata::default() }.encode();
