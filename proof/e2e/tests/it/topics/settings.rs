@@ -66,6 +66,7 @@ fn the_settings_of_the_cluster_hold() {
         describe(kafka, TOPIC, "t", "retention.ms"),
         "120000/3 log.retention.minutes/3 log.retention.hours/5"
     );
+    assert!(describe(kafka, BROKER, "0", "group.initial.rebalance.delay.ms").starts_with("500/5"));
     assert_eq!(kafka.produce("t", 0, batch(&[[0; 100]], 0, None)), Err(Code::MESSAGE_TOO_LARGE));
     assert_eq!(kafka.delete_topic("t"), Code::TOPIC_DELETION_DISABLED);
 

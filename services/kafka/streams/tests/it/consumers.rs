@@ -325,6 +325,18 @@ fn the_user_data_of_cooperative_sticky_does_not_prevent_a_conversion() {
 }
 
 #[test]
+fn the_first_classic_rebalance_waits_as_long_as_is_set() {
+    let mut test = Test::new();
+    test.set("group.initial.rebalance.delay.ms", "3000");
+    let token = test.leader.send(request(classic_join("", &[]), None));
+    test.leader.pass(900);
+    assert_eq!(test.leader.reply(token), None);
+    assert_eq!(test.leader.describe().1.generation, 0);
+    test.leader.pass(2_200);
+    assert_eq!(test.leader.describe().1.generation, 1);
+}
+
+#[test]
 fn no_classic_member_is_added_while_migration_is_disabled() {
     let mut test = Test::with_two();
     test.set("group.consumer.migration.policy", "disabled");
