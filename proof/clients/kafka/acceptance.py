@@ -12,7 +12,6 @@ JARS is a folder with `kafka-tools` and `kafka-streams` of Kafka 4.4 and their d
 Stops at the first check that fails, and keeps its logs. Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import collections
 import concurrent.futures
 import itertools
@@ -27,8 +26,8 @@ from collections.abc import Iterable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
-from proof.clients.kafka.servers import Options, Quorate
-from proof.clients.processes import QUORATE, TIMEOUT_SECONDS, Command, Failure, require, run
+from proof.clients.kafka.servers import Options, Quorate, argument_parser
+from proof.clients.processes import TIMEOUT_SECONDS, Command, Failure, require, run
 
 PARTITIONS = 4
 KILL_INTERVAL_SECONDS = 10
@@ -91,9 +90,22 @@ def check_copier(cluster: Cluster, seconds: int) -> Iterator[str]:
     records = 3000 * seconds
     cluster.write("source", ((number % 100, number) for number in range(records)))
     command = cluster.java(
-        "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", cluster.brokers, "--input-topic",
-        "source", "--input-partition", "-1", "--output-topic", "copy", "--transactional-id", "copier",
-        "--consumer-group", "copier", "--group-mode", "--use-group-metadata", "--enable-random-aborts",
+        "org.apache.kafka.tools.TransactionalMessageCopier",
+        "--broker-list",
+        cluster.brokers,
+        "--input-topic",
+        "source",
+        "--input-partition",
+        "-1",
+        "--output-topic",
+        "copy",
+        "--transactional-id",
+        "copier",
+        "--consumer-group",
+        "copier",
+        "--group-mode",
+        "--use-group-metadata",
+        "--enable-random-aborts",
     )
     copier = cluster.start("copier", [*command, "--transaction-size", "5"])
     cluster.until(lambda: cluster.read("copy"), "the first transaction", POLL_SECONDS)
@@ -195,13 +207,11 @@ CHECKS = {"copier": check_copier, "streams": check_streams, "compaction": check_
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
+    parser = argument_parser(__doc__)
     parser.add_argument("--seconds", type=int, default=600, help="for how long a check kills leaders")
     parser.add_argument("--only", choices=CHECKS)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="256m", rounds=1, scale=1)
+    options = Options.of_check(arguments, heap="256m")
     for name in [arguments.only] if arguments.only else CHECKS:
         try:
             with Cluster(options).running() as cluster:

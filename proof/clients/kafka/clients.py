@@ -12,7 +12,6 @@ produce BROKERS TOPIC CODEC   Sends each line of its input: a key, a tab and a v
 consume BROKERS TOPIC NAME    Joins the group TOPIC, and prints NAME, key and value of each record in one write.
 """
 
-import argparse
 import itertools
 import pathlib
 import random
@@ -26,8 +25,8 @@ from collections.abc import Callable, Iterable
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
 from proof.clients.kafka.acceptance import Cluster, by_key
-from proof.clients.kafka.servers import Options
-from proof.clients.processes import QUORATE, ROOT, TIMEOUT_SECONDS, Command, Failure, Server, require, run
+from proof.clients.kafka.servers import Options, argument_parser
+from proof.clients.processes import ROOT, TIMEOUT_SECONDS, Command, Failure, Server, require, run
 
 PROGRAMS = pathlib.Path(__file__).resolve().with_name("programs")
 CLIENTS = "java", "franz-go", "sarama", "confluent-kafka", "kafka-python", "aiokafka", "kafkajs"
@@ -225,13 +224,11 @@ def check_batches(cluster: Cluster) -> str:
 
 def main() -> None:
     checks = ["batches", *CLIENTS]
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
+    parser = argument_parser(__doc__)
     parser.add_argument("--only", nargs="+", choices=checks, default=checks)
     parser.add_argument("--records", type=int, default=RECORDS, help="fewer than 30,000 may not outlast the rebalances")
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="256m", rounds=1, scale=1)
+    options = Options.of_check(arguments, heap="256m")
     check_planted_faults()
     for name in arguments.only:
         try:

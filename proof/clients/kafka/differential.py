@@ -8,7 +8,6 @@ differences that docs/kafka/reference.md lists. At the end a difference is plant
 random calls must find it. Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import collections
 import pathlib
 import random
@@ -20,9 +19,9 @@ from typing import Any, TypeVar
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
 from proof.clients.kafka.acceptance import Cluster
-from proof.clients.kafka.servers import CLUSTER_ID, Options
+from proof.clients.kafka.servers import CLUSTER_ID, Options, argument_parser
 from proof.clients.kafka.wire import Connection, Struct, definition, versions
-from proof.clients.processes import QUORATE, Failure, require, run, until
+from proof.clients.processes import Failure, require, run, until
 
 T = TypeVar("T")
 
@@ -315,15 +314,11 @@ def check(cluster: Cluster, seed: int, steps: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
+    parser = argument_parser(__doc__)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--steps", type=int, default=3000)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
-    cluster = Cluster(
-        Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="400m", rounds=1, scale=1)
-    )
+    cluster = Cluster(Options.of_check(arguments, heap="400m"))
     try:
         with cluster.stack:
             check(cluster, arguments.seed, arguments.steps)

@@ -6,7 +6,6 @@
 Needs Java, kcat and ss, and at full scale 60 GB. Prints the figures of each check, but does not judge them.
 """
 
-import argparse
 import collections
 import functools
 import pathlib
@@ -28,8 +27,8 @@ from proof.clients.kafka.load import (
     Producer,
     payloads,
 )
-from proof.clients.kafka.servers import PARTITIONS, Figure, Options, Quorate
-from proof.clients.processes import QUORATE, SERVERS, TIMEOUT_SECONDS, Failure, progress, require
+from proof.clients.kafka.servers import PARTITIONS, Figure, Options, Quorate, argument_parser
+from proof.clients.processes import SERVERS, TIMEOUT_SECONDS, Failure, progress, require
 
 TOPIC = "checked"
 
@@ -241,13 +240,11 @@ def membership(options: Options) -> Iterator[Figure]:
 
 def main() -> None:
     checks = {it.__name__: it for it in (crashes, restart, absence, membership)}
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
+    parser = argument_parser(__doc__)
     parser.add_argument("--scale", type=float, default=1, help="of times and sizes")
     parser.add_argument("--only", nargs="+", choices=checks, default=list(checks))
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="1g", rounds=1, scale=arguments.scale)
+    options = Options.of_check(arguments, heap="1g", scale=arguments.scale)
     for name in arguments.only:
         try:
             for figure in checks[name](options):

@@ -6,7 +6,6 @@
 install.sh fills both folders. Keeps the logs of a failure. Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import pathlib
 import subprocess
 import sys
@@ -14,8 +13,8 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
 from proof.clients.kafka.acceptance import Cluster
-from proof.clients.kafka.servers import Options
-from proof.clients.processes import QUORATE, TIMEOUT_SECONDS, Failure, require, run
+from proof.clients.kafka.servers import Options, argument_parser
+from proof.clients.processes import TIMEOUT_SECONDS, Failure, require, run
 
 RECORDS = 10_000
 LINE = "--entity-type brokers --entity-default --alter --add-config transaction.max.timeout.ms=3600000"
@@ -41,12 +40,10 @@ def check(cluster: Cluster, flink: pathlib.Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
+    parser = argument_parser(__doc__)
     parser.add_argument("flink", type=pathlib.Path)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
     arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="512m", rounds=1, scale=1)
+    options = Options.of_check(arguments, heap="512m")
     try:
         with Cluster(options).running() as cluster:
             check(cluster, arguments.flink)

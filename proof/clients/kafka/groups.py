@@ -7,7 +7,6 @@ Records are written all the while. Consumers commit before they give up a partit
 exactly once. Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import collections
 import contextlib
 import json
@@ -23,8 +22,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient
 
-from proof.clients.kafka.servers import PARTITIONS, Options, Quorate
-from proof.clients.processes import QUORATE, TIMEOUT_SECONDS, Failure, progress, require, run
+from proof.clients.kafka.servers import PARTITIONS, Options, Quorate, argument_parser
+from proof.clients.processes import TIMEOUT_SECONDS, Failure, progress, require, run
 
 TOPIC = "numbers"
 GROUP = "readers"
@@ -140,11 +139,8 @@ def check_share_consumer(cluster: Quorate) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
-    arguments = parser.parse_args()
-    with Quorate(Options(arguments.jars, arguments.program, None, "256m", 1, 1)).running() as cluster:
+    arguments = argument_parser(__doc__).parse_args()
+    with Quorate(Options.of_check(arguments, heap="256m")).running() as cluster:
         cluster.create(TOPIC)
         words = f"--bootstrap-server {cluster.brokers} --alter --entity-type brokers --entity-default --add-config"
         run(cluster.java("org.apache.kafka.tools.ConfigCommand", *words.split(), QUICK_HEARTBEATS))

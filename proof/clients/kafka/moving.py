@@ -8,7 +8,6 @@ way, and so are a broker and a member. Keeps the logs of a failure. Listens on l
 started.
 """
 
-import argparse
 import collections
 import itertools
 import pathlib
@@ -21,8 +20,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
 from confluent_kafka import Consumer, Producer, TopicPartition, admin
 
-from proof.clients.kafka.servers import Cluster, Kafka, Options, Quorate
-from proof.clients.processes import QUORATE, TIMEOUT_SECONDS, Command, Failure, require, run
+from proof.clients.kafka.servers import Cluster, Kafka, Options, Quorate, argument_parser
+from proof.clients.processes import TIMEOUT_SECONDS, Command, Failure, require, run
 
 PARTITIONS = 3
 RETENTION_MS = str(90 * 24 * 3600 * 1000)
@@ -198,11 +197,8 @@ def check_move(source: Source, target: Quorate) -> Iterator[str]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
-    arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="384m", rounds=1, scale=1)
+    arguments = argument_parser(__doc__).parse_args()
+    options = Options.of_check(arguments, heap="384m")
     try:
         with Source(options).running() as source, Quorate(options).running() as target:
             for line in check_move(source, target):

@@ -6,7 +6,6 @@
 Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import pathlib
 import subprocess
 import sys
@@ -15,8 +14,8 @@ from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
+from proof.clients.kafka.servers import argument_parser
 from proof.clients.processes import (
-    QUORATE,
     TIMEOUT_SECONDS,
     Command,
     Failure,
@@ -118,10 +117,7 @@ def check_tools(member: Member) -> Iterator[str]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
-    arguments = parser.parse_args()
+    arguments = argument_parser(__doc__).parse_args()
     with tempfile.TemporaryDirectory(prefix="quorate-security-") as work:
         member = Member(arguments.program, arguments.jars, pathlib.Path(work))
         with subprocess.Popen(member.serve()) as server:

@@ -3,6 +3,7 @@
 benches/kafka/goals.py runs the benchmarks, and says what the folder JARS holds.
 """
 
+import argparse
 import contextlib
 import dataclasses
 import json
@@ -17,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Self
 
 from proof.clients.processes import (
+    QUORATE,
     SERVERS,
     TIMEOUT_SECONDS,
     Command,
@@ -37,6 +39,14 @@ PARTITIONS = 6
 CLUSTER_ID = "cXVvcmF0ZS1iZW5jaG1hcg"
 
 
+def argument_parser(description: str | None) -> argparse.ArgumentParser:
+    """Returns a parser of the arguments that the checks have in common."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("jars", type=pathlib.Path)
+    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
+    return parser
+
+
 @dataclasses.dataclass
 class Options:
     jars: pathlib.Path
@@ -45,6 +55,10 @@ class Options:
     heap: str
     rounds: int
     scale: float
+
+    @classmethod
+    def of_check(cls, arguments: argparse.Namespace, heap: str, scale: float = 1) -> Self:
+        return cls(jars=arguments.jars, program=arguments.program, etcd=None, heap=heap, rounds=1, scale=scale)
 
     def scaled(self, amount: int) -> int:
         return max(1, round(amount * self.scale))

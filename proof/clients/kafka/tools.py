@@ -8,7 +8,6 @@ docs/kafka/reference.md. A tool in the jar that is neither run nor listed in NOT
 kcat. Keeps the logs of a failure. Listens on loopback only, and ends what it has started.
 """
 
-import argparse
 import json
 import pathlib
 import re
@@ -20,9 +19,9 @@ import zipfile
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3]))
 
 from proof.clients.kafka.acceptance import Cluster
-from proof.clients.kafka.servers import Options
+from proof.clients.kafka.servers import Options, argument_parser
 from proof.clients.kafka.wire import Connection
-from proof.clients.processes import QUORATE, ROOT, SERVERS, Failure, debian, require, url
+from proof.clients.processes import ROOT, SERVERS, Failure, debian, require, url
 
 PROGRAMS = pathlib.Path(__file__).with_name("programs")
 PACKAGE = "org.apache.kafka.tools."
@@ -188,11 +187,8 @@ def all_tools(jars: pathlib.Path) -> set[str]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("jars", type=pathlib.Path)
-    parser.add_argument("--program", type=pathlib.Path, default=QUORATE)
-    arguments = parser.parse_args()
-    options = Options(jars=arguments.jars, program=arguments.program, etcd=None, heap="400m", rounds=1, scale=1)
+    arguments = argument_parser(__doc__).parse_args()
+    options = Options.of_check(arguments, heap="400m")
     try:
         with Cluster(options).running() as cluster:
             write_files(cluster)
