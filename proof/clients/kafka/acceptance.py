@@ -90,22 +90,9 @@ def check_copier(cluster: Cluster, seconds: int) -> Iterator[str]:
     records = 3000 * seconds
     cluster.write("source", ((number % 100, number) for number in range(records)))
     command = cluster.java(
-        "org.apache.kafka.tools.TransactionalMessageCopier",
-        "--broker-list",
-        cluster.brokers,
-        "--input-topic",
-        "source",
-        "--input-partition",
-        "-1",
-        "--output-topic",
-        "copy",
-        "--transactional-id",
-        "copier",
-        "--consumer-group",
-        "copier",
-        "--group-mode",
-        "--use-group-metadata",
-        "--enable-random-aborts",
+        "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", cluster.brokers, "--input-topic",
+        "source", "--input-partition", "-1", "--output-topic", "copy", "--transactional-id", "copier",
+        "--consumer-group", "copier", "--group-mode", "--use-group-metadata", "--enable-random-aborts",
     )
     copier = cluster.start("copier", [*command, "--transaction-size", "5"])
     cluster.until(lambda: cluster.read("copy"), "the first transaction", POLL_SECONDS)

@@ -75,12 +75,8 @@ def start_postgres(cluster: Cluster, port: int) -> Command:
 def start_debezium(cluster: Cluster, plugin: pathlib.Path, port: int, database_port: int) -> None:
     shutil.copytree(plugin, cluster.work / "plugins" / "debezium")
     lines = [
-        f"bootstrap.servers={cluster.brokers}",
-        "group.id=connect",
-        f"listeners=http://127.0.0.1:{port}",
-        EXACTLY_ONCE,
-        f"plugin.path={cluster.work}/plugins",
-        "plugin.discovery=service_load",
+        f"bootstrap.servers={cluster.brokers}", "group.id=connect", f"listeners=http://127.0.0.1:{port}", EXACTLY_ONCE,
+        f"plugin.path={cluster.work}/plugins", "plugin.discovery=service_load",
         *(f"{kind}.storage.topic=connect-{kind}" for kind in ("config", "offset", "status")),
         *(f"{part}.converter=org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")),
         *(f"{part}.converter.schemas.enable=false" for part in ("key", "value")),
@@ -89,16 +85,10 @@ def start_debezium(cluster: Cluster, plugin: pathlib.Path, port: int, database_p
     file.write_text("\n".join(lines))
     cluster.start("connect", cluster.java("org.apache.kafka.connect.cli.ConnectDistributed", str(file)))
     connector = {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "plugin.name": "pgoutput",
-        "database.hostname": "127.0.0.1",
-        "database.port": database_port,
-        "database.user": "postgres",
-        "database.dbname": "postgres",
-        "topic.prefix": "shop",
-        "exactly.once.support": "required",
-        "topic.creation.default.partitions": PARTITIONS,
-        "topic.creation.default.replication.factor": SERVERS,
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput",
+        "database.hostname": "127.0.0.1", "database.port": database_port, "database.user": "postgres",
+        "database.dbname": "postgres", "topic.prefix": "shop", "exactly.once.support": "required",
+        "topic.creation.default.partitions": PARTITIONS, "topic.creation.default.replication.factor": SERVERS,
     }
     url = f"http://127.0.0.1:{port}/connectors/shop/config"
     headers = {"Content-Type": "application/json"}
@@ -153,15 +143,9 @@ def check_mirror(source: Cluster) -> Iterator[str]:
     source.create("orders")
     with Cluster(source.options).running() as target:
         lines = [
-            "clusters=a,b",
-            f"a.bootstrap.servers={source.brokers}",
-            f"b.bootstrap.servers={target.brokers}",
-            "a->b.enabled=true",
-            "a->b.topics=orders",
-            "b->a.emit.heartbeats.enabled=false",
-            f"b.{EXACTLY_ONCE}",
-            "dedicated.mode.enable.internal.rest=true",
-            f"listeners=http://127.0.0.1:{target.client_port(SERVERS)}",
+            "clusters=a,b", f"a.bootstrap.servers={source.brokers}", f"b.bootstrap.servers={target.brokers}",
+            "a->b.enabled=true", "a->b.topics=orders", "b->a.emit.heartbeats.enabled=false", f"b.{EXACTLY_ONCE}",
+            "dedicated.mode.enable.internal.rest=true", f"listeners=http://127.0.0.1:{target.client_port(SERVERS)}",
             "plugin.discovery=service_load",
         ]
         file = target.work / "mirror.properties"
