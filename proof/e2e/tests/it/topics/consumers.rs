@@ -103,6 +103,7 @@ fn a_regular_expression_follows_the_topics_that_its_user_may_see() {
         Code::NONE
     );
     run("role grant-permission shop read kafka/topic/bank.orders --user=root:root-secret");
+    epoch = send(&mut alice, &joining(".*orders")).member_epoch;
     await_topics(&mut alice, &mut epoch, &[bank, second]);
 }
 
