@@ -156,6 +156,9 @@ pub trait Host: Send + Sync {
     /// negligible probability.
     fn nonce(&self) -> u64;
 
+    /// Takes note of how far this member's clock is ahead of the time that a majority has reached.
+    fn on_clocks_read(&self, _lead_us: u64) {}
+
     /// Calls `change` on the member's shared state, under a lock. `change` must not call the host.
     fn with_state(&self, change: &mut dyn FnMut(&mut MemberState));
 }

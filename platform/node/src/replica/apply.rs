@@ -280,8 +280,7 @@ impl<H: KindHost> Applier<H> {
 
     fn now(&self) -> Now {
         let node = &self.host.replica().node;
-        let monotonic_ms = node.now_ms();
-        Now { monotonic_ms, wall_us: node.clock_lead.correct(ticks::wall_us(), monotonic_ms) }
+        Now { monotonic_ms: node.now_ms(), wall_us: node.clock_lead.correct(ticks::wall_us()) }
     }
 
     fn step(&mut self, input: Input<InputOf<H>>) {

@@ -228,6 +228,10 @@ impl Host for VolumeHost {
         Now { monotonic_ms: self.cluster.node.now_ms(), wall_us: ticks::wall_us() }
     }
 
+    fn on_clocks_read(&self, lead_us: u64) {
+        self.cluster.node.clock_lead.set(lead_us);
+    }
+
     fn nonce(&self) -> u64 {
         self.next_nonce.fetch_add(1, Ordering::Relaxed)
     }

@@ -129,6 +129,9 @@ impl Volumes {
         for finding in self.state(|state| state.clocks.record(&voters, &read, ended)) {
             self.log_finding(finding);
         }
+        if let Some(time) = self.state(|state| state.clocks.time(ended)) {
+            self.host.on_clocks_read(ended.wall_us.saturating_sub(time.reached_us));
+        }
         (read, voters.len())
     }
 

@@ -363,6 +363,29 @@ mod long {
         }
     }
 
+    /// After its restart, member 0 knows three clocks, of which two are fast. Member 1 leads.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn two_fast_clocks_of_five_stop_no_transactions() {
+        let mut cluster = Cluster::prepare(setup(5));
+        let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+        (0..2).for_each(|at| cluster.set_binary(at, &ahead));
+        cluster.start_all();
+        cluster.await_level();
+        cluster.retry(&[2], &["keyspace", "create", "alone", "--replicas=1"], TIMEOUT);
+        cluster.retry(&[2], &["keyspace", "move", "alone", "m1"], TIMEOUT);
+        let request = || puts(&["alone", "default"], "key", 0);
+        for at in [1, 2] {
+            wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at first");
+        }
+        for at in [3, 4, 0] {
+            cluster.kill(at);
+        }
+        cluster.restart(0);
+        for at in [0, 2] {
+            wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at {at}");
+        }
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn the_clocks_are_read_before_the_first_transaction() {
         let mut cluster = Cluster::prepare(setup(3));

@@ -76,18 +76,13 @@ impl KeyspaceReplica {
 
     /// Returns the time of a new transaction, if the clocks of a majority are known. A group refuses all that
     /// is a minute older than both its latest transaction and its leader's clock. While the clocks disagree
-    /// and none breaks the tie, this member uses its own, but the groups that it leads go by the slower one.
+    /// and none breaks the tie, this member uses its own, but all leaders go by the slower one.
     /// So a wrong clock does not stop the transactions of other members.
     async fn majority_time_us(&self) -> Option<u64> {
         let volumes = self.cluster.volumes()?.volumes;
-        volumes.stamp_ms().await.ok()?;
+        volumes.stamp_ms().await.inspect_err(|_| self.node.clock_lead.set_unknown()).ok()?;
         let time = volumes.time()?;
-        let own_us = wall_us();
-        let now_us = own_us.min(time.stamp_us).max(time.reached_us);
-        if now_us > time.reached_us {
-            self.node.clock_lead.set(own_us - time.reached_us, self.node.now_ms());
-        }
-        Some(now_us)
+        Some(wall_us().min(time.stamp_us).max(time.reached_us))
     }
 
     /// Delivers an outgoing message of a transaction across keyspaces. A message to a group without a leader
