@@ -203,6 +203,10 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The settings with whose higher values a topic keeps more records.
+    pub const RETENTION_LIMITS: [&str; 4] =
+        ["retention.ms", "retention.bytes", "min.compaction.lag.ms", "delete.retention.ms"];
+
     /// Changes a setting. An edit whose result does not pass [`check`] is ignored.
     pub fn edit(&mut self, name: &str, edit: &Edit) {
         let Some(setting) = find(name) else { return };
@@ -217,7 +221,7 @@ impl Settings {
     /// Sets the values of `former` wherever these settings could remove records that `former` keeps.
     pub fn keep_as_much_as(&mut self, former: &Settings) {
         let kept = |settings: &Settings, name| settings.limit(name).unwrap_or(u64::MAX);
-        for name in ["retention.ms", "retention.bytes", "min.compaction.lag.ms", "delete.retention.ms"] {
+        for name in Self::RETENTION_LIMITS {
             if kept(self, name) < kept(former, name) {
                 self.own.insert(name.into(), former.get(name).into());
             }

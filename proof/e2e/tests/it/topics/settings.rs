@@ -208,9 +208,11 @@ mod long {
         let used = start();
         let kafka = &mut client(&used, &[0]);
         set(kafka, "log.retention.bytes=1 log.message.timestamp.type=LogAppendTime");
+        set(kafka, "log.cleaner.delete.retention.ms=999999999");
         kafka.create_topic("other", 1, &[]);
         assert!(run(&used, &format!("restore {folder}")).contains("log.retention.ms=-1 is not restored"));
         assert!(describe(kafka, TOPIC, "t", "message.timestamp.type").starts_with("CreateTime/1"));
+        assert!(describe(kafka, TOPIC, "t", "delete.retention.ms").starts_with("999999999/"));
         for name in ["retention.ms", "retention.bytes"] {
             assert!(describe(kafka, TOPIC, "t", name).starts_with("-1/1"));
         }

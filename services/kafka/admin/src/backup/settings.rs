@@ -18,7 +18,8 @@ pub fn of_saved_topic(settings: &Settings) -> Vec<Saved> {
     settings.iter().map(saved).chain(inherited).collect()
 }
 
-/// An inherited or built-in value becomes the topic's own unless `catalog` has the same default.
+/// An inherited or built-in value becomes the topic's own unless `catalog` has the same default. But a
+/// built-in limit of retention yields to a default that keeps more.
 pub fn of_restored_topic(all: &[Saved], catalog: &Catalog) -> Result<Settings, String> {
     let mut former = Settings::default();
     let mut restored = catalog.topic_defaults();
@@ -31,10 +32,12 @@ pub fn of_restored_topic(all: &[Saved], catalog: &Catalog) -> Result<Settings, S
         }
     }
     for name in settings::ALL.iter().map(|it| it.name) {
-        if restored.get(name) != former.get(name) {
+        let is_kept = former.is_set(name) || !Settings::RETENTION_LIMITS.contains(&name);
+        if is_kept && restored.get(name) != former.get(name) {
             restored.edit(name, &Edit::Set(former.get(name).into()));
         }
     }
+    restored.keep_as_much_as(&former);
     Ok(restored)
 }
 
