@@ -109,8 +109,12 @@ impl Follower {
             return Ok(());
         }
         let answer = self.fetch(task.leader.0, std::slice::from_ref(task)).await?;
-        if let Some(partition) = answer.topics.first().and_then(|it| it.partitions.first()) {
-            task.plan(partition)?;
+        // A fault of a later batch must hold up only its own partition, when that is copied.
+        if let Some(partition) = answer.topics.first().and_then(|it| it.partitions.first())
+            && let Err(failure) = task.plan(partition)
+            && !task.state.is_verified
+        {
+            return Err(failure);
         }
         let missing = || Failure::transient("the source has not sent the last copied batch");
         task.state.is_verified.then_some(()).ok_or_else(missing)
