@@ -59,6 +59,8 @@ export function merge(ranges) {
   /** @type {Range[]} */
   const merged = [];
   for (const range of ranges.toSorted((a, b) => compare(a.from, b.from))) {
+    // Kafka's ACLs are stored as ranges that contain no key.
+    if (range.to && compare(range.from, range.to) >= 0) continue;
     const last = merged.at(-1);
     if (!last || (last.to && compare(range.from, last.to) > 0)) merged.push({ ...range });
     else if (last.to && (!range.to || compare(range.to, last.to) > 0)) last.to = range.to;

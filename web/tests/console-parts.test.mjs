@@ -109,6 +109,7 @@ test("prefixes end before the next key", () => {
 
 test("ranges of several roles count together", () => {
   const merged = merge([range("c", "e"), range("a", "c"), range("x", null), range("y", "z")]);
+  assert.deepEqual(merge([range("kafka/group/g", "acl:literal")]), []);
   assert.deepEqual(merged, [range("a", "e"), range("x", null)]);
   assert.deepEqual(intersect(merged, range("b", "y")), [range("b", "e"), range("x", "y")]);
   assert.deepEqual([covers(merged, fromText("d")), covers(merged, fromText("e"))], [true, false]);
