@@ -339,6 +339,9 @@ async fn a_leader_whose_clock_is_a_year_ahead_stops_no_transactions() {
 }
 
 mod long {
+    use quorate_harness::proxy::Proxies;
+    use tokio::task::block_in_place;
+
     use super::*;
 
     /// Member 1 knows only its own clock and that of member 0, so it cannot tell which is wrong.
@@ -384,6 +387,32 @@ mod long {
         for at in [0, 2] {
             wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at {at}");
         }
+    }
+
+    /// After its restart, member 0 reaches only member 1, which leads the default keyspace.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_fast_member_that_cannot_read_the_clocks_stops_no_transactions() {
+        let mut cluster = Cluster::prepare(setup(5).proxied());
+        let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+        let proxies = block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+        cluster.set_binary(0, &ahead);
+        cluster.start_all();
+        cluster.await_level();
+        cluster.retry(&[1], &["keyspace", "create", "alone", "--replicas=1"], TIMEOUT);
+        cluster.retry(&[1], &["keyspace", "move", "alone", "m0"], TIMEOUT);
+        let id = u64::from_str_radix(&cluster.id(0, 1), 16).expect("an id");
+        cluster.kill(1);
+        cluster.launch_with(1, &["--election-priority=9"]);
+        let request = || puts(&["alone", "default"], "key", 0);
+        wait_until!(cluster.raw(1).call(request()).await.is_ok(), TIMEOUT, "none commits at first");
+        cluster.kill(0);
+        wait_until!(cluster.leader().await == 1, TIMEOUT, "member 1 does not lead");
+        (2..5).for_each(|at| proxies.set((id, at), |rule| rule.cut = true));
+        cluster.restart(0);
+        for at in [0, 1] {
+            wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at {at}");
+        }
+        block_in_place(|| drop(proxies));
     }
 
     #[tokio::test(flavor = "multi_thread")]
