@@ -40,6 +40,9 @@ fn many_scans_of_a_packed_hash_are_slow() {
     let mut driver = Driver::new();
     driver.ask(OPERATOR, &format!("HSET h{}", String::from_iter((0..512).map(|at| format!(" {at} 1")))));
     assert_eq!(driver.ask(OPERATOR, "HEXPIRE h 99 FIELDS 1 7"), "[1]");
+    driver.slow_calls = 0;
+    driver.ask(OPERATOR, &format!("HMGET h{}", String::from_iter((0..512).map(|at| format!(" {at}")))));
+    assert_eq!(driver.slow_calls, 0, "a follower can read each field once");
     for (count, slow_calls) in [(1, 0), (550, 1)] {
         let fields = " 0".repeat(count);
         for at in 0..count {
@@ -48,7 +51,7 @@ fn many_scans_of_a_packed_hash_are_slow() {
         driver.ask(OPERATOR, &format!("RPUSH l{fields}"));
         for line in [
             format!("EXISTS{}", " h".repeat(count)),
-            format!("HMGET h{fields}"),
+            format!("HMGET h{fields}{fields}"),
             format!("HSET h{fields}{fields}"),
             format!("HTTL h FIELDS {count}{fields}"),
             format!("HPERSIST h FIELDS {count}{fields}"),

@@ -78,11 +78,11 @@ impl<'a> Collection<'a> {
         if let Some(Value::Hash(hash)) = self.0 { hash.packed_len() } else { 0 }
     }
 
-    /// Returns a bound on `packed_fields` while this many fields are added to a hash.
+    /// Estimates the mean of `packed_fields` while this many fields are added to a hash.
     pub fn packed_fields_with(self, added: usize) -> usize {
         match self.packed_fields() {
             0 if self.0.is_some() => 0,
-            fields => (fields + added).min(Hash::MAX_PACKED_LEN),
+            fields => (fields + added / 2).min(Hash::MAX_PACKED_LEN),
         }
     }
 
@@ -201,7 +201,8 @@ pub(super) fn all(db: &Database, args: Args, reply: &mut Reply, kind: Type, shap
 /// Replies for each name with its value in a hash, its presence in a set, or its score in a sorted set.
 pub(super) fn get(db: &Database, args: Args, reply: &mut Reply, kind: Type) -> Result {
     let collection = Collection::of(db, args[1], kind)?;
-    db.spend_scans(collection.packed_fields(), args[2..].len())?;
+    // On average, a lookup ends halfway.
+    db.spend_scans(collection.packed_fields() / 2, args[2..].len())?;
     for element in args[2..].iter().map(|name| collection.get(name)) {
         match kind {
             _ if reply.is_full() => break,

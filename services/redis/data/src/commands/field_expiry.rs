@@ -188,7 +188,7 @@ fn httl(db: &mut Database, args: Args, reply: &mut Reply, unit: TimeUnit) -> Res
     let fields = counted(&args[3..], 1, SYNTAX)?;
     let hash = db.hash(args[1])?;
     db.spend(fields.len() * WRITE_WORK)?;
-    db.spend_scans(hash.map_or(0, Hash::packed_len), 2 * fields.len())?;
+    db.spend_scans(hash.map_or(0, Hash::packed_len), fields.len())?;
     reply.array(fields.len());
     for field in fields {
         let holder = hash.filter(|hash| hash.get(field).is_some());

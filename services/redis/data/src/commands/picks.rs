@@ -36,7 +36,7 @@ fn by_index<'a>(
 
 /// Returns true if a large hash has expired fields, and drawing `count` others costs less than listing them.
 fn prefers_drawing(collection: Collection, count: usize) -> bool {
-    collection.expired_len() > 0 && collection.packed_fields() == 0 && count <= collection.len() / 2
+    collection.expired_len() > 0 && collection.packed_fields() == 0 && count <= collection.len() / 16
 }
 
 /// Draws indexes until one belongs to a field that has not expired. There must be such a field.
