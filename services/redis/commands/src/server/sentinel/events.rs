@@ -88,7 +88,10 @@ impl Client {
     /// Returns true if the client has subscribed to more than Sentinel's events. Those are repeated by the
     /// next leader, so they are no reason to close a connection, after which Jedis would pause for 5 s.
     pub(crate) fn can_miss_messages(&self) -> bool {
-        let follows_switches = || self.subscriptions(Topic::Channel).contains(SWITCH.as_bytes());
+        let follows_switches = || {
+            matches!(library_of(&self.profile), b"" | b"Lettuce")
+                && self.subscriptions(Topic::Channel).contains(SWITCH.as_bytes())
+        };
         let is_ordinary = |topic, name: &[u8]| match topic {
             Topic::Channel if UNSIGNED_EVENTS.contains(&name) => !follows_switches(),
             _ => !is_for_events(topic, name) || matches!(name, [b'*' | b'?', ..]),
