@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_kv::Auth;
 
-use self::rules::{ALL, IDEMPOTENT_WRITE, Kind, Operations, allowed, codes, explain, names, operation};
+use self::rules::{
+    ALL, IDEMPOTENT_WRITE, Kind, Operations, allowed, codes, explain, names, operation, with_implied,
+};
 use self::view::{Binding, Held, Pattern, WILDCARD};
 use super::{MAX_NAME_BYTES, Plan, application, canonical_name, invalid};
 use crate::code::{Refusal, report};
@@ -158,7 +160,7 @@ fn add(
         return Ok(());
     }
     let rules = binding.kind.rules(application(auth, &binding.user).is_some());
-    let after = allowed(rules, held.removable | asked);
+    let after = allowed(rules, with_implied(held.removable | asked));
     let missing = asked & !(after | held.fixed);
     if missing != 0 {
         let what = detail(binding, missing);
@@ -234,7 +236,7 @@ fn remove(
     asked: Operations,
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    let asked = asked & held.removable;
+    let asked = with_implied(asked) & held.removable;
     if asked == 0 {
         return Ok(());
     }

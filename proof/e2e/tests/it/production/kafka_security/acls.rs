@@ -95,6 +95,8 @@ pub fn check_users(machine: &Machine, alice: &App, root: &mut Connection) {
     machine.await_event("acl remove", "group/*");
     assert_eq!(add(root, "alice All topic t").and(remove(root, "alice Write topic t")), Ok(()));
     assert_eq!(remove(root, "alice All topic t"), Ok(()));
+    let reader = "alice Read+DescribeConfigs topic t";
+    assert_eq!(add(root, reader).and(remove(root, reader)), Ok(()));
     assert!(list(root, "alice", None).is_empty());
 }
 

@@ -118,6 +118,12 @@ impl Kind {
     }
 }
 
+/// Adds the `Describe` that Kafka derives from other operations, where `DescribeConfigs` needs it.
+pub fn with_implied(asked: Operations) -> Operations {
+    let is_implied = asked & (READ | WRITE | DELETE | ALTER) != 0;
+    if is_implied && asked & DESCRIBE_CONFIGS != 0 { asked | DESCRIBE } else { asked }
+}
+
 /// Returns the rights that are granted when these operations are asked for.
 pub fn granted(rules: &[Rule], wanted: Operations) -> impl DoubleEndedIterator<Item = &Rule> {
     rules.iter().filter(move |it| it.needs & !wanted == 0)
