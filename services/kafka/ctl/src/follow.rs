@@ -53,6 +53,20 @@ fn error(failure: &Failure) -> ClientError {
     ClientError::Input(escaped(&failure.message))
 }
 
+/// Awaits a round. If it takes long, as when a broker hangs, says that the printed lag is outdated.
+async fn with_notices<T>(round: impl Future<Output = T>) -> T {
+    let began = Instant::now();
+    let mut round = std::pin::pin!(round);
+    loop {
+        match timeout(PRINT_INTERVAL, &mut round).await {
+            Ok(result) => return result,
+            Err(_) => {
+                eprintln!("lag unknown: a round of copying has run for {} s", began.elapsed().as_secs())
+            }
+        }
+    }
+}
+
 impl Follow {
     pub(super) async fn run(self, context: &Context) -> Result<(), ClientError> {
         let limit = context.client.whole_timeout().filter(|_| self.mode() != Mode::Continuous);
@@ -97,7 +111,7 @@ impl Follow {
         loop {
             let began = clock.elapsed();
             let is_first = progress.printed.is_none();
-            let report = match follower.round().await {
+            let report = match with_notices(follower.round()).await {
                 Ok(report) => report,
                 Err(failure) if is_first => return Err(error(&failure)),
                 Err(failure) => Report { failures: [failure].into(), ..Report::default() },

@@ -38,12 +38,14 @@ impl Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
+        // A failure is printed as one line, but a remedy has a line of its own.
+        let message = Vec::from_iter(error.to_string().lines().map(str::trim)).join("; ");
         match error {
             _ if error.is_unimplemented() => {
                 Failure::permanent("this needs members of release 0.5 or later (see `quorate upgrade`)")
             }
-            ClientError::Refused { code, .. } => Failure::of_status(code, error),
-            _ => Failure::transient(error),
+            ClientError::Refused { code, .. } => Failure::of_status(code, message),
+            _ => Failure::transient(message),
         }
     }
 }
@@ -71,4 +73,15 @@ pub(crate) fn check(code: Code) -> Result<()> {
         _ => "has refused a request",
     };
     Err(Failure::transient(format!("the source {meaning} (Kafka's error {})", code.0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_stays_on_the_line_of_its_failure() {
+        let failure = Failure::from(ClientError::Input("cause\n  remedy".into()));
+        assert_eq!(failure.message, "cause; remedy");
+    }
 }

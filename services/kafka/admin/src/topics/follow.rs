@@ -237,7 +237,7 @@ fn check(
     }
     let topic = copied(catalog, topic_id)?;
     if !catalog.is_followed(topic.id) {
-        return Err(status_of(Error::FollowingHasEnded));
+        return Err(Status::failed_precondition("quorate: the topic has been switched, and takes no copies"));
     }
     if !batches.is_empty() && users.applications().is_full(Resource::Topic, &topic.name) {
         return Err(status_of(Error::ApplicationFull));
