@@ -21,9 +21,10 @@ use crate::rights::Users;
 
 /// bcrypt ignores further bytes, so a longer password that matches the hash need not be the user's.
 const MAX_PASSWORD_BYTES: usize = 72;
+const BCRYPT_PREFIX: &[u8] = b"$2";
 
 pub(crate) struct Verifiers {
-    /// The key from which the salts of applications and unknown names are computed.
+    /// The key for the salts of unknown names, if there is no [`common_key`].
     salt_key: Option<[u8; SALT_BYTES]>,
     /// The verifiers of applications' logins, each with the secret that it is derived from.
     derived: Mutex<BTreeMap<(String, Mechanism), (Secret, Verifier)>>,
@@ -37,6 +38,16 @@ pub(crate) fn stored(auth: &Auth, name: &str) -> Vec<Verifier> {
     auth.user(name).and_then(|it| it.password.as_ref()).map(quorate_scram::verifiers).unwrap_or_default()
 }
 
+/// Returns a secret that all members have and that seldom changes: the oldest password hash, or else an
+/// application's secret. A hash will do because its own salt is secret. A verifier's salt is public, so a
+/// value computed from a verifier would let strangers guess its password offline.
+fn common_key(auth: &Auth) -> Option<Secret> {
+    let passwords = auth.users().filter_map(|(_, it)| Some((it.password_revision, it.password.as_ref()?)));
+    let oldest = passwords.filter(|(_, it)| it.0.starts_with(BCRYPT_PREFIX)).min_by_key(|it| it.0);
+    let of_application = || Some(auth.applications().live().next()?.credentials.first()?.secret.clone());
+    oldest.map(|(_, it)| it.without_verifiers()).or_else(of_application)
+}
+
 impl Verifiers {
     pub fn new() -> Arc<Self> {
         Arc::new(Verifiers {
@@ -47,9 +58,12 @@ impl Verifiers {
         })
     }
 
-    /// Returns the salt and the iteration count for a challenge.
+    /// Returns the salt and the iteration count for a challenge. Like those of a user, those of other names
+    /// are the same at all members and after a restart.
     pub fn parameters(&self, auth: &Auth, name: &str, mechanism: Mechanism) -> Option<(Vec<u8>, u32)> {
-        let mut salt = Mechanism::Sha256.hmac(&self.salt_key?, name.as_bytes());
+        let common = auth.applications().secret(name).cloned().or(common_key(auth));
+        let key = common.map(|it| it.0.to_vec()).or(self.salt_key.map(Vec::from))?;
+        let mut salt = Mechanism::Sha256.hmac(&key, format!("SCRAM salt of {name}").as_bytes());
         salt.truncate(SALT_BYTES);
         let verifier = stored(auth, name).into_iter().find(|it| it.mechanism == mechanism);
         Some(verifier.map_or((salt, DEFAULT_ITERATIONS), |it| (it.salt, it.iterations)))
@@ -100,5 +114,25 @@ impl Verifiers {
             }
             this.pending.lock().remove(&name);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_kv::User;
+
+    use super::*;
+
+    #[test]
+    fn members_agree_on_the_salt_of_an_unknown_name() {
+        let salt = |password: &'static str, name: &str| {
+            let user = User::new(Some(Secret(password.into())), 1, BTreeSet::new());
+            let users = BTreeMap::from([("alice".into(), user)]);
+            let auth = Auth::from_parts(false, 1, users, BTreeMap::new()).unwrap();
+            Verifiers::new().parameters(&auth, name, Mechanism::Sha256)
+        };
+        assert_eq!(salt("$2a", "bob"), salt("$2a\nSCRAM-1", "bob"));
+        assert_ne!(salt("$2a", "bob"), salt("$2a", "carol"));
+        assert_ne!(salt("!\nSCRAM-1", "bob"), salt("!\nSCRAM-1", "bob"), "a verifier is never the key");
     }
 }
