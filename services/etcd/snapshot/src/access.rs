@@ -56,6 +56,20 @@ pub fn write_users<W: Write>(auth: &Auth, pages: &mut Pages<W>, bucket: &mut Tre
     })
 }
 
+/// Returns a warning if users have passwords that etcd and earlier releases cannot check.
+pub fn warning(auth: &Auth) -> Option<String> {
+    const MAX_NAMED: usize = 10;
+    let lacks_hash = |it: &Secret| !it.has_hash() && !it.verifiers().is_empty();
+    let users = auth.users().filter(|(_, user)| user.password.as_ref().is_some_and(lacks_hash));
+    let names = Vec::from_iter(users.map(|(name, _)| name).take(MAX_NAMED));
+    (!names.is_empty()).then(|| {
+        format!(
+            "passwords from Kafka's tools, such as those of {names:?}, will not work if this snapshot is \
+             restored into etcd or release 0.4; for that, set them with `quorate user passwd` and save again"
+        )
+    })
+}
+
 /// Reads the users, the roles, and whether authentication is on.
 ///
 /// # Errors

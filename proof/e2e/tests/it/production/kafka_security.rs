@@ -83,6 +83,8 @@ fn acls_and_quotas_are_those_of_roles_and_applications() {
     acls::check_applications(&mut root);
     check_quotas(&machine, &mut root);
     check_no_password_comes_back(&shop, &mut root);
+    machine.ok(&format!("snapshot save {}", machine.path("snapshot")));
+    retry(|| machine.log().find("passwords from Kafka's tools").ok_or_else(|| describe("no warning")));
 }
 
 fn check_quotas(machine: &Machine, root: &mut Connection) {

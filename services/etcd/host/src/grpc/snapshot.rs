@@ -68,6 +68,7 @@ fn send(
 ) -> Result<(), SnapshotError> {
     checkpoint(&group.replica)?;
     let view = group.state.read().storage().view()?;
+    quorate_snapshot::access::warning(group.state.read().auth()).inspect(|it| tracing::warn!("{it}"));
     let measured = measure(&view)?;
     let left = measured.bytes();
     let mut blobs =
