@@ -40,7 +40,8 @@ fn application_change() -> impl Strategy<Value = ApplicationChange> {
         strategy!(Edit::Settle { generation, expires_ms }),
         deletion().prop_map(Edit::Delete),
         strategy!(Edit::Expire { deleted_ms })
-    ];
+    ]
+    .boxed();
     let application = strategy!(Application {
         id,
         name: TEXT,
@@ -54,6 +55,12 @@ fn application_change() -> impl Strategy<Value = ApplicationChange> {
     });
     prop_oneof![
         application.prop_map(ApplicationChange::Create),
+        strategy!(ApplicationChange::Batch {
+            id,
+            generation,
+            quota: quota(),
+            edits: vec(edit.clone(), 1..3)
+        }),
         strategy!(ApplicationChange::Edit { id, edit: edit }),
         strategy!(ApplicationChange::Remove { id })
     ]
