@@ -38,7 +38,7 @@ WATCH_SECONDS = 15
 PAUSE_SECONDS = 5
 
 # Lettuce's MasterReplica waits this long after an event before it asks for the new addresses, also with Valkey.
-# The delay is a constant of SentinelTopologyRefresh.TimedSemaphore. Later events and closed connections do not end it.
+# The delay is a constant of SentinelTopologyRefresh.TimedSemaphore, and no later event shortens it.
 OWN_DELAY_SECONDS = {"lettuce-read-from": 5}
 
 FAULTS = {"stop": signal.SIGTERM, "kill": signal.SIGKILL, "hang": signal.SIGSTOP, "drain": signal.SIGTERM}

@@ -35,7 +35,8 @@ fn old_and_new_subscribers_hear_of_a_killed_leader_and_the_roles_agree() {
 
     for asked in others {
         let listed = retry(&cluster, asked, "SENTINEL SENTINELS jobs");
-        let lists = |at| listed.contains(&format!("\"{}\"", cluster.cache_port(at)));
+        let port = |at| Frame::Bulk(cluster.cache_port(at).to_string().into_bytes());
+        let lists = |at| listed.contains(&format!("{:?}", port(at)));
         assert_eq!(others.map(lists), others.map(|at| at != asked));
     }
 
