@@ -74,14 +74,3 @@ pub(crate) fn check(code: Code) -> Result<()> {
     };
     Err(Failure::transient(format!("the source {meaning} (Kafka's error {})", code.0)))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_remedy_stays_on_the_line_of_its_failure() {
-        let failure = Failure::from(ClientError::Input("cause\n  remedy".into()));
-        assert_eq!(failure.message, "cause; remedy");
-    }
-}

@@ -37,3 +37,9 @@ fn the_switch_waits_for_producers_consumers_and_transactions() {
     }
     assert_eq!(goal.obstacle(&report(6, 6, false), 6..7, 1), None);
 }
+
+#[test]
+fn a_remedy_stays_on_the_line_of_its_failure() {
+    let error = quorate_client::ClientError::Input("cause\n  remedy".into());
+    assert_eq!(quorate_kafka_transfer::Failure::from(error).message, "cause; remedy");
+}
