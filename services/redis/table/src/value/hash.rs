@@ -52,7 +52,8 @@ pub struct Hash<'a> {
 }
 
 impl<'a> Hash<'a> {
-    pub const MAX_PACKED_LEN: usize = super::map_edits::PACKED_FIELDS;
+    /// Redis keeps this many fields in the order of their insertion.
+    pub const MAX_PACKED_LEN: usize = 512;
 
     pub(crate) fn new(form: Form<'a>) -> Self {
         Hash { form, now_ms: 0 }

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use super::hash::ExpiringMap;
+use super::hash::{ExpiringMap, Hash};
 use super::map::LargeMap;
 use super::{PACKED_ENTRIES, PACKED_ENTRY_BYTES};
 use crate::hashing::Seed;
@@ -10,9 +10,7 @@ use crate::items::{Item, clamp};
 use crate::record::{Body, EXPIRING_FIELDS, MIXED, Record};
 use crate::tree::Tree;
 
-/// Redis keeps this many fields in the order of their insertion. Each edit copies a packed value, so beyond
-/// `PACKED_ENTRIES` its size is limited as well.
-pub(super) const PACKED_FIELDS: usize = 512;
+/// Each edit copies a packed value, so beyond `PACKED_ENTRIES` fields the size of a hash is limited as well.
 const PACKED_BYTES: usize = 2 * PACKED_ENTRIES * PACKED_ENTRY_BYTES;
 
 const PACKED_INTEGERS: usize = 512;
@@ -21,7 +19,7 @@ pub(super) fn set_field(record: &mut Record, name: &[u8], data: &[u8], seed: See
     if record.is_packed() {
         let run = record.run();
         let at = run.take_while(|item| item.name != name).count();
-        let max_len = if run.bytes.len() < PACKED_BYTES { PACKED_FIELDS } else { PACKED_ENTRIES };
+        let max_len = if run.bytes.len() < PACKED_BYTES { Hash::MAX_PACKED_LEN } else { PACKED_ENTRIES };
         if run.len.max(at + 1) <= max_len && name.len().max(data.len()) <= PACKED_ENTRY_BYTES {
             return record.splice_run(clamp(at, 1, run.len), Some(Item { order: 0, name, data }));
         }
