@@ -96,8 +96,11 @@ fn acknowledged_records_come_once_and_in_order(cluster: &mut Cluster) {
     }
 }
 
-/// Joins the consumer group as its only consumer. Returns the consumer's id and the group's generation.
-fn join(client: &mut Client) -> (String, i32) {
+/// Joins the consumer group as its only consumer, and assigns it a share. Returns its id and the generation.
+///
+/// A member is stored only with its assignment. If the coordinator moves before that, as it may after a
+/// restart, the result is `None`, and a consumer joins again.
+fn join(client: &mut Client) -> Option<(String, i32)> {
     let mut request = join_group::Request {
         group: GROUP.into(),
         session_timeout_ms: 600_000,
@@ -110,8 +113,33 @@ fn join(client: &mut Client) -> (String, i32) {
     assert_eq!(refusal.error, Code::MEMBER_ID_REQUIRED);
     request.member_id = refusal.member_id;
     let joined = client.retry(9, &request, |it| it.error);
+    if joined.error == Code::UNKNOWN_MEMBER_ID {
+        return None;
+    }
     assert_eq!((joined.error, &joined.leader), (Code::NONE, &request.member_id));
-    (joined.member_id, joined.generation)
+    let share = sync_group::RequestAssignment { member_id: request.member_id, assignment: "share".into() };
+    let synced = sync(client, &joined.member_id, joined.generation, vec![share]);
+    if synced.error == Code::UNKNOWN_MEMBER_ID {
+        return None;
+    }
+    assert_eq!(synced.assignment, "share");
+    Some((joined.member_id, joined.generation))
+}
+
+fn sync(
+    client: &mut Client,
+    member_id: &str,
+    generation: i32,
+    assignments: Vec<sync_group::RequestAssignment>,
+) -> sync_group::Response {
+    let request = sync_group::Request {
+        group: GROUP.into(),
+        generation,
+        member_id: member_id.into(),
+        assignments,
+        ..Default::default()
+    };
+    client.retry(3, &request, |it| it.error)
 }
 
 fn coordinator(cluster: &Cluster) -> usize {
@@ -121,21 +149,12 @@ fn coordinator(cluster: &Cluster) -> usize {
 
 fn a_group_outlives_its_coordinator(cluster: &mut Cluster) {
     let mut client = client(cluster, &ALL);
-    let (member_id, generation) = join(&mut client);
-    let sync = |assignments| sync_group::Request {
-        group: GROUP.into(),
-        generation,
-        member_id: member_id.clone(),
-        assignments,
-        ..Default::default()
-    };
+    let (member_id, generation) = (0..5).find_map(|_| join(&mut client)).expect("the consumer joins");
     let commit = |generation, offset| offset_commit::Request {
         generation,
         member_id: member_id.clone(),
         ..commitment(GROUP, TOPIC, 0, offset)
     };
-    let share = sync_group::RequestAssignment { member_id: member_id.clone(), assignment: "share".into() };
-    assert_eq!(client.retry(3, &sync(vec![share]), |it| it.error).assignment, "share");
     assert_eq!(client.send_commit(&commit(generation, 17)), Code::NONE);
 
     cluster.kill(coordinator(cluster));
@@ -146,7 +165,7 @@ fn a_group_outlives_its_coordinator(cluster: &mut Cluster) {
         instance_id: None,
     };
     assert_eq!(client.retry(4, &beat, |it| it.error).error, Code::NONE);
-    assert_eq!(client.retry(3, &sync(Vec::new()), |it| it.error).assignment, "share");
+    assert_eq!(sync(&mut client, &member_id, generation, Vec::new()).assignment, "share");
     assert_eq!(client.send_commit(&commit(generation + 1, 18)), Code::ILLEGAL_GENERATION);
     assert_eq!(client.committed(GROUP, TOPIC, 0), 17);
     assert_eq!(client.send_commit(&commit(generation, 19)), Code::NONE);
