@@ -50,7 +50,8 @@ impl<S: Storage> Replicated for State<S> {
 pub struct Now {
     /// Milliseconds since an arbitrary fixed moment. The value never decreases.
     pub monotonic_ms: u64,
-    /// Wall-clock time in microseconds, about the same on all members. It may jump.
+    /// Wall-clock time in microseconds. It may jump. For a replica, a member lowers it to the time that a
+    /// majority has reached, and to 0 after it has failed to learn that time for a transaction.
     pub wall_us: u64,
 }
 
