@@ -127,6 +127,12 @@ impl<D: Disk> Blocks<D> {
         self.index().usage()
     }
 
+    /// Returns the total size of the blocks by the first four bytes of their keys, read as a big-endian
+    /// number. Never waits for the disk.
+    pub fn bytes_by_prefix(&self) -> BTreeMap<u32, u64> {
+        self.index().bytes_by_prefix()
+    }
+
     /// Returns the file that holds a block, and the offsets of its bytes there.
     pub fn locate(&self, key: Key) -> Option<(String, Range<u64>)> {
         let (name, location) = self.index().get(&key)?;

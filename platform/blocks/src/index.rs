@@ -43,6 +43,12 @@ pub(crate) struct Index {
     /// a writer frees their space.
     replaced: Vec<(PackName, Location)>,
     bytes: u64,
+    /// The bytes of the blocks by the first four bytes of their keys. No value is 0.
+    bytes_by_prefix: BTreeMap<u32, u64>,
+}
+
+fn prefix_of(key: &Key) -> u32 {
+    u32::from_be_bytes([key[0], key[1], key[2], key[3]])
 }
 
 impl Index {
@@ -57,6 +63,10 @@ impl Index {
 
     pub fn usage(&self) -> Usage {
         Usage { blocks: self.blocks.len() as u64, bytes: self.bytes }
+    }
+
+    pub fn bytes_by_prefix(&self) -> BTreeMap<u32, u64> {
+        self.bytes_by_prefix.clone()
     }
 
     pub fn is_sound(&self, key: &Key) -> bool {
@@ -98,6 +108,7 @@ impl Index {
         self.remove(&key);
         self.blocks.insert(key, location);
         self.bytes += u64::from(location.length);
+        *self.bytes_by_prefix.entry(prefix_of(&key)).or_default() += u64::from(location.length);
         self.packs.entry(location.pack).and_modify(|pack| pack.blocks += 1);
     }
 
@@ -109,6 +120,11 @@ impl Index {
         let location = self.blocks.remove(key)?;
         self.doubts.remove(key);
         self.bytes -= u64::from(location.length);
+        let bytes = self.bytes_by_prefix.entry(prefix_of(key)).or_default();
+        *bytes -= u64::from(location.length);
+        if *bytes == 0 {
+            self.bytes_by_prefix.remove(&prefix_of(key));
+        }
         self.packs.entry(location.pack).and_modify(|pack| pack.blocks -= 1);
         Some(location)
     }

@@ -387,6 +387,10 @@ impl Folder {
         self.is_gone.load(Ordering::Relaxed)
     }
 
+    pub fn bytes_by_volume(&self) -> std::collections::BTreeMap<u32, u64> {
+        self.blocks.bytes_by_prefix()
+    }
+
     pub fn disk_state(&self) -> DiskState {
         DiskState {
             failure: self.failure.lock().clone(),
