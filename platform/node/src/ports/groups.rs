@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind};
+use quorate_ports::{Frontend, Listener};
 use tokio::task::AbortHandle;
 
-use super::frontend::{Frontend, Listener};
 use super::listener::PortOpener;
 use crate::node::groups::GroupId;
 

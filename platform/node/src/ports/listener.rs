@@ -7,15 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_budget::{Connections, Slot};
+use quorate_ports::drain::{Drain, DrainGuard, WeakDrainGuard, open};
+use quorate_ports::socket::Socket;
+use quorate_ports::{Accepted, Acceptor, BindError, Binder, Frontend, Listener, Port};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::task::AbortHandle;
 
-use super::bind::{BindError, Binder};
-use super::drain::{Drain, DrainGuard, WeakDrainGuard, open};
-use super::frontend::{Accepted, Frontend, Listener};
-use super::port::Port;
-use super::socket::Socket;
-use super::tls::Acceptor;
 use crate::node::NodeContext;
 use crate::node::panics::contain_future;
 use crate::node::peers::tunnel::Purpose;

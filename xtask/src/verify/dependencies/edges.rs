@@ -20,10 +20,11 @@ pub const EDGES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "blocks", "budget", "config", "detector", "group", "kv", "pool", "protocol", "storage", "tls",
-            "volumes", "wal", "wire",
+            "blocks", "budget", "config", "detector", "group", "kv", "pool", "ports", "protocol", "storage",
+            "tls", "volumes", "wal", "wire",
         ],
     ),
+    ("ports", &["budget", "config", "tls"]),
     ("crc", &[]),
     ("duration", &[]),
     ("egress", &["api", "budget", "kv"]),

@@ -22,7 +22,7 @@ use super::link::{Link, cork};
 use super::registry::{Peers, UNREQUESTED};
 use super::socket::{TIMEOUT, read_hello, read_some, write_all};
 use super::stream::Stream;
-use super::tunnel::{Purpose, Tunnel};
+use super::tunnel::Purpose;
 use crate::node::groups::{FIRST_GROUP, GroupHandle, GroupId};
 use crate::node::threads;
 
@@ -113,7 +113,7 @@ pub fn serve(peers: &Arc<Peers>, socket: TcpStream) -> io::Result<()> {
         packet => connection.take(packet, socket).map(ControlFlow::Continue),
     })?;
     match end {
-        ControlFlow::Break(purpose) => peers.take_tunnel(purpose, Tunnel::over(socket)?),
+        ControlFlow::Break(purpose) => peers.take_tunnel(purpose, socket.into_tunnel()?),
         ControlFlow::Continue(()) => Ok(()),
     }
 }

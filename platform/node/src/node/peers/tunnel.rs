@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+pub use quorate_ports::socket::Tunnel;
 use quorate_protocol::NodeId;
 use quorate_tls::rustls::Connection;
 use quorate_wire::Packet;
@@ -42,14 +43,6 @@ pub enum Purpose {
     Rpc,
     /// Carries the sessions of a member's clients to the leaders of their groups, in order.
     Sessions,
-}
-
-/// This member's end of a tunnel to a peer: a non-blocking socket on which plaintext is read and written.
-#[derive(Debug)]
-pub enum Tunnel {
-    Tcp(TcpStream),
-    /// For a tunnel over TLS: a local socket to the threads that encrypt and decrypt its traffic.
-    Unix(UnixStream),
 }
 
 /// A handler for the tunnels that peers open.
@@ -92,21 +85,21 @@ impl Peers {
         write_all(&mut stream, &packet.encode().map_err(io::Error::other)?)?;
         match read_some(&mut stream, &mut [0])? {
             0 => Err(io::Error::other("the peer takes no calls")),
-            _ => Tunnel::over(stream),
+            _ => stream.into_tunnel(),
         }
     }
 }
 
-impl Tunnel {
+impl Stream {
     /// Turns an established peer connection into a tunnel. With TLS, starts the threads that encrypt and
     /// decrypt.
     ///
     /// # Errors
     /// Fails if, for example, no file descriptors are left.
-    pub fn over(mut stream: Stream) -> io::Result<Tunnel> {
-        stream.set_read_timeout(None)?;
-        stream.socket().set_write_timeout(None)?;
-        let (socket, tls) = stream.into_tls();
+    pub fn into_tunnel(mut self) -> io::Result<Tunnel> {
+        self.set_read_timeout(None)?;
+        self.socket().set_write_timeout(None)?;
+        let (socket, tls) = self.into_tls();
         let probes = TcpKeepalive::new().with_time(KEEP_ALIVE_INTERVAL).with_interval(KEEP_ALIVE_INTERVAL);
         SockRef::from(&socket).set_tcp_keepalive(&probes)?;
         let Some(tls) = tls else {

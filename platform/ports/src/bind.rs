@@ -11,9 +11,9 @@ use std::sync::Arc;
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::UnixListener;
 
-use super::frontend::Listener;
-use super::port::Port;
-use super::tls::{Acceptor, Handshakes};
+use crate::frontend::Listener;
+use crate::port::Port;
+use crate::tls::{Acceptor, Handshakes};
 use quorate_config::{Config, Url};
 
 /// The listen backlog. The standard library asks for 128; if more clients connect at the same time, as

@@ -1,14 +1,14 @@
 //! What a service provides for its ports.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_budget::Connections;
 use quorate_config::Url;
 
-use super::connection::ConnectionInfo;
-use super::drain::DrainGuard;
-use super::socket::Socket;
-use crate::node::Task;
+use crate::connection::ConnectionInfo;
+use crate::drain::DrainGuard;
+use crate::socket::Socket;
 
 /// The URLs given in one flag, such as `--listen-s3-urls`. Those with `https` use the certificate of the
 /// client ports.
@@ -46,7 +46,7 @@ pub trait Frontend: Send + Sync {
         &[]
     }
 
-    /// Returns true if no connections are accepted until the member is [ready](crate::readiness).
+    /// Returns true if no connections are accepted until the member is ready.
     fn waits_for_readiness(&self) -> bool {
         true
     }
@@ -64,5 +64,5 @@ pub trait Frontend: Send + Sync {
     }
 
     /// Serves a connection until it ends, or hands it to another thread. Called in the clients' runtime.
-    fn serve(self: Arc<Self>, connection: Accepted) -> Task<'static, ()>;
+    fn serve(self: Arc<Self>, connection: Accepted) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }

@@ -25,8 +25,8 @@ use tokio::task::AbortHandle;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::connection::ConnectionInfo;
-use super::socket::Socket;
+use crate::connection::ConnectionInfo;
+use crate::socket::Socket;
 
 /// How long a client may take for its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,8 +10,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::server::TlsStream;
 
-use crate::node::peers::tunnel::Tunnel;
-
 /// The idle time before a TCP keep-alive probe, and the interval between probes. Load balancers and NAT drop
 /// connections that are silent for some minutes.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -23,6 +21,14 @@ pub enum Socket {
     Tls(Box<TlsStream<Socket>>),
     /// A temporary placeholder while [`adopt`](Socket::adopt) has moved the stream out.
     Gone,
+}
+
+/// This member's end of a tunnel to a peer: a non-blocking socket on which plaintext is read and written.
+#[derive(Debug)]
+pub enum Tunnel {
+    Tcp(std::net::TcpStream),
+    /// For a tunnel over TLS: a local socket to the threads that encrypt and decrypt its traffic.
+    Unix(std::os::unix::net::UnixStream),
 }
 
 /// Calls a method of the underlying socket.

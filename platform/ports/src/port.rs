@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use socket2::{SockFilter, SockRef};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-use super::socket::Socket;
-use super::tls::Acceptor;
+use crate::socket::Socket;
+use crate::tls::Acceptor;
 
 #[derive(Debug)]
 pub struct Port {
     listener: Listener,
 
     /// Turns each accepted socket into a connection, with a TLS handshake if needed.
-    pub(super) acceptor: Acceptor,
+    pub acceptor: Acceptor,
 }
 
 #[derive(Debug)]
@@ -38,12 +38,12 @@ const REFUSE_SYN: [(u16, u8, u8, u32); 4] = [
 ];
 
 impl Port {
-    pub(super) fn tcp(listener: TcpListener, acceptor: Acceptor) -> Port {
+    pub(crate) fn tcp(listener: TcpListener, acceptor: Acceptor) -> Port {
         Port { listener: Listener::Tcp(listener), acceptor }
     }
 
     /// Creates a port on a Unix socket. The socket's file is removed with the port.
-    pub(super) fn unix(listener: UnixListener, path: PathBuf, acceptor: Acceptor) -> Port {
+    pub(crate) fn unix(listener: UnixListener, path: PathBuf, acceptor: Acceptor) -> Port {
         Port { listener: Listener::Unix(listener, path), acceptor }
     }
 
