@@ -51,7 +51,7 @@ pub struct Now {
     /// Milliseconds since an arbitrary fixed moment. The value never decreases.
     pub monotonic_ms: u64,
     /// Wall-clock time in microseconds. It may jump. For a replica, a member lowers it to the time that a
-    /// majority has reached, and to 0 after it has failed to learn that time for a transaction.
+    /// majority has reached, and to 0 until it has learned that time.
     pub wall_us: u64,
 }
 

@@ -3,21 +3,27 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-#[derive(Debug, Default)]
+use quorate_directory::levels;
+
+#[derive(Debug)]
 pub struct ClockLead(AtomicU64);
+
+/// This member's clock is distrusted entirely until the clocks of a majority have been read.
+impl Default for ClockLead {
+    fn default() -> Self {
+        ClockLead(AtomicU64::new(u64::MAX))
+    }
+}
 
 impl ClockLead {
     pub fn set(&self, lead_us: u64) {
         self.0.store(lead_us, Ordering::Relaxed);
     }
 
-    /// Distrusts this member's clock entirely, until the clocks of a majority have been read.
-    pub fn set_unknown(&self) {
-        self.set(u64::MAX);
-    }
-
-    /// Subtracts the lead from a reading of this member's clock.
-    pub fn correct(&self, wall_us: u64) -> u64 {
-        wall_us.saturating_sub(self.0.load(Ordering::Relaxed))
+    /// Subtracts the lead from a reading of this member's clock, if the cluster's level lets members read
+    /// each other's clocks.
+    pub fn correct(&self, wall_us: u64, level: u32) -> u64 {
+        let lead_us = if level < levels::MAJORITY_CLOCK { 0 } else { self.0.load(Ordering::Relaxed) };
+        wall_us.saturating_sub(lead_us)
     }
 }

@@ -280,7 +280,10 @@ impl<H: KindHost> Applier<H> {
 
     fn now(&self) -> Now {
         let node = &self.host.replica().node;
-        Now { monotonic_ms: node.now_ms(), wall_us: node.clock_lead.correct(ticks::wall_us()) }
+        Now {
+            monotonic_ms: node.now_ms(),
+            wall_us: node.clock_lead.correct(ticks::wall_us(), node.level.get()),
+        }
     }
 
     fn step(&mut self, input: Input<InputOf<H>>) {

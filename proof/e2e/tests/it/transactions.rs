@@ -20,7 +20,7 @@ use quorate_harness::{Cluster, TIMEOUT, raw, wait_until};
 use quorate_protocol::Random;
 use tonic::Status;
 
-use crate::common::{ok, program_a_year_ahead, setup};
+use crate::common::{ok, program, program_a_year_ahead, setup};
 use crate::deletions::puts;
 
 /// The number of members. It is one more than the number of replicas of a keyspace, so that each member lacks
@@ -411,6 +411,34 @@ mod long {
         cluster.restart(0);
         for at in [0, 1] {
             wait_until!(cluster.raw(at).call(request()).await.is_ok(), TIMEOUT, "none commits at {at}");
+        }
+        block_in_place(|| drop(proxies));
+    }
+
+    /// Member 1 reads two fast clocks and a right one. Member 0 reaches only member 1.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_fast_leader_that_has_read_no_clocks_forgets_no_transactions() {
+        let mut cluster = Cluster::prepare(setup(5).proxied());
+        let Some(ahead) = program_a_year_ahead(cluster.home()) else { return };
+        let proxies = block_in_place(|| Proxies::start(&cluster)).expect("free ports");
+        cluster.start_all();
+        cluster.await_level();
+        cluster.retry(&[1], &["keyspace", "create", "alone", "--replicas=1"], TIMEOUT);
+        cluster.retry(&[1], &["keyspace", "move", "alone", "m0"], TIMEOUT);
+        let id = u64::from_str_radix(&cluster.id(0, 1), 16).expect("an id");
+        let request = || puts(&["alone", "default"], "key", 0);
+        wait_until!(cluster.raw(1).call(request()).await.is_ok(), TIMEOUT, "none commits at first");
+        (3..5).for_each(|at| cluster.kill(at));
+        for (binary, is_cut) in [(ahead.as_path(), true), (program().as_ref(), false)] {
+            for at in 0..2 {
+                cluster.kill(at);
+                cluster.set_binary(at, binary);
+            }
+            proxies.set((id, 2), |rule| rule.cut = is_cut);
+            cluster.launch_with(1, &["--election-priority=9"]);
+            cluster.restart(0);
+            cluster.await_ready(1);
+            wait_until!(cluster.raw(1).call(request()).await.is_ok(), TIMEOUT, "none commits: {binary:?}");
         }
         block_in_place(|| drop(proxies));
     }

@@ -80,7 +80,7 @@ impl KeyspaceReplica {
     /// So a wrong clock does not stop the transactions of other members.
     async fn majority_time_us(&self) -> Option<u64> {
         let volumes = self.cluster.volumes()?.volumes;
-        volumes.stamp_ms().await.inspect_err(|_| self.node.clock_lead.set_unknown()).ok()?;
+        volumes.stamp_ms().await.ok()?;
         let time = volumes.time()?;
         Some(wall_us().min(time.stamp_us).max(time.reached_us))
     }
