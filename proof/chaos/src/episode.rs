@@ -68,8 +68,9 @@ impl Runner<'_> {
     pub fn run(&mut self, step: &Step, aim: Aim) -> Episode {
         let Aim { target, candidates, placements } = aim;
         let fault = step.fault;
+        let mut results = Vec::from_iter(self.services.iter().map(|it| it.begin_change(self.testbed)));
         let begun = self.load.now();
-        let mut results = vec![fault.inject.apply(self.testbed, target)];
+        results.push(fault.inject.apply(self.testbed, target));
         thread::sleep(GRACE);
         let observation = self.observe(fault, target);
         let stop = self.stoppable(&candidates).map(|member| {
@@ -89,6 +90,7 @@ impl Runner<'_> {
             self.testbed.launch(member, &[]);
         }
         let recovery = self.await_recovery();
+        results.extend(self.services.iter().map(|it| it.await_change(self.testbed)));
         let failures = results.into_iter().filter_map(|result| Some(result.err()?.to_string())).collect();
         Episode { fault, role: step.role, target, placements, begun, observation, stop, recovery, failures }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use self::cache::Cache;
+use self::cache::{Cache, ShardedCache};
 use self::keyspace::Keyspace;
 use self::objects::Objects;
 use self::topic::{Routing, Topic};
@@ -33,6 +33,16 @@ pub trait Service: Send + Sync {
     /// Returns the replicas of a group at which faults can be aimed, if the service shows its leader.
     fn placement(&self, _: &Testbed) -> Result<Option<Placement>> {
         Ok(None)
+    }
+
+    /// Starts a long administrative change, which the next fault interrupts.
+    fn begin_change(&self, _: &Testbed) -> Result<()> {
+        Ok(())
+    }
+
+    /// Waits for the end of that change.
+    fn await_change(&self, _: &Testbed) -> Result<()> {
+        Ok(())
     }
 
     /// Like `connect`, but the connection is certainly open.
@@ -102,6 +112,7 @@ pub fn create(testbed: &Testbed) -> Result<Vec<Arc<dyn Service>>> {
         Arc::new(pinned),
         Arc::new(routed),
         Arc::new(cache),
+        Arc::new(ShardedCache::create(testbed)?),
     ])
 }
 

@@ -1,6 +1,7 @@
 //! Redis's protocol: a transaction that increments a new field and publishes its name, and a subscription.
 
 mod careless;
+mod sharded;
 
 use std::io::ErrorKind;
 
@@ -9,6 +10,7 @@ use quorate_harness::dial::Dialer;
 use quorate_harness::redis::{Redis, text};
 use quorate_resp::Frame;
 
+pub use self::sharded::ShardedCache;
 use super::{Client, Placement, Position, Service, Stream, parse_entry};
 use crate::careless::Habit;
 use crate::history::{Description, Entry, Streaming, WriteId};
@@ -25,12 +27,22 @@ pub struct Cache {
 
 impl Cache {
     pub fn create(testbed: &Testbed) -> Result<Cache> {
-        testbed
-            .operate(&format!("cache create chaos --memory 64MB --port {}", testbed.cluster.cache_port(0)))?;
+        Cache::create_with(testbed, "chaos", Cluster::cache_port, "")
+    }
+
+    /// Each of the `flags` follows a space.
+    fn create_with(
+        testbed: &Testbed,
+        name: &str,
+        port: fn(&Cluster, usize) -> u16,
+        flags: &str,
+    ) -> Result<Cache> {
+        let first_port = port(&testbed.cluster, 0);
+        testbed.operate(&format!("cache create {name} --memory 64MB --port {first_port}{flags}"))?;
         // Unlike the creation, this can be repeated if its answer is lost.
-        let answer = testbed.operate("cache set chaos --new-password")?;
+        let answer = testbed.operate(&format!("cache set {name} --new-password"))?;
         let password = answer["password"].as_str().ok_or("the cache has no password")?.to_owned();
-        Ok(Cache { dialers: testbed.dialers(Cluster::cache_port), password })
+        Ok(Cache { dialers: testbed.dialers(port), password })
     }
 
     fn log_in(&self, member: usize) -> Result<Redis> {
@@ -70,7 +82,7 @@ impl Service for Cache {
 impl Client for Redis {
     fn write(&mut self, id: WriteId) -> Result<Position> {
         call(self, "MULTI")?;
-        call(self, &format!("HINCRBY writes:{} {id} 1", id % HASHES))?;
+        call(self, &increment(id))?;
         call(self, &format!("PUBLISH writes {id}"))?;
         match elements(call(self, "EXEC")?)?.as_slice() {
             [Frame::Integer(_), Frame::Integer(_)] => Ok(Position::new()),
@@ -104,6 +116,10 @@ impl Client for Redis {
             },
         }))
     }
+}
+
+fn increment(id: WriteId) -> String {
+    format!("HINCRBY writes:{} {id} 1", id % HASHES)
 }
 
 fn call(redis: &mut Redis, line: &str) -> Result<Frame> {
