@@ -9,6 +9,7 @@ mod archives;
 mod commands;
 mod content;
 mod data;
+mod growth;
 mod member;
 mod rolling;
 

@@ -133,7 +133,7 @@ impl Entries {
     }
 
     pub fn add(&mut self, member: &Member) {
-        let name = format!("entry-{:03}", self.names.len());
+        let name = format!("entry-{:05}", self.names.len());
         for keyspace in KEYSPACES {
             member.command(&["put", &name, keyspace, "--keyspace", keyspace]);
         }

@@ -15,10 +15,10 @@ use super::member::{Entries, KEY_ID, Member, SECRET};
 use super::{generate_master_key, with_all_services};
 use crate::common::program;
 
-const OLD_LEVEL: u32 = 6;
+pub const OLD_LEVEL: u32 = 6;
 
 /// Creates what [`Entries`] needs. It may exist already, if an attempt has succeeded but lost its answer.
-fn provision(cluster: &Cluster) {
+pub fn provision(cluster: &Cluster) {
     for line in [
         "keyspace create tenant".into(),
         format!("files key create released --admin * --id {KEY_ID} --secret {SECRET}"),
@@ -45,7 +45,7 @@ fn write_and_read(cluster: &Cluster, entries: &mut Entries) {
     running().for_each(|member| entries.assert_served_by(&member));
 }
 
-fn stop(cluster: &mut Cluster, at: usize) {
+pub fn stop(cluster: &mut Cluster, at: usize) {
     cluster.retry(&[at], &["node", "can-stop", &format!("m{at}")], TIMEOUT);
     cluster.stop(at);
 }
