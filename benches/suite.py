@@ -34,8 +34,6 @@ from benches.suite_sections import ROUNDS, SECTIONS, Options, Run
 from proof.clients.processes import QUORATE, ROOT, program, progress, run
 from proof.clients.s3.servers import load_generator
 
-NEEDED_GB = 35
-
 # A section is ended when it has exceeded twice its expected duration by this much.
 OVERRUN_SECONDS = 300
 
@@ -180,8 +178,9 @@ def main() -> None:
             sys.exit(f"not as in docs/benchmarks.json: {', '.join(stale)}. Run benches/suite.py --write")
     else:
         options.program = os.path.abspath(program(options.program))
-        if not options.quick and (file_system() == "tmpfs" or shutil.disk_usage(tempfile.gettempdir()).free < NEEDED_GB * 1e9):
-            sys.exit(f"{tempfile.gettempdir()} is not on a disk with {NEEDED_GB} GB free: set TMPDIR")
+        needed_gb = max(SECTIONS[name].disk_gb for name in options.sections)
+        if not options.quick and (file_system() == "tmpfs" or shutil.disk_usage(tempfile.gettempdir()).free < needed_gb * 1e9):
+            sys.exit(f"{tempfile.gettempdir()} is not on a disk with {needed_gb} GB free: set TMPDIR")
         for number in signal.SIGTERM, signal.SIGHUP:
             if signal.getsignal(number) != signal.SIG_IGN:
                 signal.signal(number, signal.default_int_handler)

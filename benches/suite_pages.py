@@ -36,6 +36,8 @@ def store(name: str, result: Result) -> None:
 def sides(name: str, result: Result) -> list[str]:
     if name == "scale":
         return ["a million keys", "100,000 keys"]
+    if name == "members":
+        return ["nine members", "three members"]
     return ["Quorate", result["peer"]] if result["peer"] else ["Quorate"]
 
 

@@ -57,7 +57,7 @@ def mark(left: int, middle: int, right: int, y: int, style: str) -> str:
 
 def row(it: Measured, axis: Axis, y: int) -> Iterator[str]:
     # A ratio has no unit.
-    yield text(MARGIN, y + 4, re.sub(r"`|, (s|ms|µs|MB)$", "", it.row.label))
+    yield text(MARGIN, y + 4, re.sub(r"`|, (s|ms|µs|MB|% of a core)$", "", it.row.label))
     yield mark(axis.x(min(it.rounds)), axis.x(it.value), axis.x(max(it.rounds)), y, "worse" if it.value < 1 else "mark")
     yield text(WIDTH - MARGIN, y + 4, f"{ratio(it.value)}×", "strong", "end")
 

@@ -83,6 +83,10 @@ def commands(name: str, label: str) -> list[Row]:
     ]
 
 
+def busiest(load: str, label: str) -> list[Row]:
+    return [Row(f"{load}.busiest", f"{label}: the busiest member, % of a core"), Row(f"{load}.total", "… all members together")]
+
+
 CACHE_LABELS = {
     "get-sync": "GETs per second at the leader",
     "get-relayed": "GETs per second at a follower",
@@ -122,6 +126,12 @@ ROWS = {
         Row("idle.cpu", "its processor time, % of a core"),
         Row("restart.seconds", "restart of all members, s"),
     ],
+    "members": [
+        *busiest("cache", "a sharded cache"),
+        *busiest("topic", "a topic"),
+        *busiest("objects", "objects"),
+        *busiest("keyspaces", "30 keyspaces"),
+    ],
     "s3": [
         *rate("put-small", "PUTs of 4 KiB per second, 32 clients", is_in_readme=True),
         slowest("put-small"),
@@ -153,5 +163,5 @@ ROWS = {
 PLOTS = {
     "etcd": ["etcd"],
     "kubernetes": ["updates", "watches", "lists"],
-    **{name: [name] for name in ("scale", "s3", "kafka", "cache", "mirror", "recovery")},
+    **{name: [name] for name in ("scale", "members", "s3", "kafka", "cache", "mirror", "recovery")},
 }

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
+from benches import members
 from benches.etcd import keyspaces, recovery
 from benches.etcd.side_by_side import ROUND_SECONDS, Report, Store, both
 from benches.kafka import sustained
@@ -162,6 +163,14 @@ def scale(run: Run) -> None:
                 report = store.timed(load, run.seconds, clients=1000, key_space=keys)
                 disk_mb = store.read_from_disk_mb() - before
                 run.record(side, load, cpu=report["cpu_us"], rate=report["per_second"], disk_mb=disk_mb)
+
+
+def cluster_sizes(run: Run) -> None:
+    for side, size in (THEIRS, 3), (OURS, 9):
+        with members.Cluster(run.options.program, size, run.options.valkey) as cluster:
+            for load in "cache", "keyspaces", "objects", "topic":
+                for percents in members.rounds(cluster, load, len(run.rounds()), run.size(10, 1)):
+                    run.record(side, load, busiest=max(percents), total=sum(percents))
 
 
 def idle_keyspaces(run: Run) -> None:
@@ -315,6 +324,7 @@ class Section:
     seconds: int
     # What it saves by leaving out the last of its long rounds.
     spare_seconds: int = 0
+    disk_gb: int = 10
 
 
 # The sections that can save time come last, when it is known whether they must.
@@ -323,11 +333,12 @@ SECTIONS = {
     "lists": Section(lists, "etcd", 65),
     "scale": Section(scale, None, 80),
     "keyspaces": Section(idle_keyspaces, None, 75),
+    "members": Section(cluster_sizes, None, 360),
     "mirror": Section(mirrors, "nginx", 65),
     "recovery": Section(failures, "etcd", 25),
-    "kafka": Section(topics, "Kafka", 810, 90),
+    "kafka": Section(topics, "Kafka", 810, 90, disk_gb=35),
     "etcd": Section(puts_and_reads, "etcd", 280, 65),
     "updates": Section(updates, "etcd", 200, 65),
     "cache": Section(caches, "Valkey", 240, 60),
-    "s3": Section(objects, "MinIO", 315, 65),
+    "s3": Section(objects, "MinIO", 315, 65, disk_gb=35),
 }

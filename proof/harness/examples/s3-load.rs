@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use quorate_harness::s3::{Client, KEY_ID, List, Request, SECRET};
 
 const USAGE: &str = "usage: s3-load PORT,... create|list|folders
-       s3-load PORT,... put|get|delete CLIENTS BYTES OBJECTS SECONDS
+       s3-load PORT,... put|get|delete CLIENTS BYTES OBJECTS SECONDS [PER_SECOND]
 put and delete end after the last object, get begins again. All end after SECONDS; with 0, when standard input does.";
 
 const BUCKET: &str = "bench";
@@ -57,11 +57,21 @@ fn run(words: &[String]) -> Result<u64, Failed> {
             let page = client(0).list(BUCKET, List { delimiter: Some("/"), ..List::default() })?;
             Ok(page.folders.len() as u64)
         }
-        ("put" | "get" | "delete", &[clients, bytes, objects @ 1..=u64::MAX, seconds]) => {
+        ("put" | "get" | "delete", &[clients, bytes, objects @ 1..=u64::MAX, seconds, ref rate @ ..])
+            if rate.len() <= 1 =>
+        {
             std::thread::spawn(move || end_after(seconds));
             let body = (0..251).collect::<Vec<u8>>().repeat(bytes as usize / 251 + 1);
             let (method, next) = (operation.to_uppercase(), AtomicU64::new(0));
-            let load = Load { method, body: &body[..bytes as usize], objects, next };
+            let interval_us = rate.first().and_then(|rate| 1_000_000u64.checked_div(*rate)).unwrap_or(0);
+            let load = Load {
+                method,
+                body: &body[..bytes as usize],
+                objects,
+                next,
+                begun: Instant::now(),
+                interval_us,
+            };
             std::thread::scope(|scope| {
                 let (load, client) = (&load, &client);
                 let spawn = |number| scope.spawn(move || load.run(client(number)));
@@ -86,6 +96,9 @@ struct Load<'a> {
     body: &'a [u8],
     objects: u64,
     next: AtomicU64,
+    begun: Instant,
+    /// The time between two requests of all clients together, or 0 for no limit.
+    interval_us: u64,
 }
 
 impl Load<'_> {
@@ -93,10 +106,14 @@ impl Load<'_> {
     fn run(&self, mut client: Client) -> Result<u64, Failed> {
         let (mut count, mut buffer) = (0, Vec::new());
         while !IS_OVER.load(Ordering::Relaxed) {
-            let number = match self.next.fetch_add(1, Ordering::Relaxed) {
-                number if number < self.objects || self.method == "GET" => number % self.objects,
-                _ => break,
-            };
+            let turn = self.next.fetch_add(1, Ordering::Relaxed);
+            if turn >= self.objects && self.method != "GET" {
+                break;
+            }
+            std::thread::sleep(
+                Duration::from_micros(turn * self.interval_us).saturating_sub(self.begun.elapsed()),
+            );
+            let number = turn % self.objects;
             let path = format!("/{BUCKET}/folder-{:03}/object-{number:042}", number % FOLDERS);
             let body = if self.method == "PUT" { self.body } else { &[] };
             let begun = Instant::now();
