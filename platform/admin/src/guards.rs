@@ -75,7 +75,7 @@ impl Guard {
 
     /// Checks that other members can take the replicas of `member`, and have the disk space for them.
     pub async fn check_drain(cluster: &Arc<Cluster>, member: u64) -> Result<(), Status> {
-        let voters = cluster.members().voters().collect();
+        let voters = cluster.members().full_members().collect();
         let (space, assessed) = cluster.measure_space(voters).await;
         let survey = &assessed.survey;
         Guard::Drain.check(survey, &survey.against_drain(member))?;

@@ -88,6 +88,9 @@ pub const LEADERS_BY_KIND: u32 = 7;
 /// The directory records the former targets of a recalled move.
 pub const RECALLS: u32 = 7;
 
+/// Members can be observers, and fetch surveys from the leader.
+pub const OBSERVERS: u32 = 7;
+
 /// The alarm `CORRUPT` refuses writes when they are applied.
 pub const READ_ONLY_ALARM: u32 = 7;
 

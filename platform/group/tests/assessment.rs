@@ -46,7 +46,7 @@ impl Cluster {
     }
 
     fn change(&mut self, change: &DirectoryChange) {
-        let voters: Vec<u64> = self.0.members.voters().collect();
+        let voters: Vec<u64> = self.0.members.full_members().collect();
         self.directory().change(change, &voters).expect("a valid change");
     }
 

@@ -86,7 +86,7 @@ impl Cluster {
 
     fn measure(&mut self, full: &[u64]) {
         let room = |id| (id, if full.contains(&id) { Room::default() } else { Room::UNLIMITED });
-        let rooms = BTreeMap::from_iter(self.state.meta().members.voters().map(room));
+        let rooms = BTreeMap::from_iter(self.state.meta().members.full_members().map(room));
         let space = Space {
             directory: self.directory(),
             for_groups: rooms.clone(),

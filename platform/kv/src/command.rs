@@ -215,6 +215,15 @@ pub enum MemberChange {
         name: String,
         peer_urls: Vec<String>,
     },
+    /// Makes the members `after` the voters, and all other full members observers. Both lists ascend. It is
+    /// ignored if the choice is outdated: the voters are no longer `before`, a chosen member has gone, or the
+    /// policy now forbids it. Requires level 7.
+    Voters {
+        before: Vec<u64>,
+        after: Vec<u64>,
+    },
+    /// Requires level 7.
+    Policy(crate::VoterPolicy),
 }
 
 /// A command in the replicated log.
@@ -262,6 +271,9 @@ impl Command {
         match self {
             Command::Level(level) => *level,
             Command::Load(_) => 4,
+            Command::Member(MemberChange::Voters { .. } | MemberChange::Policy(_)) => {
+                crate::levels::OBSERVERS
+            }
             Command::Keyspace(DirectoryChange::CreateAll {
                 kind: GroupKind::Shard | GroupKind::Cache,
                 ..

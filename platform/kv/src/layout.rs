@@ -103,6 +103,8 @@ layout!(enum MemberChange "member change: unknown kind" {
     4 => Promote { id; flags strict },
     5 => Replace { old, new },
     6 => Join { id, name, peer_urls },
+    40 => Voters { before, after },
+    41 => Policy(policy),
 });
 layout!(struct Alarm { kind, member });
 layout!(enum AlarmKind "alarm: unknown kind" { 0 => NoSpace, 1 => Corrupt });

@@ -67,7 +67,7 @@ pub use event_log::{ClusterEvent, EventLog};
 pub use layout::MAX_TXN_DEPTH;
 pub use load::{Load, Loaded};
 pub use maintenance::{Alarm, AlarmChange, AlarmKind, Maintenance};
-pub use members::{Member, Members};
+pub use members::{Member, Members, VoterPolicy, Voting};
 pub use memory::MemoryStorage;
 pub use meter::{Meter, unmetered};
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};

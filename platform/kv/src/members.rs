@@ -16,6 +16,9 @@
 //! 2. A removed id is never used again.
 //! 3. Once the table has a voter, it always has at least one.
 //! 4. A refused change leaves the table as it was.
+//! 5. Every [observer](Voting) is a member of the table, and is not a learner.
+
+mod voting;
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -23,6 +26,7 @@ use alloc::vec::Vec;
 
 use crate::Error;
 use crate::command::{MemberChange, Publish};
+pub use voting::{VoterPolicy, Voting};
 
 /// A member as recorded in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,10 +53,11 @@ impl Member {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Members {
     list: Vec<Member>,
     removed: BTreeSet<u64>,
+    voting: Voting,
 }
 
 impl Members {
@@ -61,7 +66,7 @@ impl Members {
         let mut list: Vec<Member> = members.into_iter().filter(|member| member.id != 0).collect();
         list.sort_by_key(|member| member.id);
         list.dedup_by_key(|member| member.id);
-        Members { list, removed: BTreeSet::new() }
+        Members { list, ..Members::default() }
     }
 
     /// Builds a members table from these members, in ascending order, and these removed ids. Returns `None`
@@ -69,7 +74,7 @@ impl Members {
     pub fn from_parts(list: Vec<Member>, removed: BTreeSet<u64>) -> Option<Self> {
         let ascending = list.windows(2).all(|pair| pair[0].id < pair[1].id);
         let sound = list.iter().all(|member| member.id != 0 && !removed.contains(&member.id));
-        (ascending && sound).then_some(Members { list, removed })
+        (ascending && sound).then_some(Members { list, removed, voting: Voting::default() })
     }
 
     /// Returns the members, ordered by id.
@@ -107,8 +112,15 @@ impl Members {
         &self.removed
     }
 
-    /// Returns the ids of the voters in this table, ascending. The consensus membership may lag behind.
+    /// The name of [`full_members`](Self::full_members) in release 0.4, in which all of them voted.
+    #[doc(hidden)]
     pub fn voters(&self) -> impl Iterator<Item = u64> + '_ {
+        self.full_members()
+    }
+
+    /// Returns the ids of the members that hold data and serve clients, ascending: the
+    /// [voters](Self::quorum_voters) and the [observers](Self::observers).
+    pub fn full_members(&self) -> impl Iterator<Item = u64> + '_ {
         self.list.iter().filter(|member| !member.is_learner).map(|member| member.id)
     }
 
@@ -145,10 +157,13 @@ impl Members {
                 }
                 let (id, peer_urls, is_learner) = (*id, peer_urls.clone(), *is_learner);
                 self.list.insert(at, Member { id, peer_urls, is_learner, ..Member::default() });
+                if !is_learner {
+                    self.admit(id);
+                }
             }
             MemberChange::Remove { id, strict } => {
                 let learner = self.get(*id).is_some_and(|member| member.is_learner);
-                if *strict && !learner && !self.may_remove_voter(*id) {
+                if *strict && !learner && !self.is_observer(*id) && !self.may_remove_voter(*id) {
                     return Err(Error::NotEnoughStarted);
                 }
                 self.remove(*id)?;
@@ -167,9 +182,12 @@ impl Members {
                     return Err(Error::NotEnoughStarted);
                 }
                 (self.list[at].is_learner, self.list[at].is_returning) = (false, false);
+                self.admit(*id);
             }
             MemberChange::Replace { old, new } => self.replace(*old, *new)?,
             MemberChange::Join { id, name, peer_urls } => self.join(*id, name.clone(), peer_urls.clone())?,
+            MemberChange::Voters { before, after } => self.replace_voters(before, after),
+            MemberChange::Policy(policy) => self.voting.policy = *policy,
         }
         Ok(())
     }
@@ -216,10 +234,11 @@ impl Members {
 
     fn remove(&mut self, id: u64) -> Result<Member, Error> {
         let at = self.present(id)?;
-        if self.voters().eq([id]) {
+        if self.quorum_voters().eq([id]) {
             return Err(Error::NotEnoughStarted);
         }
         self.removed.insert(id);
+        self.voting.observers.remove(&id);
         Ok(self.list.remove(at))
     }
 
@@ -250,7 +269,7 @@ impl Members {
 
     /// Returns the numbers of voters and of started voters, excluding the member `but`.
     fn count(&self, but: Option<u64>) -> (usize, usize) {
-        let voters = || self.list.iter().filter(|member| !member.is_learner && Some(member.id) != but);
+        let voters = || self.list.iter().filter(|member| self.is_voter(member.id) && Some(member.id) != but);
         (voters().count(), voters().filter(|member| member.is_started()).count())
     }
 

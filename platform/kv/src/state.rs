@@ -231,6 +231,10 @@ impl<S: Storage> State<S> {
             }
             Command::Keyspace(change) => self.change_keyspaces(change),
             Command::Level(level) => {
+                let is_large = self.meta.members.intended_size() > crate::Voting::MAX_ALL_VOTING;
+                if is_large && self.meta.level < levels::OBSERVERS && *level >= levels::OBSERVERS {
+                    Arc::make_mut(&mut self.meta.members).inherit_voters();
+                }
                 self.meta.level = self.meta.level.max(*level);
                 self.begin_generations();
                 Ok(Outcome::Level)
@@ -285,7 +289,7 @@ impl<S: Storage> State<S> {
 
     fn change_keyspaces(&mut self, change: &DirectoryChange) -> Result<Outcome, Error> {
         let mut directory = self.meta.directory.as_deref().map_or_else(Directory::default, Directory::clone);
-        let voters: Vec<u64> = self.meta.members.voters().collect();
+        let voters: Vec<u64> = self.meta.members.full_members().collect();
         if matches!(change, DirectoryChange::Zone { member, .. } if self.meta.members.get(*member).is_none())
         {
             return Err(quorate_directory::Error::MemberNotFound.into());

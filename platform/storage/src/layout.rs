@@ -181,6 +181,7 @@ const ADMINISTRATION: u8 = 14;
 const TRASH: u8 = 15;
 const APPLICATIONS: u8 = 16;
 const EVENTS: u8 = 17;
+const VOTING: u8 = 40;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -223,6 +224,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if let Some(events) = &meta.events {
         out.u8(EVENTS);
         events.encode(&mut out);
+    }
+    if *meta.members.voting() != Default::default() {
+        out.u8(VOTING);
+        meta.members.voting().encode(&mut out);
     }
     out.into_bytes()
 }
@@ -293,6 +298,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             AUTH => meta.auth = Arc::new(take_auth(&mut input)?),
             TRANSACTIONS => meta.transactions = input.bytes()?,
             LEVEL => meta.level = input.u32()?,
+            VOTING => meta.members = Arc::new(take_voting(&mut input, &meta.members)?),
             DIRECTORY => meta.directory = Some(Arc::new(take_directory(&mut input)?)),
             GENERATIONS => take_generations(&mut input, &mut meta)?,
             STORE_ID => directory_of(&mut meta).identify_store(input.u64()?),
@@ -337,6 +343,10 @@ fn take_maintenance(input: &mut Reader) -> Result<Maintenance, Malformed> {
 fn take_members(input: &mut Reader) -> Result<Members, Malformed> {
     Members::from_parts(input.list()?, BTreeSet::decode(input)?)
         .ok_or(Malformed("metadata: the members are out of order"))
+}
+
+fn take_voting(input: &mut Reader, members: &Members) -> Result<Members, Malformed> {
+    members.clone().with_voting(Decode::decode(input)?).ok_or(Malformed("metadata: the observers do not fit"))
 }
 
 fn put_auth(out: &mut Writer, auth: &Auth) {

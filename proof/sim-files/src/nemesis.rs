@@ -78,7 +78,7 @@ impl Sim {
     fn set_clock(&self, id: u64) -> Option<()> {
         let mut world = self.world();
         let count = world.wrong_clocks.len() + usize::from(!world.wrong_clocks.contains(&id));
-        let fewest_voters = world.views.iter().map(|view| view.members.voters().count()).min()?;
+        let fewest_voters = world.views.iter().map(|view| view.members.full_members().count()).min()?;
         (2 * count < fewest_voters).then_some(())?;
         let error_ms = one_of(&mut world.random, &[365, -365]) * DAY_MS as i64;
         note!(world, "the clock of member {id} is {error_ms} ms ahead");

@@ -49,7 +49,7 @@ impl World {
         let kinds = [GroupKind::Bucket, GroupKind::Shard];
         let mut groups = kinds.into_iter().flat_map(|kind| view.directory.of_kind(kind));
         !self.is_changing
-            && view.members.voters().filter(|voter| *voter != id).count() >= 2
+            && view.members.full_members().filter(|voter| *voter != id).count() >= 2
             && groups
                 .all(|(_, group)| !group.is_held_by(id) || group.is_settled() && group.replicas.len() >= 3)
     }

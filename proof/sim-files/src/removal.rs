@@ -86,7 +86,7 @@ impl World {
     /// Returns true if this member may be removed. Every group must keep a quorum, another voting member of
     /// the cluster that is not drained must remain, and the members with wrong clocks must remain a minority.
     fn can_shrink(&self, id: u64) -> bool {
-        let voters = self.view().members.voters().filter(|voter| *voter != id).count();
+        let voters = self.view().members.full_members().filter(|voter| *voter != id).count();
         self.is_faulty
             && self.can_spare_node(id)
             && self.usable().iter().any(|other| *other != id)

@@ -32,7 +32,7 @@ pub async fn initialize(cluster: &Cluster) -> Result<(), Status> {
 /// Raises the number of replicas when the cluster has grown, unless an operator has chosen one.
 pub async fn follow_members(cluster: &Cluster) -> Result<(), Status> {
     let directory = cluster.directory();
-    let is_large = cluster.members().voters().count() >= LARGE_CLUSTER as usize;
+    let is_large = cluster.members().full_members().count() >= LARGE_CLUSTER as usize;
     if is_large && directory.administration().is_initialized && directory.chosen_replicas().is_none() {
         propose(cluster, Command::Keyspace(DirectoryChange::DefaultReplicas(LARGE_CLUSTER))).await?;
         cluster.node.events.note("replicas", &LARGE_CLUSTER.to_string());

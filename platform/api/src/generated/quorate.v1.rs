@@ -1821,6 +1821,9 @@ pub struct MemberHealth {
     /// hold most. These have their kind and name as the name, and a limit of 0.
     #[prost(message, repeated, tag = "7")]
     pub memory: ::prost::alloc::vec::Vec<MemoryUsage>,
+    /// True if the member holds data and serves clients, but does not vote in the default keyspace.
+    #[prost(bool, tag = "40")]
+    pub is_observer: bool,
 }
 /// Nested message and enum types in `MemberHealth`.
 pub mod member_health {
@@ -2798,6 +2801,39 @@ pub struct TrashSetRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrashSetResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VotersGetRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VotersGetResponse {
+    /// As in VotersSetRequest.
+    #[prost(string, tag = "1")]
+    pub policy: ::prost::alloc::string::String,
+    /// The number of voters that the cluster should have.
+    #[prost(uint32, tag = "2")]
+    pub wanted: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub members: ::prost::alloc::vec::Vec<MemberRole>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberRole {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub zone: ::prost::alloc::string::String,
+    /// `voter`, `observer` or `learner`.
+    #[prost(string, tag = "4")]
+    pub role: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VotersSetRequest {
+    /// `5`, `all`, or `auto`: all of up to seven members, and otherwise five.
+    #[prost(string, tag = "1")]
+    pub policy: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VotersSetResponse {}
 pub mod applications_server {
     use super::*;
     use crate::rpc::*;
@@ -3445,6 +3481,31 @@ pub mod trash_server {
             "TrashRestore" => call.unary(|request| async move { service.trash_restore(request).await }),
             "TrashPurge" => call.unary(|request| async move { service.trash_purge(request).await }),
             "TrashSet" => call.unary(|request| async move { service.trash_set(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod voters_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Voters";
+
+    rpc!(Unary, "/quorate.v1.Voters/VotersGet", VotersGetRequest => VotersGetResponse);
+    rpc!(Unary, "/quorate.v1.Voters/VotersSet", VotersSetRequest => VotersSetResponse);
+
+    #[tonic::async_trait]
+    pub trait Voters: Send + Sync + 'static {
+        /// Answers from the called member's state, so it needs no quorum.
+        async fn voters_get(&self, request: Request<VotersGetRequest>) -> RpcResult<VotersGetResponse>;
+        /// The voters change after the call has returned, as soon as the new ones have caught up.
+        async fn voters_set(&self, request: Request<VotersSetRequest>) -> RpcResult<VotersSetResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Voters>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "VotersGet" => call.unary(|request| async move { service.voters_get(request).await }),
+            "VotersSet" => call.unary(|request| async move { service.voters_set(request).await }),
             _ => call.unknown(),
         }
     }

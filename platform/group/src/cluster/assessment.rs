@@ -107,7 +107,7 @@ impl Survey {
         let active = self.reports().filter(|(member, _)| self.is_active(*member));
         let left_out = active.flat_map(|(_, report)| report.blocks.left_out.iter().copied());
         let assessor = Assessor { survey: self, gone, links: self.links(), left_out: left_out.collect() };
-        let voters: Vec<u64> = self.members.voters().collect();
+        let voters: Vec<u64> = self.members.full_members().collect();
         let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };
         let mut all =
             Vec::from([assessor.entry(GroupKind::Keyspace, DEFAULT_KEYSPACE, &first, voters.len())]);
@@ -124,8 +124,8 @@ impl Survey {
     /// drained voters do not count.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
-            Some(wanted) => wanted.min(self.members.voters().count()),
-            None => self.members.voters().filter(|member| !self.directory.is_drained(*member)).count(),
+            Some(wanted) => wanted.min(self.members.full_members().count()),
+            None => self.members.full_members().filter(|member| !self.directory.is_drained(*member)).count(),
         }
     }
 

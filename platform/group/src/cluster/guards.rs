@@ -63,7 +63,7 @@ impl Survey {
     /// removal. In a larger cluster they are not enough, because a group keeps the member as a voter until
     /// the data has been copied to the replacement replica.
     pub fn against_removal(&self, member: u64) -> Vec<Health> {
-        let voters: Vec<u64> = self.members.voters().collect();
+        let voters: Vec<u64> = self.members.full_members().collect();
         let can_shrink =
             |group: &Health| voters.len() == 2 && group.absent.is_empty() && group.current == voters;
         let shrinking: Vec<GroupId> =
@@ -98,7 +98,7 @@ impl Survey {
     pub fn against_drain(&self, member: u64) -> Vec<Health> {
         let others = |members: &[u64]| members.iter().filter(|id| **id != member).count();
         let is_place = |id: &u64| !self.directory.is_drained(*id) && self.is_active(*id);
-        let places: Vec<u64> = self.members.voters().filter(is_place).collect();
+        let places: Vec<u64> = self.members.full_members().filter(is_place).collect();
         let stranded = super::placement::stranded_caches(&self.members, &self.directory, member, &places);
         let links = self.links();
         let mut groups = self.assessed(|_, _| true);
@@ -130,7 +130,7 @@ impl Survey {
         // An entry that is moving is drained afterwards. `space` accounts for the room that its move takes.
         let moves = directory.iter().map(|(_, entry)| entry.last_move()).collect();
         let changes = [DirectoryChange::SettleMoves(moves), DirectoryChange::Node { member, settings }];
-        let voters = Vec::from_iter(self.members.voters());
+        let voters = Vec::from_iter(self.members.full_members());
         if changes.iter().any(|change| directory.change(change, &voters).is_err()) {
             // The directory itself refuses this drain.
             return Vec::new();

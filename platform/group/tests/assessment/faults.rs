@@ -20,7 +20,7 @@ impl Cluster {
     }
 
     fn stoppable(&self) -> Vec<u64> {
-        self.0.members.voters().filter(|member| self.0.against_stop(&[*member]).is_empty()).collect()
+        self.0.members.full_members().filter(|member| self.0.against_stop(&[*member]).is_empty()).collect()
     }
 }
 

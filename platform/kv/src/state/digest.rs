@@ -203,6 +203,10 @@ impl Fnv {
             self.raw(&[u8::from(member.is_learner), u8::from(member.is_returning)]);
         }
         members.removed().iter().for_each(|id| self.number(*id as i64));
+        if *members.voting() != crate::Voting::default() {
+            self.raw(&[members.voting().policy as u8]);
+            members.observers().for_each(|id| self.number(id as i64));
+        }
     }
 
     /// Hashes users and roles. Adds nothing if there have never been any, so that such a state has the same

@@ -55,7 +55,7 @@ fn refused(members: &Members, change: MemberChange) -> Error {
 }
 
 fn ids(members: &Members) -> (Vec<u64>, Vec<u64>) {
-    (members.voters().collect(), members.learners().collect())
+    (members.full_members().collect(), members.learners().collect())
 }
 
 #[test]
@@ -255,7 +255,7 @@ proptest! {
     ) {
         let mut state = State::found(MemoryStorage::new(), founders, Bytes::new());
         let mut twin = Roster { members: state.members().iter().cloned().collect(), gone: Vec::new() };
-        let mut settled = state.members().voters().next().is_some();
+        let mut settled = state.members().full_members().next().is_some();
         for (at, command) in changes.iter().enumerate() {
             let before = twin.clone();
             let expected = match command {
@@ -277,7 +277,7 @@ proptest! {
             });
             let parts = (members.iter().cloned().collect(), members.removed().clone());
             prop_assert!(Members::from_parts(parts.0, parts.1).is_some());
-            let voters = members.voters().count();
+            let voters = members.full_members().count();
             prop_assert!(!settled || voters > 0, "a cluster without voters");
             settled |= voters > 0;
         }

@@ -20,7 +20,7 @@ impl Cluster {
     pub fn withdrawn_replicas(&self) -> Vec<(u64, GroupId)> {
         let directory = self.directory();
         let mut withdrawn = Vec::new();
-        for member in self.members().voters() {
+        for member in self.members().full_members() {
             if let Some(condition) = self.node.peers.detector().condition_of(NodeId(member)) {
                 let for_space = condition.withdrawn.iter().filter(|group| !condition.has_failed(**group));
                 withdrawn.extend(for_space.map(|group| (member, *group)));

@@ -73,7 +73,7 @@ impl Cluster {
             self.node.runtime.spawn(call)
         };
         let is_responsive = |peer: &u64| *peer != own && !self.node.peers.is_silent(NodeId(*peer));
-        let calls = join_all(self.members().voters().filter(is_responsive).map(notify));
+        let calls = join_all(self.members().full_members().filter(is_responsive).map(notify));
         _ = timeout(ACKNOWLEDGE_TIMEOUT, calls).await;
     }
 

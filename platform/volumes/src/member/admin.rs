@@ -75,7 +75,7 @@ impl Volumes {
     async fn answers(&self, request: &Request, limit_ms: Option<u64>) -> Vec<(u64, Result<Response, Error>)> {
         let call = |member| (self.host.call(member, request.clone()), limit_ms.map(|ms| self.host.sleep(ms)));
         let ask = |member| (member, self.is_alive(member).then(|| call(member)));
-        let calls: Vec<_> = self.host.members().voters().map(ask).collect();
+        let calls: Vec<_> = self.host.members().full_members().map(ask).collect();
         let mut answers = Vec::new();
         for (member, call) in calls {
             let answer = match call {

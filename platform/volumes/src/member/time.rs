@@ -105,7 +105,7 @@ impl Volumes {
     /// members.
     async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
         let (own, began) = (self.host.member(), self.host.now());
-        let voters: Vec<u64> = self.host.members().voters().collect();
+        let voters: Vec<u64> = self.host.members().full_members().collect();
         let mut read = Bases::from_iter(voters.contains(&own).then(|| (own, clocks::own_base(began))));
         let others = voters.iter().copied().filter(|member| *member != own && self.is_up(*member));
         let mut calls: Vec<_> =

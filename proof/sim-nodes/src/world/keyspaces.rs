@@ -86,7 +86,7 @@ impl Cluster {
             && self.pending_removals(0) == 0
             && may_move_freely(&self.base.env.directory, &self.base.env)
             && random.percent(self.base.env.swarm.load.move_percent);
-        let mut voters: Vec<u64> = members.voters().collect();
+        let mut voters: Vec<u64> = members.full_members().collect();
         Some(match random.below(20) {
             0..3 if may_move => {
                 while voters.len() > listed.settings.wanted_replicas() {
@@ -198,7 +198,7 @@ impl Cluster {
         }
         // Drain only the members that are to be removed, and undrain all others so that they can take the
         // replicas.
-        for member in members.voters() {
+        for member in members.full_members() {
             let settings =
                 NodeSettings { is_drained: self.is_to_be_removed(member), ..NodeSettings::default() };
             if settings.is_drained != directory.nodes().contains_key(&member) {

@@ -90,7 +90,8 @@ fn is_made(change: &MemberChange, members: &Members) -> bool {
         MemberChange::Promote { id, .. } => members.get(*id).is_none_or(|member| !member.is_learner),
         MemberChange::Join { id, .. } => members.get(*id).is_some() || members.is_removed(*id),
         MemberChange::Replace { old, new } => members.is_removed(*old) || members.get(*new).is_some(),
-        MemberChange::Update { .. } => true,
+        MemberChange::Policy(policy) => members.voting().policy == *policy,
+        MemberChange::Update { .. } | MemberChange::Voters { .. } => true,
     }
 }
 
@@ -358,7 +359,7 @@ impl Cluster {
     pub(super) fn transfer_leadership(&mut self, node: usize, random: &mut Random) {
         let group = self.base.env.group_of(node);
         let Some(leader) = self.any_leader_of(group, random) else { return };
-        let voters: Vec<u64> = self.members_table(group).voters().collect();
+        let voters: Vec<u64> = self.members_table(group).full_members().collect();
         if voters.is_empty() {
             return;
         }

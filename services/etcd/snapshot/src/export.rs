@@ -176,7 +176,7 @@ fn write_alarms<W: Write>(meta: &Meta, pages: &mut Pages<W>, bucket: &mut Tree) 
 }
 
 fn write_meta<W: Write>(meta: &Meta, pages: &mut Pages<W>, bucket: &mut Tree) -> io::Result<()> {
-    let voters: Vec<String> = meta.members.voters().map(|id| id.to_string()).collect();
+    let voters: Vec<String> = meta.members.full_members().map(|id| id.to_string()).collect();
     let membership = format!(r#"{{"voters":[{}],"auto_leave":false}}"#, voters.join(","));
     let compaction =
         |revision: i64| (revision >= 0).then(|| revision_key(Revision { main: revision, sub: 0 }));

@@ -185,7 +185,7 @@ impl Planner {
         self.announcements.retain(|id, _| is_member(id));
         self.allowances.0.lock().retain(|id, _| *id == own || is_member(id));
         self.round += 1;
-        for member in members.voters().chain(members.learners()).filter(|id| *id != own) {
+        for member in members.full_members().chain(members.learners()).filter(|id| *id != own) {
             if let Some(last) = self.announcements.get(&member) {
                 let is_current = last.allowance == allowance && self.round < last.round + REMEMBERED;
                 if !last.call.is_finished() || is_current && self.allowances.get(member).is_some() {

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use quorate_config::Config;
 use quorate_group::{FIRST_GROUP, applied_id, position};
 use quorate_kv::{
-    DEFAULT_KEYSPACE, GroupKind, Member, MemberChange, Members, Meta, Rebuild, Recovery, State, Storage,
+    DEFAULT_KEYSPACE, GroupKind, Member, Members, Meta, Rebuild, Recovery, State, Storage, VoterPolicy,
+    Voting,
 };
 use quorate_node::groups::GroupId;
 use quorate_node::replica::replay::Replay;
@@ -133,8 +134,7 @@ fn with_survivors(state: &mut State<Store>, own: u64, others: &BTreeSet<u64>) ->
     let mut meta = state.meta().clone();
     let ids = meta.members.iter().map(|member| member.id);
     let lost: BTreeSet<u64> = ids.filter(|id| *id != own && !others.contains(id)).collect();
-    // This member may be a learner, so promote it. If it already votes, this fails harmlessly.
-    let _ = Arc::make_mut(&mut meta.members).change(&MemberChange::Promote { id: own, strict: false });
+    Arc::make_mut(&mut meta.members).force_voter(own);
     meta.members = Arc::new(meta.members.without(&lost).expect("this member votes"));
     Arc::make_mut(meta.directory.get_or_insert_default()).recover(&Recovery { lost, ..Recovery::default() });
     meta
@@ -150,5 +150,9 @@ fn without_others(config: &Config, members: &Members, own: u64) -> Members {
         ..Member::default()
     });
     let own = Member { is_learner: false, is_returning: false, ..own };
-    Members::from_parts(vec![own], removed).expect("one member, which is not among the removed")
+    let chosen = Some(members.voting().policy).filter(|policy| *policy != VoterPolicy::Inherited);
+    let voting = Voting { policy: chosen.unwrap_or_default(), ..Voting::default() };
+    Members::from_parts(vec![own], removed)
+        .and_then(|alone| alone.with_voting(voting))
+        .expect("one member, which is not among the removed")
 }

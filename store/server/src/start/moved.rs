@@ -34,7 +34,9 @@ pub fn enter(urls: &BTreeMap<u64, Vec<Url>>, store: &mut Store) -> Result<(), St
         None => member.clone(),
     };
     let list = meta.members.iter().map(moved).collect();
-    let members = Members::from_parts(list, meta.members.removed().clone()).expect("the same ids");
+    let members = Members::from_parts(list, meta.members.removed().clone())
+        .and_then(|members| members.with_voting(meta.members.voting().clone()))
+        .expect("the same ids");
     if members == *meta.members {
         return Ok(());
     }

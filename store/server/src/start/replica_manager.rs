@@ -236,7 +236,9 @@ impl ReplicaManager {
             return;
         }
         let bytes = self.cluster.node.config.cache_memory_bytes();
-        if recorded.get(&member) != Some(&bytes) && self.cluster.members().voters().any(|id| id == member) {
+        if recorded.get(&member) != Some(&bytes)
+            && self.cluster.members().full_members().any(|id| id == member)
+        {
             self.propose(DirectoryChange::CacheMemory { member, bytes });
         }
     }

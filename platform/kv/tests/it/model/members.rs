@@ -115,6 +115,7 @@ impl Roster {
                 member.is_returning = false;
             }
             MemberChange::Join { .. } => unreachable!("no random member joins with a token"),
+            MemberChange::Voters { .. } | MemberChange::Policy(_) => unreachable!("all random members vote"),
             MemberChange::Replace { old, new } => {
                 let mut member = self.find(old).ok_or(Error::MemberNotFound)?.clone();
                 self.free(new)?;

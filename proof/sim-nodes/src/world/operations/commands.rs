@@ -65,7 +65,7 @@ impl OperationsWorld {
         let survey = self.survey();
         let operations = self.cluster.base.env.swarm.operations;
         self.steps += 1;
-        let voters: Vec<u64> = survey.members.voters().collect();
+        let voters: Vec<u64> = survey.members.full_members().collect();
         let has_quorum = survey.assess(&[])[0].tolerance.is_some() && self.has_leader();
         match self.random.below(20) {
             _ if self.steps == operations + 2 => self.recover(&survey),
@@ -82,7 +82,7 @@ impl OperationsWorld {
     }
 
     fn draw_step(&mut self, roll: u64, member: u64, survey: &Survey) {
-        let voters: Vec<u64> = survey.members.voters().collect();
+        let voters: Vec<u64> = survey.members.full_members().collect();
         match roll {
             0..2 => self.stop(member, false),
             2..4 if self.passes(survey.against_stop(&[member])) => self.stop(member, true),
@@ -157,7 +157,7 @@ impl OperationsWorld {
 
     /// Destroys the disks of up to three members, but only as long as the first group keeps a quorum.
     fn lose_disks(&mut self, survey: &Survey) {
-        let voters: Vec<u64> = survey.members.voters().collect();
+        let voters: Vec<u64> = survey.members.full_members().collect();
         for _ in 0..3 {
             let member = one_of(&mut self.random, &voters);
             let stays = |NodeId(id)| id != member && !self.node(id).is_lost();
@@ -180,7 +180,7 @@ impl OperationsWorld {
     /// Removes a member if that is safe: by etcd's quorum check for the first group, and by the server's
     /// guard for all other groups.
     fn remove(&mut self, id: u64, survey: &Survey) {
-        let others = survey.members.voters().filter(|voter| *voter != id);
+        let others = survey.members.full_members().filter(|voter| *voter != id);
         let (all, up) =
             others.fold((0, 0), |(all, up), id| (all + 1, up + usize::from(self.node(id).is_up())));
         if all >= 3 && 2 * up > all && self.passes(survey.against_removal(id)) {
@@ -201,7 +201,7 @@ impl OperationsWorld {
 
     /// Plans and proposes the recovery from the loss of the members whose disks are destroyed.
     fn recover(&mut self, survey: &Survey) {
-        let lost: Vec<u64> = survey.members.voters().filter(|id| self.node(*id).is_lost()).collect();
+        let lost: Vec<u64> = survey.members.full_members().filter(|id| self.node(*id).is_lost()).collect();
         let planned = survey.plan_recovery(&lost);
         log!(self.cluster.base.env, "the plan of recovery: {planned:?}");
         let Ok(plan) = planned else { return };

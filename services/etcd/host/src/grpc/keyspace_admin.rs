@@ -299,7 +299,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         }
         replicas.sort_unstable();
         replicas.dedup();
-        let wanted = caller.wanted_replicas(&keyspace.settings).min(caller.members().voters().count());
+        let wanted = caller.wanted_replicas(&keyspace.settings).min(caller.members().full_members().count());
         if replicas.len() != wanted {
             let text = format!("quorate: the keyspace has {wanted} replicas, so name as many members");
             return Err(Status::invalid_argument(text));
@@ -350,7 +350,7 @@ impl pb::keyspaces_server::Keyspaces for Service {
         // Skip the safety check for the last undrained member: the directory itself refuses to drain that
         // member.
         let directory = caller.directory();
-        let has_other = caller.members().voters().any(|id| id != member && !directory.is_drained(id));
+        let has_other = caller.members().full_members().any(|id| id != member && !directory.is_drained(id));
         if is_drained && !directory.is_drained(member) && has_other && !is_forced {
             Guard::check_drain(&caller.as_node().cluster, member).await?;
         }

@@ -37,6 +37,7 @@ fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
     pb::MemberHealth {
         id: member.id,
         name: member.name.clone(),
+        is_observer: survey.members.is_observer(member.id),
         state: state.into(),
         data_disk: report.map(|report| space(report.data_disk)),
         files_disk: report.map(|report| space(report.files_disk)),

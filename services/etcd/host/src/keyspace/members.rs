@@ -60,7 +60,7 @@ impl KeyspaceReplica {
             id == self.replica.member()
                 || since(id).is_some_and(|since: Instant| since.elapsed() >= HEALTHY_AFTER)
         };
-        self.replica.view.table().voters().filter(is_healthy).count()
+        self.replica.view.table().full_members().filter(is_healthy).count()
     }
 
     /// Makes etcd's two checks before a member is added. First, enough voting members of the cluster must
@@ -82,7 +82,7 @@ impl KeyspaceReplica {
                 return Err(ApiError::NotEnoughStarted);
             }
         }
-        match self.healthy_voters() == table.voters().count() {
+        match self.healthy_voters() == table.full_members().count() {
             true => Ok(()),
             false => Err(ApiError::UnhealthyCluster),
         }
@@ -107,7 +107,7 @@ impl KeyspaceReplica {
             return Err(ApiError::NotEnoughStarted);
         }
         let is_down = id != self.replica.member() && !self.node.peers.detector().is_alive(NodeId(id));
-        let voters = table.voters().count();
+        let voters = table.full_members().count();
         match is_down || self.healthy_voters() > 1 + (voters - 1) / 2 {
             true => Ok(()),
             false => Err(ApiError::UnhealthyCluster),

@@ -140,8 +140,9 @@ impl Streams {
     /// Returns false if so few members have room for blocks that no volume can write to a majority.
     fn can_offload(&self) -> bool {
         let members = self.volumes.host().members();
-        let with_room = members.voters().filter(|member| self.volumes.free_space_of(*member).for_blocks);
-        with_room.count() >= members.voters().count().min(2)
+        let with_room =
+            members.full_members().filter(|member| self.volumes.free_space_of(*member).for_blocks);
+        with_room.count() >= members.full_members().count().min(2)
     }
 }
 

@@ -58,7 +58,7 @@ impl Streams {
         }
         if !self.has_shards() {
             self.volumes.create_volumes().await?;
-            let voters = host.members().voters().count() as u32;
+            let voters = host.members().full_members().count() as u32;
             unless_created(self.volumes.create_group(GroupKind::Shard, CATALOG.into(), voters).await)?;
         }
         Ok(())
@@ -116,7 +116,8 @@ impl Streams {
     /// dropped out.
     fn is_in_minority(&self) -> bool {
         let members = self.volumes.host().members();
-        members.voters().filter(|member| self.volumes.is_up(*member)).count() <= members.voters().count() / 2
+        members.full_members().filter(|member| self.volumes.is_up(*member)).count()
+            <= members.full_members().count() / 2
     }
 
     /// Asks the shard with this number, linearizably. The caller checks the cluster's level.
