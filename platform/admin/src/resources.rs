@@ -162,6 +162,7 @@ pub fn free_port(cluster: &Cluster) -> Result<u16, Status> {
     let config = &cluster.node.config;
     let directory = cluster.directory();
     let in_use = directory.iter().map(|(_, entry)| entry.settings.port);
+    let in_use = in_use.chain(directory.sharding().memcached_ports.values().copied());
     let taken = BTreeSet::from_iter(in_use.chain(directory.trash().values().map(|it| it.port)));
     let can_bind = |port| {
         let mut addresses =

@@ -74,7 +74,8 @@ impl Directory {
         settings: &GroupSettings,
         cache: CacheSettings,
     ) -> Result<(), Error> {
-        let found = self.live(GroupKind::Cache).find(|(_, entry)| entry.id == id);
+        let found =
+            self.live(GroupKind::Cache).find(|(_, entry)| entry.id == id && self.shard_map(id).is_none());
         let name = GroupKind::Cache.name(found.ok_or(Error::NotFound)?.0);
         self.check_port(&name, settings.port)?;
         let entry = self.keyspaces.get_mut(&name).ok_or(Error::NotFound)?;
@@ -96,11 +97,12 @@ impl Directory {
     }
 
     pub(crate) fn forget_removed_caches(&mut self) {
+        self.forget_removed_shards();
         let ids: BTreeSet<u32> = self.of_kind(GroupKind::Cache).map(|(_, cache)| cache.id).collect();
         self.caches.settings.retain(|id, _| ids.contains(id));
     }
 
-    fn check_cache_memory(&self, members: &[u64]) -> Result<(), Error> {
+    pub(crate) fn check_cache_memory(&self, members: &[u64]) -> Result<(), Error> {
         let is_overdrawn = |member: &u64| {
             self.caches.memory.get(member).is_some_and(|given| self.cache_memory_taken(*member) > *given)
         };

@@ -115,6 +115,8 @@ pub enum DirectoryChange {
         voters: Vec<u64>,
     },
     /// Requires level 7.
+    Sharding(crate::ShardingChange),
+    /// Requires level 7.
     Trash(TrashChange),
     /// Records that the cluster has been given the defaults of `quorate init`. Requires level 7.
     Initialized,

@@ -25,6 +25,9 @@ impl fmt::Debug for Directory {
         if !self.caches.is_empty() {
             out.field("caches", &self.caches);
         }
+        if !self.sharding.is_empty() {
+            out.field("sharding", &self.sharding);
+        }
         if !self.pins.is_empty() {
             out.field("pins", &self.pins);
         }

@@ -47,6 +47,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     23 => Trash(change),
     24 => Initialized,
     25 => BackedUp { begun_ms },
+    90 => Sharding(change),
 });
 layout!(struct Administration { is_initialized, trash_retention_ms, last_backup_ms });
 layout!(struct Deletion { deleted_ms, expires_ms, application });
@@ -78,7 +79,7 @@ mod apart {
 }
 
 /// Encodes a port in four bytes.
-mod wide_port {
+pub(crate) mod wide_port {
     use super::*;
 
     pub fn encode(port: &u16, out: &mut Writer) {

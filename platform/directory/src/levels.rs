@@ -106,6 +106,12 @@ pub const INDEX_FULL: u32 = 7;
 /// Caches store settings for idle clients and for diagnostics, and their links carry notices of idleness.
 pub const CACHE_SETTINGS: u32 = 7;
 
+/// A cache can consist of several shards.
+pub const SHARDED_CACHES: u32 = 7;
+
+/// A cache can have a port for Memcached's protocol.
+pub const MEMCACHED: u32 = 7;
+
 /// Shards store their limits.
 pub const SHARD_LIMITS: u32 = 7;
 

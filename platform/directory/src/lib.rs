@@ -34,6 +34,8 @@ pub mod levels;
 mod pins;
 mod recalls;
 mod recovery;
+mod shard_map;
+mod sharding;
 mod trash;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -49,6 +51,8 @@ pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
 pub use error::Error;
 pub use kind::{GroupKind, is_system_group};
 pub use recovery::{Rebuild, Recovery};
+pub use shard_map::{MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, SlotMigration, SlotRange};
+pub use sharding::{CacheOptions, CacheSpec, Sharding, ShardingChange};
 pub use trash::{Deletion, TrashChange, Trashed, original_name};
 
 /// The name of the keyspace that is always there: the first group's store.
@@ -75,6 +79,7 @@ pub struct Directory {
     has_closed_keyspaces: bool,
     recovery: Recovery,
     caches: Caches,
+    sharding: Sharding,
     pins: BTreeSet<u32>,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
@@ -91,6 +96,7 @@ impl Default for Directory {
             has_closed_keyspaces: false,
             recovery: Recovery::default(),
             caches: Caches::default(),
+            sharding: Sharding::default(),
             pins: BTreeSet::new(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
@@ -228,10 +234,8 @@ impl Directory {
                     self.create(*kind, name, settings, *write_quorum, founders(replicas, voters))?;
                 }
             }
-            DirectoryChange::Remove { id } => {
-                self.keyspaces.retain(|_, group| group.id != *id);
-                self.forget_removed_caches();
-            }
+            DirectoryChange::Remove { id } => self.remove(*id)?,
+            DirectoryChange::Sharding(change) => self.change_sharding(change, voters)?,
             DirectoryChange::IdentifyStore { id } => self.identify_store(*id),
             DirectoryChange::DefaultReplicas(replicas) => self.set_default_replicas(*replicas),
             DirectoryChange::CloseKeyspaces(is_closed) => self.close_keyspaces(*is_closed),
@@ -274,6 +278,15 @@ impl Directory {
         }
         self.forget_removed_pins();
         self.forget_removed_trash();
+        Ok(())
+    }
+
+    fn remove(&mut self, id: u32) -> Result<(), Error> {
+        if self.is_further_shard(id) {
+            return Err(Error::NotFound);
+        }
+        self.keyspaces.retain(|_, group| group.id != id);
+        self.forget_removed_caches();
         Ok(())
     }
 
@@ -335,7 +348,16 @@ impl Directory {
         if kind.has_keyspace_name() {
             validate_name(name)?;
         }
-        let name = kind.name(name);
+        self.insert(kind.name(name), settings, write_quorum, founders)
+    }
+
+    fn insert(
+        &mut self,
+        name: String,
+        settings: &GroupSettings,
+        write_quorum: u32,
+        founders: Vec<u64>,
+    ) -> Result<(), Error> {
         if name == DEFAULT_KEYSPACE || self.keyspaces.contains_key(&name) {
             return Err(Error::Exists);
         }
@@ -421,7 +443,7 @@ impl Directory {
 
     fn check_port(&self, own: &str, port: u16) -> Result<(), Error> {
         let is_taken = |(name, other): (&String, &DirectoryEntry)| name != own && other.settings.port == port;
-        match port != 0 && self.keyspaces.iter().any(is_taken) {
+        match port != 0 && (self.keyspaces.iter().any(is_taken) || self.is_memcached_port(port)) {
             true => Err(Error::PortTaken),
             false => Ok(()),
         }

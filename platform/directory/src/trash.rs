@@ -66,7 +66,7 @@ pub fn original_name(name: &str) -> &str {
 }
 
 impl Directory {
-    /// Returns the groups in the trash, by id.
+    /// Returns the groups in the trash, by id. A sharded cache is represented by its first shard.
     pub fn trash(&self) -> &BTreeMap<u32, Trashed> {
         &self.trash
     }
@@ -77,12 +77,13 @@ impl Directory {
     }
 
     pub fn is_trashed(&self, id: u32) -> bool {
-        self.trash.contains_key(&id)
+        !self.trash.is_empty() && self.trash.contains_key(&self.cache_of(id))
     }
 
-    /// Like [`of_kind`](Self::of_kind), without the entries in the trash.
+    /// Like [`of_kind`](Self::of_kind), but only what users address by name: without the entries in the
+    /// trash, and without the further shards of caches.
     pub fn live(&self, kind: GroupKind) -> impl Iterator<Item = (&str, &DirectoryEntry)> {
-        self.of_kind(kind).filter(|(_, entry)| !self.is_trashed(entry.id))
+        self.of_kind(kind).filter(|(_, entry)| !self.is_trashed(entry.id) && !self.is_further_shard(entry.id))
     }
 
     /// Returns the groups that were deleted with an application.
@@ -105,12 +106,13 @@ impl Directory {
     }
 
     fn move_to_trash(&mut self, id: u32, deletion: Deletion) -> Result<(), Error> {
-        if self.is_trashed(id) {
+        if self.is_trashed(id) || self.is_further_shard(id) {
             return Err(Error::NotFound);
         }
         let (name, mut entry) = self.take(id)?;
         self.trash.insert(id, Trashed { deletion, port: core::mem::take(&mut entry.settings.port) });
         self.keyspaces.insert(format!("{name}~{id}"), entry);
+        self.reconcile_shards(id);
         Ok(())
     }
 
@@ -121,13 +123,18 @@ impl Directory {
         if let Some(successor) = self.get(name) {
             self.move_to_trash(successor.id, replaced.ok_or(Error::Exists)?)?;
         }
+        let memcached = self.sharding.memcached_ports.remove(&id);
         self.check_port(name, port)?;
+        if let Some(free) = memcached.filter(|it| *it != port && self.check_port(name, *it).is_ok()) {
+            self.sharding.memcached_ports.insert(id, free);
+        }
         entry.settings.port = port;
         self.keyspaces.insert(name.into(), entry);
+        self.reconcile_shards(id);
         Ok(())
     }
 
-    fn take(&mut self, id: u32) -> Result<(String, DirectoryEntry), Error> {
+    pub(crate) fn take(&mut self, id: u32) -> Result<(String, DirectoryEntry), Error> {
         self.keyspaces.extract_if(.., |_, entry| entry.id == id).next().ok_or(Error::NotFound)
     }
 

@@ -181,6 +181,7 @@ const ADMINISTRATION: u8 = 14;
 const TRASH: u8 = 15;
 const APPLICATIONS: u8 = 16;
 const EVENTS: u8 = 17;
+const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
@@ -228,6 +229,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if *meta.members.voting() != Default::default() {
         out.u8(VOTING);
         meta.members.voting().encode(&mut out);
+    }
+    if let Some(directory) = meta.directory.as_ref().filter(|it| !it.sharding().is_empty()) {
+        out.u8(SHARDING);
+        directory.sharding().encode(&mut out);
     }
     out.into_bytes()
 }
@@ -306,6 +311,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             CLOSED_KEYSPACES => directory_of(&mut meta).close_keyspaces(true),
             RECOVERY => directory_of(&mut meta).set_recovery(Decode::decode(&mut input)?),
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
+            SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
             RECALLS => {
                 for earlier in directory_of(&mut meta).earlier_mut() {

@@ -165,7 +165,7 @@ fn check_restore(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
 async fn restore_displaced(cluster: &Arc<Cluster>, id: u64) -> Result<(), Status> {
     let directory = cluster.directory();
     for (group, trashed) in directory.trashed_with(id) {
-        if trashed.port == 0 || directory.iter().all(|(_, entry)| entry.settings.port != trashed.port) {
+        if trashed.port == 0 || directory.ports().all(|(_, port)| port != trashed.port) {
             continue;
         }
 

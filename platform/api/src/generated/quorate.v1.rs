@@ -75,6 +75,9 @@ pub struct ApplicationCreateRequest {
     /// Allows the application to own resources that exist already.
     #[prost(bool, tag = "3")]
     pub adopt: bool,
+    /// 0 for a plain cache. A sharded one is created with its proxy.
+    #[prost(uint32, tag = "90")]
+    pub cache_shards: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplicationCreateResponse {}
@@ -202,7 +205,7 @@ pub struct CacheSettings {
     /// The port on which every member serves this cache.
     #[prost(uint32, tag = "1")]
     pub port: u32,
-    /// The limit of the cache's memory, on each member that has a replica.
+    /// The limit of the cache's memory, on each member that has a replica. Shards divide it evenly.
     #[prost(uint64, tag = "2")]
     pub memory_bytes: u64,
     /// How many members have a replica. 0 for the cluster's number.
@@ -217,8 +220,64 @@ pub struct CacheSettings {
     /// The durability and the password have been set. It cannot be taken back.
     #[prost(bool, tag = "6")]
     pub complete: bool,
+    /// If this is absent in `CacheSet`, the options stay as they are.
+    #[prost(message, optional, tag = "90")]
+    pub options: ::core::option::Option<CacheOptions>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+/// The settings that need level 7.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheOptions {
+    /// 0 for a plain cache. Another number begins a resharding, but it cannot return to 0.
+    #[prost(uint32, tag = "1")]
+    pub shards: u32,
+    /// Members forward requests to the right shard instead of redirecting clients.
+    #[prost(bool, tag = "2")]
+    pub proxy: bool,
+    /// The port for Memcached's protocol; 0 for none.
+    #[prost(uint32, tag = "3")]
+    pub memcached_port: u32,
+}
+/// Hash slots, including both ends.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlotRange {
+    #[prost(uint32, tag = "1")]
+    pub first: u32,
+    #[prost(uint32, tag = "2")]
+    pub last: u32,
+}
+/// The fields that `Cache` also has mean the same here.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheShard {
+    /// The name of the shard's group, as in the status.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `CacheExecute` and `CacheSave` take this id, and reach only this shard.
+    #[prost(uint32, tag = "2")]
+    pub id: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub slots: ::prost::alloc::vec::Vec<SlotRange>,
+    #[prost(uint64, tag = "4")]
+    pub leader: u64,
+    #[prost(uint64, repeated, tag = "5")]
+    pub replicas: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "6")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "7")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "8")]
+    pub memory_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheResharding {
+    #[prost(uint32, tag = "1")]
+    pub slots_to_move: u32,
+    /// The ids of the shards between which slots move at present; otherwise 0.
+    #[prost(uint32, tag = "2")]
+    pub source: u32,
+    #[prost(uint32, tag = "3")]
+    pub target: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Cache {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -242,6 +301,15 @@ pub struct Cache {
     /// Where the member that was asked serves the cache, such as `redis://host:6380`.
     #[prost(string, repeated, tag = "8")]
     pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty for a plain cache. Otherwise the id, the leader and the replicas above are those of the first shard.
+    #[prost(message, repeated, tag = "90")]
+    pub shards: ::prost::alloc::vec::Vec<CacheShard>,
+    /// Absent unless a resharding is in progress.
+    #[prost(message, optional, tag = "91")]
+    pub resharding: ::core::option::Option<CacheResharding>,
+    /// The number of migrations of slots that have begun.
+    #[prost(uint64, tag = "92")]
+    pub migrations: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheCreateRequest {
@@ -251,7 +319,7 @@ pub struct CacheCreateRequest {
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<CacheSettings>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheCreateResponse {
     #[prost(message, optional, tag = "1")]
     pub cache: ::core::option::Option<Cache>,
@@ -266,6 +334,9 @@ pub struct CacheListRequest {
 pub struct CacheListResponse {
     #[prost(message, repeated, tag = "1")]
     pub caches: ::prost::alloc::vec::Vec<Cache>,
+    /// The cluster supports `CacheOptions`. A member of an earlier release would ignore them.
+    #[prost(bool, tag = "90")]
+    pub has_options: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheSetRequest {
@@ -274,7 +345,7 @@ pub struct CacheSetRequest {
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<CacheSettings>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CacheSetResponse {
     #[prost(message, optional, tag = "1")]
     pub cache: ::core::option::Option<Cache>,
@@ -293,6 +364,9 @@ pub struct CacheExecuteRequest {
     /// Requests in Redis's wire format, one after the other.
     #[prost(bytes = "bytes", tag = "2")]
     pub requests: ::prost::bytes::Bytes,
+    /// Routes the requests over all shards of the cache `id`, like its proxy.
+    #[prost(bool, tag = "90")]
+    pub routed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheExecuteResponse {
@@ -307,6 +381,9 @@ pub struct CacheSaveRequest {
     /// `next` of the part before; empty for the first.
     #[prost(bytes = "bytes", tag = "2")]
     pub from: ::prost::bytes::Bytes,
+    /// Required for a shard, so that a client of an earlier release does not take one for the whole cache.
+    #[prost(bool, tag = "90")]
+    pub shard: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheSaveResponse {
@@ -315,6 +392,17 @@ pub struct CacheSaveResponse {
     /// Empty after the last part.
     #[prost(bytes = "bytes", tag = "2")]
     pub next: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheResetLostRequest {
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheResetLostResponse {
+    /// The shards that were given up.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<CacheShard>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyspaceSettings {
@@ -2904,6 +2992,7 @@ pub mod caches_server {
     rpc!(Unary, "/quorate.v1.Caches/CacheDelete", CacheDeleteRequest => CacheDeleteResponse);
     rpc!(Unary, "/quorate.v1.Caches/CacheExecute", CacheExecuteRequest => CacheExecuteResponse);
     rpc!(Unary, "/quorate.v1.Caches/CacheSave", CacheSaveRequest => CacheSaveResponse);
+    rpc!(Unary, "/quorate.v1.Caches/CacheResetLost", CacheResetLostRequest => CacheResetLostResponse);
 
     #[tonic::async_trait]
     pub trait Caches: Send + Sync + 'static {
@@ -2919,6 +3008,8 @@ pub mod caches_server {
         /// The next part of the cache's journal, with all that was committed before the call for the first part.
         /// After an error, or a pause of a minute, begin anew.
         async fn cache_save(&self, request: Request<CacheSaveRequest>) -> RpcResult<CacheSaveResponse>;
+        /// Replaces the shards that have no replica left by empty ones. The first shard cannot be replaced.
+        async fn cache_reset_lost(&self, request: Request<CacheResetLostRequest>) -> RpcResult<CacheResetLostResponse>;
     }
 
     pub fn dispatch(service: std::sync::Arc<impl Caches>, call: Call) -> ResponseFuture {
@@ -2929,6 +3020,7 @@ pub mod caches_server {
             "CacheDelete" => call.unary(|request| async move { service.cache_delete(request).await }),
             "CacheExecute" => call.unary(|request| async move { service.cache_execute(request).await }),
             "CacheSave" => call.unary(|request| async move { service.cache_save(request).await }),
+            "CacheResetLost" => call.unary(|request| async move { service.cache_reset_lost(request).await }),
             _ => call.unknown(),
         }
     }

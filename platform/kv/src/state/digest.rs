@@ -290,6 +290,7 @@ impl Fnv {
             self.number(*member as i64);
             self.number(*bytes as i64);
         }
+        self.unless_default(directory.sharding());
         directory.pins().iter().for_each(|id| self.number(i64::from(*id)));
         self.unless_default(&directory.administration());
         self.unless_default(directory.trash());

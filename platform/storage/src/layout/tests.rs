@@ -232,6 +232,15 @@ fn applications_the_trash_and_events_are_stored() {
             replicas: vec![],
         },
         DirectoryChange::Trash(TrashChange::Delete { id: 2, deletion }),
+        DirectoryChange::Sharding(quorate_kv::ShardingChange::Create {
+            name: "b".into(),
+            spec: quorate_kv::CacheSpec {
+                options: quorate_kv::CacheOptions { shards: 2, is_proxy: true, memcached_port: 11211 },
+                ..Default::default()
+            },
+            write_quorum: 0,
+            placed: vec![vec![]; 2],
+        }),
     ];
     let auth = [
         AuthChange::UserAdd { name: ROOT.into(), password: None },

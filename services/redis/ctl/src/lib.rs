@@ -390,7 +390,7 @@ async fn find(context: &Context, name: &str) -> Result<pb::Cache, ClientError> {
 fn request(id: u32, words: &[&str]) -> pb::CacheExecuteRequest {
     let mut requests = Vec::new();
     encode_request(words, &mut requests);
-    pb::CacheExecuteRequest { id, requests: requests.into() }
+    pb::CacheExecuteRequest { id, routed: false, requests: requests.into() }
 }
 
 fn reply(answer: &pb::CacheExecuteResponse) -> Result<Frame, ClientError> {

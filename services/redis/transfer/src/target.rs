@@ -131,7 +131,7 @@ impl Target {
     async fn execute(&self, args: &[&[u8]]) -> Result<String> {
         let mut requests = Vec::new();
         encode_request(args, &mut requests);
-        let request = pb::CacheExecuteRequest { id: self.id, requests: requests.into() };
+        let request = pb::CacheExecuteRequest { id: self.id, routed: false, requests: requests.into() };
         let begun = Instant::now();
         let replies = loop {
             match self.client.read(&request).await.map(|answer| answer.replies) {

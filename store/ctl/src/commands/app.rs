@@ -26,6 +26,9 @@ enum Action {
         /// Memory of its cache; 0 for no cache
         #[arg(long, value_name = "SIZE", default_value = "64MB", value_parser = parse_size)]
         cache_memory: u64,
+        /// Spread its cache over this many shards, behind a proxy
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+        cache_shards: Option<u32>,
         /// Let it own the existing resources that have its name or prefix
         #[arg(long)]
         adopt: bool,
@@ -129,8 +132,13 @@ impl Action {
             context.output.show(&json!({ "name": name }), format!("Application {name} {what}\n"))
         };
         match self {
-            Action::Create { name, cache_memory, adopt, environment } => {
-                let request = pb::ApplicationCreateRequest { name, cache_memory_bytes: cache_memory, adopt };
+            Action::Create { name, cache_memory, cache_shards, adopt, environment } => {
+                let request = pb::ApplicationCreateRequest {
+                    name,
+                    cache_memory_bytes: cache_memory,
+                    adopt,
+                    cache_shards: cache_shards.unwrap_or(0),
+                };
                 client.write(&request).await?;
                 environment.print(context, &request.name).await
             }

@@ -113,7 +113,8 @@ async fn interrupt_restore(cluster: &Cluster) {
     for line in ["BEGIN origin a", put, put, "PIECE a 2 half", "PIECE b 3 half"] {
         quorate_resp::encode_request(&Vec::from_iter(format!("TRANSFER {line}").split(' ')), &mut requests);
     }
-    let answer = cluster.raw(0).call(pb::CacheExecuteRequest { id, requests: requests.into() }).await;
+    let answer =
+        cluster.raw(0).call(pb::CacheExecuteRequest { id, routed: false, requests: requests.into() }).await;
     let expected = ":1\r\n+OK\r\n+OK\r\n+OK\r\n-ERR another restore of this cache has begun\r\n";
     assert_eq!(answer.expect("executed").replies, expected);
 }

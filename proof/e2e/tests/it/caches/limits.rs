@@ -37,7 +37,7 @@ async fn a_creation_does_not_replace_the_password_of_another() {
     let begun = cluster.raw(0).call(pb::CacheCreateRequest { name: "jobs".into(), settings }).await;
     let id = begun.expect("created").cache.expect("a cache").id;
     let requests = "CONFIG SET first-requirepass first\r\n".into();
-    cluster.raw(0).call(pb::CacheExecuteRequest { id, requests }).await.expect("executed");
+    cluster.raw(0).call(pb::CacheExecuteRequest { id, routed: false, requests }).await.expect("executed");
     assert_refused(&cluster, &format!("cache create jobs --memory 8MB --port {port}"), "already exists");
     assert_eq!(Redis::at(&cluster, 0).call("AUTH first"), "OK");
     json(&cluster, 0, "cache set jobs --new-password");

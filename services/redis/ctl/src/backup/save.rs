@@ -28,7 +28,7 @@ pub(super) fn execute(session: &Session, id: u32, requests: &[u8]) -> Result<Vec
 }
 
 fn execute_once(session: &Session, connection: &Connection, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
-    let request = pb::CacheExecuteRequest { id, requests: Bytes::copy_from_slice(requests) };
+    let request = pb::CacheExecuteRequest { id, routed: false, requests: Bytes::copy_from_slice(requests) };
     let replies = session.wait(connection, connection.call(&request))?.replies;
     if replies.starts_with(b"-MASTERDOWN") || replies.starts_with(b"-LOADING") {
         return Err(connection.refused(&Status::unavailable("the cache has no leader that serves it")));
