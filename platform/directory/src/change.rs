@@ -3,7 +3,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::{CacheSettings, GroupKind, GroupSettings, Move, NodeSettings, Placement, Recovery, TrashChange};
+use crate::{
+    BalancingChange, CacheSettings, GroupKind, GroupSettings, Move, NodeSettings, Placement, Recovery,
+    TrashChange,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryChange {
@@ -108,6 +111,8 @@ pub enum DirectoryChange {
     /// Lets the balancer move these entries again. An entry stays pinned if another move has begun since.
     /// Requires level 7.
     Unpin(Vec<Move>),
+    /// Requires level 7.
+    Balancing(BalancingChange),
     /// Reports that a group had changed its voters before it learned of a recall, so that these are the
     /// sources. It is ignored once the move `during` is over. Requires level 7.
     Sources {

@@ -28,6 +28,9 @@ impl fmt::Debug for Directory {
         if !self.sharding.is_empty() {
             out.field("sharding", &self.sharding);
         }
+        if self.balancing != Default::default() {
+            out.field("balancing", &self.balancing);
+        }
         if !self.pins.is_empty() {
             out.field("pins", &self.pins);
         }

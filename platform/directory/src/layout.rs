@@ -47,6 +47,7 @@ layout!(enum DirectoryChange "keyspace: unknown change" {
     23 => Trash(change),
     24 => Initialized,
     25 => BackedUp { begun_ms },
+    50 => Balancing(change),
     90 => Sharding(change),
 });
 layout!(struct Administration { is_initialized, trash_retention_ms, last_backup_ms });

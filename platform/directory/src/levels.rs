@@ -85,6 +85,9 @@ pub const FULL_SURVEYS: u32 = 7;
 /// Leaders are spread for each kind of group.
 pub const LEADERS_BY_KIND: u32 = 7;
 
+/// The balancer weighs sizes and loads, and records the leaders that it chooses.
+pub const BALANCING: u32 = 7;
+
 /// The directory records the former targets of a recalled move.
 pub const RECALLS: u32 = 7;
 

@@ -23,6 +23,7 @@
 extern crate alloc;
 
 mod administration;
+mod balancing;
 mod caches;
 mod change;
 mod debug;
@@ -45,6 +46,7 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 pub use administration::Administration;
+pub use balancing::{Balancing, BalancingChange};
 pub use caches::{CacheSettings, Caches};
 pub use change::DirectoryChange;
 pub use entry::{DirectoryEntry, GroupSettings, Move, NodeSettings, Placement};
@@ -81,6 +83,7 @@ pub struct Directory {
     caches: Caches,
     sharding: Sharding,
     pins: BTreeSet<u32>,
+    balancing: Balancing,
     administration: Administration,
     trash: BTreeMap<u32, Trashed>,
 }
@@ -98,6 +101,7 @@ impl Default for Directory {
             caches: Caches::default(),
             sharding: Sharding::default(),
             pins: BTreeSet::new(),
+            balancing: Balancing::default(),
             administration: Administration::default(),
             trash: BTreeMap::new(),
         }
@@ -271,6 +275,7 @@ impl Directory {
             DirectoryChange::Zone { member, zone } => self.set_zone(*member, zone),
             DirectoryChange::Pin(placed) => self.pin(placed, voters)?,
             DirectoryChange::Unpin(moves) => self.unpin(moves),
+            DirectoryChange::Balancing(change) => self.change_balancing(change, voters)?,
             DirectoryChange::Sources { during, voters } => self.set_sources(*during, voters),
             DirectoryChange::Trash(change) => self.change_trash(change)?,
             DirectoryChange::Initialized => self.administration.is_initialized = true,

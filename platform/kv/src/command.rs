@@ -298,6 +298,7 @@ impl Command {
                 DirectoryChange::Zone { .. }
                 | DirectoryChange::Pin(_)
                 | DirectoryChange::Unpin(_)
+                | DirectoryChange::Balancing(_)
                 | DirectoryChange::Sharding(_)
                 | DirectoryChange::Sources { .. }
                 | DirectoryChange::Trash(_)

@@ -72,9 +72,9 @@ pub use memory::MemoryStorage;
 pub use meter::{Meter, unmetered};
 pub use outcome::{Applied, OpOutcome, OpResult, Outcome, RangeOutcome, TxnOutcome};
 pub use quorate_directory::{
-    Administration, CacheSettings, Caches, DEFAULT_KEYSPACE, Deletion, Directory, DirectoryChange,
-    DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild, Recovery, TrashChange,
-    Trashed, is_system_group, levels, original_name,
+    Administration, Balancing, BalancingChange, CacheSettings, Caches, DEFAULT_KEYSPACE, Deletion, Directory,
+    DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, Move, NodeSettings, Placement, Rebuild,
+    Recovery, TrashChange, Trashed, is_system_group, levels, original_name,
 };
 pub use quorate_directory::{
     CacheOptions, CacheSpec, MAX_CACHE_SHARDS, MigrationStep, SLOT_COUNT, ShardMap, Sharding, ShardingChange,

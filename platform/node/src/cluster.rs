@@ -17,6 +17,7 @@ mod service;
 mod space;
 mod stopping;
 mod survey;
+mod usage;
 
 use std::any::Any;
 use std::collections::BTreeMap;

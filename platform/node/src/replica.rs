@@ -45,6 +45,7 @@ use quorate_budget::{IndexMemory, Unsaved};
 use quorate_group::Replicated;
 use quorate_group::cluster::report::ReplicaReport;
 use quorate_kv::{Meta, State};
+pub use quorate_pool::meter::Meter;
 pub use quorate_pool::waiters;
 use quorate_protocol::NodeId;
 use quorate_storage::{StorageError, Store};
@@ -123,6 +124,8 @@ pub struct Replica {
     pub index: IndexMemory,
     pub unsaved: Unsaved,
     pub unsaved_log: UnsavedLog,
+    /// The processor time of ordering, applying and checkpoints, and what the kind's host adds.
+    pub meter: Arc<Meter>,
     checkpointed: Mutex<Progress>,
     pub checkpointer: Task,
     /// Generates ticks, unless this is the first group: see [`clock`].
@@ -162,6 +165,7 @@ impl Replica {
             index: IndexMemory::new(&node.accounts.indexes),
             unsaved: Unsaved::new(&node.accounts.unsaved),
             unsaved_log: UnsavedLog::default(),
+            meter: Arc::default(),
             checkpointed: Mutex::new(Progress::of_meta(meta)),
             checkpointer: node.pools.checkpoint.task(),
             ticker: node.pools.consensus.task(),

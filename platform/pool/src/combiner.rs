@@ -18,11 +18,15 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::meter::Meter;
 use crate::panics::uncontained;
 use crate::{Pool, Task};
 
 /// How many batches a caller processes before it leaves the rest to the combiner's task.
 const CALLER_BATCHES: usize = 4;
+
+/// One of this many batches is timed.
+const SAMPLING_PERIOD: u64 = 16;
 
 pub trait Work: Send + 'static {
     type Input: Send;
@@ -36,6 +40,7 @@ pub struct Combiner<W: Work> {
     inputs: Mutex<Vec<W::Input>>,
     value: Mutex<Value<W>>,
     task: Task,
+    meter: Arc<Meter>,
 }
 
 struct Value<W: Work> {
@@ -47,8 +52,13 @@ struct Value<W: Work> {
 
 impl<W: Work> Combiner<W> {
     pub fn new(work: W, pool: &Pool) -> Arc<Self> {
+        Self::metered(work, pool, Arc::default())
+    }
+
+    /// Like [`new`](Self::new), and counts the value's processor time in `meter`.
+    pub fn metered(work: W, pool: &Pool, meter: Arc<Meter>) -> Arc<Self> {
         let value = Mutex::new(Value { work, has_ended: false, taken: Vec::new() });
-        let combiner = Arc::new(Combiner { inputs: Mutex::default(), value, task: pool.task() });
+        let combiner = Arc::new(Combiner { inputs: Mutex::default(), value, task: pool.task(), meter });
         let weak = Arc::downgrade(&combiner);
         combiner.task.start(move || {
             weak.upgrade()?.run_inline();
@@ -114,7 +124,7 @@ impl<W: Work> Combiner<W> {
         let Value { work, has_ended, taken } = &mut *value;
         std::mem::swap(&mut *self.inputs.lock(), taken);
         if !*has_ended && !taken.is_empty() {
-            *has_ended = !uncontained(|| work.work(taken));
+            *has_ended = !self.meter.measure(SAMPLING_PERIOD, || uncontained(|| work.work(taken)));
         }
         taken.clear();
         drop(value);

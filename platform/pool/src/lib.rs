@@ -8,6 +8,7 @@
 //! | [`combiner`] | a value that is run by the threads that have inputs for it, and under load by a task |
 //! | [`FairSemaphore`] | permits for slow work, which users get in turn |
 //! | [`waiters`] | the requests that wait for an outcome from another thread |
+//! | [`meter`] | the processor time that one user of shared threads takes |
 //! | [`panics`] | marks the work whose panic the process survives |
 //! | [`workers`] | background tasks, each with a name and its last failure |
 //! | [`threads`], [`process`] | the process's limit of threads, and what it uses |
@@ -20,6 +21,7 @@
 pub mod combiner;
 mod fair_semaphore;
 pub mod mailbox;
+pub mod meter;
 pub mod panics;
 mod pool;
 pub mod process;

@@ -183,6 +183,7 @@ const APPLICATIONS: u8 = 16;
 const EVENTS: u8 = 17;
 const SHARDING: u8 = 90;
 const VOTING: u8 = 40;
+const BALANCING: u8 = 50;
 
 pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     let mut out = Writer::new();
@@ -229,6 +230,10 @@ pub(crate) fn encode_meta(meta: &Meta) -> Bytes {
     if *meta.members.voting() != Default::default() {
         out.u8(VOTING);
         meta.members.voting().encode(&mut out);
+    }
+    if let Some(directory) = meta.directory.as_ref().filter(|it| *it.balancing() != Default::default()) {
+        out.u8(BALANCING);
+        directory.balancing().encode(&mut out);
     }
     if let Some(directory) = meta.directory.as_ref().filter(|it| !it.sharding().is_empty()) {
         out.u8(SHARDING);
@@ -313,6 +318,7 @@ pub(crate) fn decode_meta(bytes: Bytes) -> Result<Meta, Malformed> {
             CACHES => directory_of(&mut meta).set_caches(Decode::decode(&mut input)?),
             SHARDING => directory_of(&mut meta).set_sharding(Decode::decode(&mut input)?),
             PINS => directory_of(&mut meta).set_pins(Decode::decode(&mut input)?),
+            BALANCING => directory_of(&mut meta).set_balancing(Decode::decode(&mut input)?),
             RECALLS => {
                 for earlier in directory_of(&mut meta).earlier_mut() {
                     *earlier = Decode::decode(&mut input)?;

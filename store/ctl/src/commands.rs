@@ -21,6 +21,7 @@ use crate::restore::RestoreFn;
 mod access;
 mod app;
 mod backup;
+mod balance;
 mod cluster;
 mod del;
 mod elect;
@@ -76,6 +77,7 @@ pub enum Command {
     Events(events::Events),
     Token(token::Token),
     Node(node::Nodes),
+    Balance(balance::Balance),
     Replicas(cluster::Replicas),
     Recover(cluster::Recover),
     Alarm(maintenance::Alarm),
@@ -138,6 +140,7 @@ impl Command {
             Command::Topic(topic) => topic.run(context).await,
             Command::Cache(cache) => cache.run(context).await,
             Command::App(app) => app.run(context).await,
+            Command::Balance(balance) => balance.run(context).await,
             Command::Trash(trash) => trash.run(context).await,
             Command::Events(events) => events.run(context).await,
             Command::Token(token) => token.run(context).await,

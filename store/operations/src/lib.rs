@@ -5,6 +5,7 @@
 //! | `enrollment`, [`token`], `certificates`, `defaults` | clusters of `quorate init` and `quorate join` |
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
+//! | `balancing` | `quorate balance` |
 //! | `events` | `quorate events` |
 //! | `activity` | the members' recent history, for the console |
 //! | `backup`, `transactions` | the two gRPC services whose methods belong to several services |
@@ -15,6 +16,7 @@
 mod activity;
 mod applications;
 mod backup;
+mod balancing;
 mod certificates;
 mod console;
 mod defaults;

@@ -8,6 +8,7 @@ use quorate_api::proto::quorate as pb;
 use crate::activity::Activity;
 use crate::applications::Applications;
 use crate::backup::Backups;
+use crate::balancing::Balancing;
 use crate::enrollment::Enrollment;
 use crate::events::Events;
 use crate::transactions::Transactions;
@@ -30,6 +31,11 @@ pub const APIS: &[Api] = &[
         name: pb::backups_server::NAME,
         dispatch: Some(|service, call| pb::backups_server::dispatch(Arc::new(Backups(service)), call)),
         routes: BACKUPS,
+    },
+    Api {
+        name: pb::balancing_server::NAME,
+        dispatch: Some(|service, call| pb::balancing_server::dispatch(Arc::new(Balancing(service)), call)),
+        routes: BALANCING,
     },
     Api {
         name: pb::events_server::NAME,
@@ -85,6 +91,16 @@ const BACKUPS: &[Route] = &[
     Route::new("TopicRestore", "")
         .event("restore topic", detail!(|it: pb::TopicRestoreRequest| restored_topic(it))),
     Route::new("RangeRestore", ""),
+];
+
+const BALANCING: &[Route] = &[
+    Route::new("BalancingGet", "balance/get"),
+    Route::new("BalancingSwitch", "balance/switch").event(
+        "balance",
+        detail!(|it: pb::BalancingSwitchRequest| String::from(if it.off { "off" } else { "on" })),
+    ),
+    Route::new("BalancingLimit", "balance/limit")
+        .event("balance", detail!(|it: pb::BalancingLimitRequest| format!("rate={}", it.rate_bytes))),
 ];
 
 const EVENTS: &[Route] = &[Route::new("EventList", "events/list").for_learners()];

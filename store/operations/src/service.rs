@@ -137,6 +137,9 @@ impl Service for Operations {
         let auth = self.cluster.users().unwrap_or_default();
         let mut warnings = certificates::warnings(&self.cluster.node.config);
         warnings.extend(auth.applications().live().filter_map(|application| upkeep::warning(application)));
+        if self.cluster.directory().balancing().is_off {
+            warnings.push("Balancing is off: `quorate balance on` resumes it.".into());
+        }
         if !auth.applications().is_empty() && self.cluster.directory().administration().last_backup_ms == 0 {
             warnings.push("No backup of the whole cluster is recorded: see `quorate backup`.".into());
         }

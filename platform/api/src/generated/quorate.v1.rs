@@ -1159,6 +1159,32 @@ pub struct BackupEntry {
     #[prost(string, tag = "5")]
     pub failure: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingGetRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingGetResponse {
+    /// True if replicas move only for repair, drains and zones.
+    #[prost(bool, tag = "1")]
+    pub off: bool,
+    /// The bytes per second that balancing may move to or from one member, on average.
+    #[prost(uint64, tag = "2")]
+    pub rate_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingSwitchRequest {
+    #[prost(bool, tag = "1")]
+    pub off: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingSwitchResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingLimitRequest {
+    /// 0 for the default.
+    #[prost(uint64, tag = "1")]
+    pub rate_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancingLimitResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObjectSummary {
     #[prost(string, tag = "1")]
@@ -3164,6 +3190,32 @@ pub mod backups_server {
             "SegmentSave" => call.unary(|request| async move { service.segment_save(request).await }),
             "TopicRestore" => call.unary(|request| async move { service.topic_restore(request).await }),
             "RangeRestore" => call.bidirectional(|request| async move { service.range_restore(request).await }),
+            _ => call.unknown(),
+        }
+    }
+}
+pub mod balancing_server {
+    use super::*;
+    use crate::rpc::*;
+
+    pub const NAME: &str = "quorate.v1.Balancing";
+
+    rpc!(Unary, "/quorate.v1.Balancing/BalancingGet", BalancingGetRequest => BalancingGetResponse);
+    rpc!(Unary, "/quorate.v1.Balancing/BalancingSwitch", BalancingSwitchRequest => BalancingSwitchResponse);
+    rpc!(Unary, "/quorate.v1.Balancing/BalancingLimit", BalancingLimitRequest => BalancingLimitResponse);
+
+    #[tonic::async_trait]
+    pub trait Balancing: Send + Sync + 'static {
+        async fn balancing_get(&self, request: Request<BalancingGetRequest>) -> RpcResult<BalancingGetResponse>;
+        async fn balancing_switch(&self, request: Request<BalancingSwitchRequest>) -> RpcResult<BalancingSwitchResponse>;
+        async fn balancing_limit(&self, request: Request<BalancingLimitRequest>) -> RpcResult<BalancingLimitResponse>;
+    }
+
+    pub fn dispatch(service: std::sync::Arc<impl Balancing>, call: Call) -> ResponseFuture {
+        match call.method() {
+            "BalancingGet" => call.unary(|request| async move { service.balancing_get(request).await }),
+            "BalancingSwitch" => call.unary(|request| async move { service.balancing_switch(request).await }),
+            "BalancingLimit" => call.unary(|request| async move { service.balancing_limit(request).await }),
             _ => call.unknown(),
         }
     }

@@ -41,6 +41,7 @@ pub struct MemberReport {
     /// The resident memory with the memory limit, each budget, and then the groups that hold most. These have
     /// their kind and name as the name, and a limit of 0.
     pub memory: Vec<MemoryUsage>,
+    pub usage: Usage,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +49,21 @@ pub struct MemoryUsage {
     pub name: String,
     pub used_bytes: u64,
     pub limit_bytes: u64,
+}
+
+/// What a member's replicas use. A *load* is in microseconds of processor time per second, and is the mean of
+/// about half a minute.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The bytes of each replica and each volume on the disk, by id. An empty volume may be absent. The map
+    /// is empty if nothing has been measured.
+    pub bytes: BTreeMap<GroupId, u64>,
+    /// The load of each replica that has any.
+    pub load: BTreeMap<GroupId, u64>,
+    pub process_load: u64,
+    /// Folders with the same id share a file system, also those of different members. 0 means not known.
+    pub data_disk_id: u64,
+    pub files_disk_id: u64,
 }
 
 /// A report in the encoding of level 7.
@@ -175,6 +191,7 @@ impl Encode for FullReport {
         out.flags([self.0.is_outdated]);
         out.u64(self.0.withheld_bytes);
         self.0.memory.encode(out);
+        self.0.usage.encode(out);
     }
 }
 
@@ -187,11 +204,13 @@ impl Decode for FullReport {
         [report.is_outdated] = input.flags()?;
         report.withheld_bytes = input.u64()?;
         report.memory = Decode::decode(input)?;
+        report.usage = Decode::decode(input)?;
         Ok(FullReport(report))
     }
 }
 
 layout!(struct ReplicaReport { membership, last, chosen, lagging; flags is_leader, is_repairing });
 layout!(struct BlocksReport { missing, left_out; flags is_counted, is_usable, is_full });
+layout!(struct Usage { bytes, load, process_load, data_disk_id, files_disk_id });
 layout!(struct DiskSpace { used_bytes, free_bytes });
 layout!(struct MemoryUsage { name, used_bytes, limit_bytes });

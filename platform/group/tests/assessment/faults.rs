@@ -2,7 +2,7 @@
 
 use quorate_golden::encodings::{Form, check, variant};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{Dropout, FullReport, MemoryUsage};
+use quorate_group::cluster::report::{Dropout, FullReport, MemoryUsage, Usage};
 
 use super::*;
 
@@ -167,6 +167,13 @@ fn the_encodings_are_those_of_level_7() {
         },
         is_outdated: true,
         withheld_bytes: 5,
+        usage: Usage {
+            bytes: [(2, 8)].into(),
+            load: [(2, 9)].into(),
+            process_load: 10,
+            data_disk_id: 11,
+            files_disk_id: 12,
+        },
         memory: vec![MemoryUsage { name: "a".into(), used_bytes: 6, limit_bytes: 7 }],
         ..MemberReport::default()
     };

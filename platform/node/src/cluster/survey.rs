@@ -16,8 +16,10 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_group::cluster::assessment::{Health, Survey};
 use quorate_group::cluster::refusals::{Cause, Causes, Refusals};
-use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport};
+use quorate_group::cluster::report::{BlocksReport, DiskSpace, FullReport, MemberReport, Usage};
 use quorate_kv::levels;
+use quorate_pool::meter::Rate;
+use quorate_pool::process;
 use quorate_protocol::{NodeId, layout};
 use tokio::time::timeout;
 
@@ -93,6 +95,8 @@ pub(super) struct Surveys {
     disks: Probe<[DiskSpace; 2]>,
     refusals: Probe<Refusals>,
     states: Probe<States>,
+    usage: Probe<Usage>,
+    process_load: Rate,
 }
 
 /// The parts of a report that the guards depend on, and that need locks which are held during disk access.
@@ -203,8 +207,9 @@ impl Cluster {
         if self.node.shutdown.is_draining() {
             return None;
         }
-        let Surveys { disks, refusals, states, .. } = &self.surveys;
-        let (_, _, is_recent) = tokio::join!(
+        let Surveys { disks, refusals, states, usage, process_load, .. } = &self.surveys;
+        let (_, _, _, is_recent) = tokio::join!(
+            usage.refresh(PROBE_TIMEOUT, self.deferred(Self::measure_usage)),
             disks.refresh(PROBE_TIMEOUT, self.deferred(Self::measure_disks)),
             refusals.refresh(PROBE_TIMEOUT, self.deferred(Self::find_refusals)),
             states.refresh(STATES_TIMEOUT, self.deferred(Self::inspect_states)),
@@ -219,6 +224,7 @@ impl Cluster {
             replicas.entry(group).and_modify(|replica| replica.lagging.push(NodeId(self.member())));
         }
         let dropout = self.node.peers.detector().condition().dropout;
+        let process_load = process_load.update(1000 * process::resident_bytes_and_cpu_ms().1);
         Some(MemberReport {
             replicas,
             blocks,
@@ -231,6 +237,7 @@ impl Cluster {
             is_outdated: !is_recent,
             withheld_bytes: self.node.disk_limits.withheld_bytes(),
             memory: self.memory_usage(),
+            usage: Usage { process_load, ..usage.last() },
         })
     }
 

@@ -124,7 +124,8 @@ impl<H: KindHost> SharedMachine<H> {
 pub fn start<H: KindHost>(host: &Arc<H>) -> Arc<dyn AnyMachine> {
     let mut applier = Applier { host: Arc::clone(host), outputs: Vec::new() };
     applier.step(Input::Restored);
-    let applier = Combiner::new(applier, &host.replica().node.pools.apply);
+    let applier =
+        Combiner::metered(applier, &host.replica().node.pools.apply, Arc::clone(&host.replica().meter));
     let running = Arc::new(Running { host: Arc::clone(host), applier, has_deferred: false.into() });
     assert!(host.machine().applier.set(Arc::downgrade(&running)).is_ok(), "a machine is started once");
     running

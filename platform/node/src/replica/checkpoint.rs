@@ -93,7 +93,10 @@ pub fn start(replica: &Arc<Replica>, machine: &Arc<dyn AnyMachine>) {
         seen: saved,
         is_polling: false,
     };
-    replica.checkpointer.start(move || checkpointer.turn().map(|delay| Instant::now() + delay));
+    let meter = Arc::clone(&replica.meter);
+    replica
+        .checkpointer
+        .start(move || meter.measure(1, || checkpointer.turn()).map(|delay| Instant::now() + delay));
 }
 
 struct Checkpointer {

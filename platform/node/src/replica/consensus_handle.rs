@@ -26,7 +26,7 @@ pub fn connect<C: Core>(
 ) -> Arc<Combiner<Driver<C>>> {
     let in_progress = Arc::new(InProgress::default());
     let driver = Driver::new(Arc::clone(replica), orderer, Arc::clone(machine), Arc::clone(&in_progress));
-    let core = Combiner::new(driver, &replica.node.pools.consensus);
+    let core = Combiner::metered(driver, &replica.node.pools.consensus, Arc::clone(&replica.meter));
     let handle = ConsensusHandle { core: Arc::downgrade(&core), in_progress };
     assert!(
         replica.handles.set((Box::new(handle.clone()), Arc::downgrade(machine))).is_ok(),

@@ -123,6 +123,22 @@ fn pins_are_a_part_of_their_own() {
 }
 
 #[test]
+fn balancing_is_a_part_of_its_own() {
+    let meta = |directory: &Directory| Meta { directory: Some(directory.clone().into()), ..Meta::default() };
+    let mut directory = Directory::default();
+    let before = encode_meta(&meta(&directory));
+    directory.set_balancing(quorate_kv::Balancing {
+        is_off: true,
+        chosen_rate_bytes: 2,
+        leaders: [(3, 4)].into(),
+    });
+    let data = encode_meta(&meta(&directory));
+    let part = [50, 1, 2, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
+    assert_eq!(data, [&before[..], &part].concat());
+    assert_eq!(decode_meta(data), Ok(meta(&directory)));
+}
+
+#[test]
 fn recalls_are_a_part_of_their_own() {
     let meta = |earlier| {
         let entries = [("a".to_owned(), DirectoryEntry { id: 2, earlier, ..DirectoryEntry::default() })];

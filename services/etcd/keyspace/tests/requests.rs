@@ -178,6 +178,13 @@ fn keyspace_change() -> impl Strategy<Value = DirectoryChange> {
         strategy!(DirectoryChange::Zone { member, zone: name() }),
         strategy!(Placement { id, replicas: members() }).prop_map(DirectoryChange::Pin),
         vec(strategy!(Move { id, generation }), 0..3).prop_map(DirectoryChange::Unpin),
+        prop_oneof![
+            strategy!(BalancingChange::Switch { is_off }),
+            any::<u64>().prop_map(BalancingChange::Rate),
+            (any::<(u32, u64)>(), vec(strategy!(Placement { id, replicas: members() }), 0..3))
+                .prop_map(|(leader, placed)| BalancingChange::Leaders { leaders: [leader].into(), placed }),
+        ]
+        .prop_map(DirectoryChange::Balancing),
         Just(DirectoryChange::Initialized),
         strategy!(DirectoryChange::BackedUp { begun_ms }),
         administration::trash_change().prop_map(DirectoryChange::Trash),

@@ -21,6 +21,8 @@ use parking_lot::Mutex;
 use quorate_cache::{Address, Input, Request};
 use quorate_commands::{Answer, LocalCall};
 use quorate_node::panics::uncontained;
+use quorate_node::replica::Meter;
+use quorate_node::replica::apply::KindHost;
 use quorate_protocol::NodeId;
 use tokio::task::spawn_blocking;
 
@@ -37,6 +39,9 @@ use driver::{Driver, Next};
 /// How often a thread tries to lock the cache before it queues its call. Most calls take under a microsecond.
 const LOCK_ATTEMPTS: usize = 64;
 
+/// One of this many calls and short turns is timed for the replica's load.
+const SAMPLING_PERIOD: u64 = 128;
+
 /// A follower lets entries gather for this long, which saves a wake-up for each.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(5);
 
@@ -51,6 +56,7 @@ pub struct Runner {
     /// The replica to which the cache's task will transfer the leadership when it next runs.
     successor: Mutex<Option<NodeId>>,
     is_stopping: AtomicBool,
+    meter: Arc<Meter>,
 }
 
 impl Runner {
@@ -63,6 +69,7 @@ impl Runner {
             figures: Mutex::default(),
             successor: Mutex::default(),
             is_stopping: false.into(),
+            meter: Arc::clone(&journal.replica().meter),
         })
     }
 
@@ -72,7 +79,8 @@ impl Runner {
             for _ in 0..LOCK_ATTEMPTS {
                 match self.driver.try_lock().as_deref_mut() {
                     Some(Some(driver)) if self.inbox.is_empty() => {
-                        return uncontained(|| driver.call(address, request));
+                        let call = || uncontained(|| driver.call(address, request));
+                        return self.meter.measure(SAMPLING_PERIOD, call);
                     }
                     Some(_) => break,
                     None => std::hint::spin_loop(),
@@ -155,7 +163,8 @@ impl Runner {
         let driver = driver.as_mut().expect("only the task removes the driver");
         let successor = self.successor.lock().take();
         successor.inspect(|successor| driver.resign(*successor));
-        let next = driver.turn(may_take_long);
+        let period = if may_take_long { 1 } else { SAMPLING_PERIOD };
+        let next = self.meter.measure(period, || driver.turn(may_take_long));
         self.figures.lock().update(driver.cache(), monotonic_ms());
         next
     }
