@@ -7,6 +7,7 @@
 //! | `admission` | the only way from a call to the cluster |
 //! | [`audit`] | turns a call into an event |
 //! | [`guards`] | refuses commands that would make data unavailable |
+//! | [`placement`] | zones and moves, in the status |
 //! | [`resources`] | a service's part in applications |
 //! | [`trash`] | groups in the trash |
 //! | [`console`] | serves the files of the console |
@@ -20,6 +21,7 @@ pub mod audit;
 pub mod console;
 pub mod guards;
 mod member;
+pub mod placement;
 mod registry;
 pub mod resources;
 mod route;

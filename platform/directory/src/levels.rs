@@ -115,6 +115,12 @@ pub const SHARDED_CACHES: u32 = 7;
 /// A cache can have a port for Memcached's protocol.
 pub const MEMCACHED: u32 = 7;
 
+/// Volumes are added as the cluster grows, and uploads choose among them by weights.
+pub const ADDED_VOLUMES: u32 = 7;
+
+/// Shards are added as the cluster grows, and a topic records how many it uses.
+pub const ADDED_SHARDS: u32 = 7;
+
 /// Shards store their limits.
 pub const SHARD_LIMITS: u32 = 7;
 

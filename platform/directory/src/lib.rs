@@ -38,6 +38,7 @@ mod recovery;
 mod shard_map;
 mod sharding;
 mod trash;
+mod volumes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -73,6 +74,8 @@ const FIRST_GROUP: u32 = 1;
 pub struct Directory {
     last_id: u32,
     keyspaces: BTreeMap<String, DirectoryEntry>,
+    /// The full name of each volume, by id.
+    volumes: BTreeMap<u32, String>,
     /// Placement settings by member id. Members without settings are absent.
     nodes: BTreeMap<u64, NodeSettings>,
     store_id: Option<u64>,
@@ -93,6 +96,7 @@ impl Default for Directory {
         Directory {
             last_id: FIRST_GROUP,
             keyspaces: BTreeMap::new(),
+            volumes: BTreeMap::new(),
             nodes: BTreeMap::new(),
             store_id: None,
             replicas: None,
@@ -121,7 +125,8 @@ impl Directory {
         let is_sound = ids.first().is_none_or(|&first| first > FIRST_GROUP)
             && ids.last().is_none_or(|&last| last <= last_id)
             && ids.is_sorted_by(|a, b| a < b);
-        is_sound.then_some(Directory { last_id, keyspaces, nodes, ..Directory::default() })
+        let volumes = volumes::index(&keyspaces);
+        is_sound.then_some(Directory { last_id, keyspaces, volumes, nodes, ..Directory::default() })
     }
 
     /// Returns the greatest id that was ever given to a group or volume.
@@ -287,6 +292,7 @@ impl Directory {
     }
 
     fn remove(&mut self, id: u32) -> Result<(), Error> {
+        self.volumes.remove(&id);
         if self.is_further_shard(id) {
             return Err(Error::NotFound);
         }
@@ -382,6 +388,7 @@ impl Directory {
             replicas,
             ..DirectoryEntry::default()
         };
+        self.volumes.extend((kind == GroupKind::Volume).then(|| (keyspace.id, name.clone())));
         self.keyspaces.insert(name, keyspace);
         Ok(())
     }

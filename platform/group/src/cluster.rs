@@ -15,6 +15,7 @@ pub mod guards;
 pub mod links;
 pub mod placement;
 pub mod placement_status;
+pub mod progress;
 pub mod recovery;
 pub mod refusals;
 mod replicas;

@@ -6,6 +6,7 @@
 
 mod disk;
 mod folder;
+mod growth;
 mod host;
 mod scrub_file;
 mod watch;
@@ -74,6 +75,8 @@ impl RunningVolumes {
         for worker in own.into_iter().chain(self.volumes.workers()) {
             cluster.node.spawn_when_ready(runtime, worker);
         }
+        let growth = growth::run(Arc::clone(cluster), self.volumes.clone());
+        cluster.node.spawn_when_ready(runtime, ("volume-growth", Box::pin(growth)));
         let volumes = self.volumes.clone();
         cluster.rpc.serve::<BlockCalls, _>(runtime, move |request| {
             let volumes = volumes.clone();

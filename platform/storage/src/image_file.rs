@@ -54,6 +54,12 @@ impl ImageReader {
         &self.meta
     }
 
+    /// Returns the share of the records' bytes that has been read, in thousandths.
+    pub fn read_permille(&self) -> u32 {
+        self.seen.in_use.saturating_mul(1000).checked_div(self.reading.tally.in_use).unwrap_or(0).min(1000)
+            as u32
+    }
+
     /// Returns the next part of the image's byte stream, or `None` after the last.
     ///
     /// # Errors

@@ -46,8 +46,8 @@ pub struct DiskState {
     pub has_unlisted: bool,
 }
 
-/// The progress of a member's background scrub. The scrub reads one volume per time slot. `turn` is the slot
-/// that it is working on, and `next` is the next block to read.
+/// The progress of a member's background scrub. `turn` is the time slot whose volumes it is reading, and
+/// `next` is the next block to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubPosition {
     pub turn: u64,

@@ -32,6 +32,7 @@ mod blob;
 mod clocks;
 mod error;
 pub mod folder;
+pub mod growth;
 mod host;
 mod member;
 mod message;

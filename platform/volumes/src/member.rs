@@ -5,6 +5,7 @@
 //! | `volumes` | the handle that all tasks share |
 //! | `owners` | finds the groups that own blobs |
 //! | `writer`, `download` | upload blobs to the replicas of a volume, and download them |
+//! | `growth` | adds volumes, and chooses the volume of an upload |
 //! | `serve` | answers other members |
 //! | `heartbeat` | finds members that hang, and sends hints to members that have missed blocks |
 //! | `repair` | runs `fetch`, `garbage` and `moves` in rounds |
@@ -24,6 +25,7 @@ mod background;
 mod download;
 mod fetch;
 mod garbage;
+mod growth;
 mod health;
 mod heartbeat;
 mod losses;

@@ -3,6 +3,7 @@
 //! The encoding must not use the tags 1, 2 and 12 for requests, or 2, 3 and 9 for responses: the S3 service
 //! sends its own messages with these tags over the same connections.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -74,6 +75,8 @@ pub enum Request {
         block_bytes: u32,
         source: Bytes,
     },
+    /// Replaces the member's [weights](crate::growth::Plan::weights) of volumes. Needs level 7.
+    UploadWeights(BTreeMap<u32, u8>),
 }
 
 impl Request {
@@ -162,6 +165,7 @@ layout!(enum Request "request: unknown kind" {
     18 => Blocks(from),
     19 => Retain { owner, blobs },
     20 => Derive { block, block_bytes, source },
+    60 => UploadWeights(weights),
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,

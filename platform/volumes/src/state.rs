@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::task::Waker;
 
@@ -44,6 +45,8 @@ pub struct MemberState {
     /// The members that have announced a full disk, each with the time of its announcement.
     pub(crate) full: BTreeMap<u64, (FreeSpace, u64)>,
     pub(crate) peers: BTreeMap<u64, Peer>,
+    /// The [weights](crate::growth::Plan::weights) that the first group's leader has sent last.
+    pub(crate) upload_weights: Arc<BTreeMap<u32, u8>>,
     pub(crate) clocks: Clocks,
     pub(crate) repair: Signal,
     pub(crate) scrub: Signal,

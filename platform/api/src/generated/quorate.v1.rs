@@ -975,7 +975,7 @@ pub struct TopicsPlanRequest {}
 pub struct TopicsPlanResponse {
     #[prost(message, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<SavedGroup>,
-    /// The number of shards.
+    /// The number of shards that hold consumer groups.
     #[prost(uint32, tag = "2")]
     pub shards: u32,
     /// Kafka's broker settings that have been set for the cluster.
@@ -1877,6 +1877,9 @@ pub struct ClusterStatusResponse {
     pub zones: ::prost::alloc::vec::Vec<ZoneHealth>,
     #[prost(message, repeated, tag = "12")]
     pub stalled_moves: ::prost::alloc::vec::Vec<StalledMoves>,
+    /// The moves that have begun and not ended.
+    #[prost(message, repeated, tag = "60")]
+    pub moves: ::prost::alloc::vec::Vec<MoveProgress>,
     /// When the last complete backup began, in milliseconds since the Unix epoch; 0 if none is recorded.
     #[prost(uint64, tag = "13")]
     pub last_backup_ms: u64,
@@ -1893,6 +1896,48 @@ pub struct ZoneHealth {
     /// The number of groups and volumes that would have no quorum of current replicas without this zone.
     #[prost(uint32, tag = "3")]
     pub at_risk: u32,
+}
+/// The move of one group or volume. Its sizes are 0 below level 7.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveProgress {
+    /// As in GroupHealth.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, repeated, tag = "3")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "4")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "5")]
+    pub done_bytes: u64,
+    /// The size of the largest replica, times the number of joining members.
+    #[prost(uint64, tag = "6")]
+    pub total_bytes: u64,
+}
+/// What a member holds, and how busy it is.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberUsage {
+    /// The replicas of groups that the directory assigns to the member, besides the default keyspace.
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+    #[prost(uint32, tag = "2")]
+    pub volumes: u32,
+    /// The groups of all kinds that the member leads.
+    #[prost(uint32, tag = "3")]
+    pub leaders: u32,
+    /// False if the member has not answered, and below level 7. `stored_bytes` and `cpu_millicores` are then 0.
+    #[prost(bool, tag = "4")]
+    pub is_measured: bool,
+    /// The size of its replicas and volumes.
+    #[prost(uint64, tag = "5")]
+    pub stored_bytes: u64,
+    /// The recent processor time of its process; 1,000 is one core.
+    #[prost(uint64, tag = "6")]
+    pub cpu_millicores: u64,
+    /// What must still be copied before the member is empty, if it is drained.
+    #[prost(uint64, tag = "7")]
+    pub bytes_to_drain: u64,
 }
 /// The moves of replicas that cannot finish at present, for one cause.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1928,6 +1973,8 @@ pub struct MemberHealth {
     /// The file system of the member's blocks, which may be the same as `data_disk`.
     #[prost(message, optional, tag = "5")]
     pub files_disk: ::core::option::Option<DiskSpace>,
+    #[prost(message, optional, tag = "60")]
+    pub usage: ::core::option::Option<MemberUsage>,
     /// `disk-stalled` or `disk-full` if the member runs but its replicas take no part, and otherwise empty.
     #[prost(string, tag = "6")]
     pub dropout: ::prost::alloc::string::String,

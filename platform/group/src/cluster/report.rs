@@ -31,6 +31,8 @@ pub struct MemberReport {
     pub undecided: BTreeSet<GroupId>,
     /// The members that this one has no connection to, or that do not answer its pings.
     pub unreached: BTreeSet<u64>,
+    /// How much of each snapshot that this member is sending has been sent, by group and receiver.
+    pub snapshot_permille: BTreeMap<(GroupId, u64), u32>,
     pub dropout: Option<Dropout>,
     pub refusals: Refusals,
     /// True if the member could not inspect its replicas' states in time. `blocks` and `undecided` are then
@@ -186,6 +188,7 @@ impl Encode for FullReport {
     fn encode(&self, out: &mut Writer) {
         self.0.encode(out);
         self.0.unreached.encode(out);
+        self.0.snapshot_permille.encode(out);
         self.0.dropout.encode(out);
         self.0.refusals.encode(out);
         out.flags([self.0.is_outdated]);
@@ -199,6 +202,7 @@ impl Decode for FullReport {
     fn decode(input: &mut Reader) -> Result<Self, Malformed> {
         let mut report = MemberReport::decode(input)?;
         report.unreached = Decode::decode(input)?;
+        report.snapshot_permille = Decode::decode(input)?;
         report.dropout = Decode::decode(input)?;
         report.refusals = Decode::decode(input)?;
         [report.is_outdated] = input.flags()?;

@@ -232,6 +232,7 @@ impl Cluster {
             files_disk,
             undecided,
             unreached: self.unreached(),
+            snapshot_permille: self.node.peers.snapshot_permille(),
             dropout,
             refusals: refusals.last(),
             is_outdated: !is_recent,

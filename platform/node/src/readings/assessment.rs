@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use prometheus_client::metrics::MetricType::Gauge;
 use quorate_group::cluster::assessment::{self, Health, State};
+use quorate_group::cluster::progress::MoveProgress;
 use quorate_group::cluster::report::{DiskSpace, Dropout, MemberReport};
 use quorate_kv::GroupKind;
 
@@ -21,7 +22,27 @@ pub fn families(cluster: &Cluster) -> Vec<Family> {
     let mut families = vec![one(Gauge, "quorate_cluster_fault_tolerance", help, tolerance), by_state(groups)];
     families.extend(survey.report(cluster.member()).into_iter().flat_map(disks));
     families.extend(faults(&assessed, cluster.member()));
+    families.extend(moves(&survey.moves()));
     families
+}
+
+fn moves(moves: &[MoveProgress]) -> [Family; 3] {
+    let sum = |read: fn(&MoveProgress) -> u64| moves.iter().map(read).fold(0, u64::saturating_add) as i64;
+    [
+        one(Gauge, "quorate_cluster_moves", "Groups and volumes that are moving", moves.len() as i64),
+        one(
+            Gauge,
+            "quorate_cluster_move_bytes",
+            "Bytes that the running moves copy in all",
+            sum(|it| it.total_bytes),
+        ),
+        one(
+            Gauge,
+            "quorate_cluster_move_done_bytes",
+            "Bytes that the running moves have copied",
+            sum(|it| it.done_bytes),
+        ),
+    ]
 }
 
 fn faults(Assessed { survey, refusals, .. }: &Assessed, own: u64) -> [Family; 4] {

@@ -1,13 +1,14 @@
 //! The *scrub*: reads blocks only to verify them, so that damage is repaired while other replicas are still
 //! intact.
 //!
-//! Wall-clock time is divided into *turns*, and one volume is scrubbed in each turn. A member saves its
-//! position, resumes from there after a restart, and catches up on the turns that it has missed.
+//! Wall-clock time is divided into *turns*, one for each initial volume. A member saves its position, resumes
+//! from there after a restart, and catches up on the turns that it has missed. Added volumes share these
+//! turns. Shorter turns would be numbered differently, so that each growth would skip or repeat volumes.
 
 use alloc::format;
 use alloc::vec::Vec;
 
-use quorate_directory::GroupKind;
+use quorate_directory::{Directory, GroupKind};
 
 use super::volumes::Volumes;
 use crate::blob::BlockId;
@@ -33,15 +34,14 @@ impl Volumes {
         let mut saved = self.host.scrub_position().await;
         loop {
             let directory = self.host.directory();
-            let volumes: Vec<u32> =
-                directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume.id).collect();
+            let turns = volumes_by_turn(&directory, self.options.volumes as usize);
             let (turn, into_ms) = (self.wall_ms() / turn_ms, self.wall_ms() % turn_ms);
-            let mut position = resume(saved, turn, volumes.len() as u64);
-            if position.turn <= turn && !volumes.is_empty() && !self.is_scrub_asked() {
+            let mut position = resume(saved, turn, turns.len() as u64);
+            if position.turn <= turn && !turns.is_empty() && !self.is_scrub_asked() {
                 // Add the member's id, so that the replicas of a volume tend to scrub it in different time
                 // slots. That spreads the checks of the volume's copies over time.
-                let at = position.turn.wrapping_add(self.host.member()) % volumes.len() as u64;
-                self.scrub_slowly(volumes[at as usize], &mut position).await;
+                let at = position.turn.wrapping_add(self.host.member()) % turns.len() as u64;
+                self.scrub_turn(&turns[at as usize], &mut position).await;
                 saved = Some(position);
             } else if self.wait(|state| &mut state.scrub, Some(turn_ms - into_ms)).await {
                 self.scrub_everything().await;
@@ -55,14 +55,24 @@ impl Volumes {
         self.state(|state| state.scrub.is_set)
     }
 
-    /// Scrubs a volume from `position` to its last block, and then advances `position` to the next time slot
-    /// (`turn`). Stops early if a full scrub is requested.
-    async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition) {
+    /// Scrubs the next of a turn's volumes.
+    async fn scrub_turn(&self, volumes: &[u32], position: &mut ScrubPosition) {
+        let at = volumes.iter().position(|id| *id == position.next.volume).unwrap_or(0);
+        let end = match volumes.get(at + 1) {
+            Some(id) => ScrubPosition { turn: position.turn, next: BlockId::first_of(*id) },
+            None => ScrubPosition { turn: position.turn + 1, next: BlockId::default() },
+        };
+        self.scrub_slowly(volumes[at], position, end).await;
+    }
+
+    /// Scrubs a volume from `position` to its last block, and then advances `position` to `end`. Stops early
+    /// if a full scrub is requested.
+    async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition, end: ScrubPosition) {
         if position.next.volume != volume {
             position.next = BlockId::first_of(volume);
         }
         let (turn, mut tally) = (position.turn, None);
-        while position.turn == turn && !self.is_scrub_asked() {
+        while *position != end && !self.is_scrub_asked() {
             let page = self.blocks_of(position.next, PAGE_BLOCKS);
             if tally.is_none() && !page.is_empty() {
                 self.host.log(Severity::Info, format_args!("the scrub of volume {volume} begins"));
@@ -73,12 +83,12 @@ impl Volumes {
             }
             *position = match page.last() {
                 Some(last) => ScrubPosition { turn, next: last.next() },
-                None => ScrubPosition { turn: turn + 1, next: BlockId::default() },
+                None => end,
             };
             self.host.save_scrub_position(*position).await;
         }
         if let Some(tally) = tally {
-            let verb = if position.turn == turn { "pauses" } else { "ends" };
+            let verb = if *position == end { "ends" } else { "pauses" };
             self.log_tally(&format!("the scrub of volume {volume} {verb}"), &tally);
         }
     }
@@ -120,12 +130,20 @@ impl Volumes {
     }
 }
 
-/// Returns the position at which the scrub resumes. The scrub reads one volume per time slot, and `turn` is
-/// the current slot. The scrub catches up on missed slots, but goes back at most one cycle through all
-/// volumes. A saved position beyond the next slot is ignored, because it comes from a clock that was ahead.
-fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPosition {
+/// Distributes the volumes over at most `count` turns. A volume keeps its turn when others are added.
+fn volumes_by_turn(directory: &Directory, count: usize) -> Vec<Vec<u32>> {
+    let mut volumes = Vec::from_iter(directory.of_kind(GroupKind::Volume));
+    volumes.sort_by_key(|(name, _)| name.parse::<usize>().ok().filter(|number| *number >= count));
+    let count = count.max(1).min(volumes.len());
+    (0..count).map(|turn| volumes[turn..].iter().step_by(count).map(|(_, it)| it.id).collect()).collect()
+}
+
+/// Returns the position at which the scrub resumes in the current `turn`. The scrub catches up on missed
+/// turns, but goes back at most one cycle of `turns`. A saved position beyond the next turn is ignored,
+/// because it comes from a clock that was ahead.
+fn resume(saved: Option<ScrubPosition>, turn: u64, turns: u64) -> ScrubPosition {
     let beginning = |turn| ScrubPosition { turn, next: BlockId::default() };
-    let earliest = (turn + 1).saturating_sub(volumes.max(1));
+    let earliest = (turn + 1).saturating_sub(turns.max(1));
     match saved {
         Some(saved) if saved.turn < earliest => beginning(earliest),
         Some(saved) if saved.turn <= turn + 1 => saved,
@@ -136,6 +154,20 @@ fn resume(saved: Option<ScrubPosition>, turn: u64, volumes: u64) -> ScrubPositio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn added_volumes_share_the_turns() {
+        let mut directory = Directory::default();
+        let [before, after] = [0..3, 3..11].map(|numbers| {
+            let groups = numbers.map(|number| (format!("{number}"), Vec::new())).collect();
+            let kind = GroupKind::Volume;
+            let change = quorate_directory::DirectoryChange::CreateAll { kind, write_quorum: 0, groups };
+            directory.change(&change, &[1]).unwrap();
+            volumes_by_turn(&directory, 3)
+        });
+        assert_eq!(before, [[2], [3], [4]]);
+        assert_eq!(after, [&[2, 5, 8, 11][..], &[3, 6, 9, 12], &[4, 7, 10]]);
+    }
 
     #[test]
     fn missed_turns_are_made_up_for_once() {

@@ -37,6 +37,10 @@ impl Volumes {
                 self.state(|state| state.full.insert(member, said));
                 Response::Done
             }
+            Request::UploadWeights(weights) => {
+                self.state(|state| state.upload_weights = weights.into());
+                Response::Done
+            }
             Request::Report => Response::Report(self.report()),
             Request::Repair => {
                 let report = self.report();

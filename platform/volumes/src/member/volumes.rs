@@ -25,8 +25,7 @@ pub struct Options {
     pub block_bytes: u32,
     /// The number of blocks that a download reads at a time; at least 1.
     pub read_blocks: usize,
-    /// The number of volumes. All of them are created together with the first owner. Data is spread over the
-    /// members in whole volumes, so an even spread needs many more volumes than members.
+    /// The number of volumes that are created with the first owner. More are [added](crate::growth) later.
     pub volumes: u32,
     /// The interval at which an owner raises its epoch.
     pub sweep_ms: u64,
@@ -212,8 +211,7 @@ impl Volumes {
 
     /// Returns a volume from this member's directory.
     pub(super) fn volume(&self, id: u32) -> Option<DirectoryEntry> {
-        let directory = self.host.directory();
-        directory.of_kind(GroupKind::Volume).map(|(_, volume)| volume).find(|volume| volume.id == id).cloned()
+        self.host.directory().volume(id).cloned()
     }
 
     /// Returns the volumes that the directory assigns to this member, as a map from id to generation.

@@ -14,7 +14,7 @@ use core::future::poll_fn;
 use core::task::Poll;
 
 use bytes::{Bytes, BytesMut};
-use quorate_directory::{DirectoryEntry, GroupKind};
+use quorate_directory::DirectoryEntry;
 
 use super::volumes::Volumes;
 use crate::blob::{Blob, BlobId, BlockId};
@@ -129,7 +129,7 @@ impl Volumes {
     }
 }
 
-fn majority(volume: &DirectoryEntry) -> usize {
+pub(super) fn majority(volume: &DirectoryEntry) -> usize {
     volume.replicas.len() / 2 + 1
 }
 
@@ -328,29 +328,5 @@ impl<O: Owner> Writer<O> {
             }
         }
         if stored >= sent.majority { Ok(()) } else { Err(error) }
-    }
-}
-
-impl Volumes {
-    /// Chooses the volume that has the fewest replicas on members that are down, full or slow. So uploads
-    /// avoid such members where they can. `draw` is a random number that breaks ties.
-    fn choose_volume(&self, draw: u64) -> Result<u32, Error> {
-        let (directory, members) = (self.host.directory(), self.host.members());
-        let is_full = |member: &u64| !self.free_space_of(*member).for_blocks;
-        let usable: Vec<u64> =
-            members.voters().filter(|member| self.is_up(*member) && !is_full(member)).collect();
-        let slow: Vec<u64> = usable.iter().copied().filter(|member| self.is_slow(*member)).collect();
-        let volumes = directory.of_kind(GroupKind::Volume).filter_map(|(_, volume)| {
-            let among = |some: &[u64]| volume.replicas.iter().filter(|member| some.contains(member)).count();
-            let count = among(&usable);
-            (count >= majority(volume)).then(|| (volume.replicas.len() - count + among(&slow), volume.id))
-        });
-        let mut best: Vec<(usize, u32)> = volumes.collect();
-        match best.iter().map(|(unusable, _)| *unusable).min() {
-            Some(fewest) => best.retain(|(unusable, _)| *unusable == fewest),
-            None if members.voters().any(|member| is_full(&member)) => return Err(Error::Full),
-            None => return Err(Error::Unavailable),
-        }
-        Ok(best[(draw % best.len() as u64) as usize].1)
     }
 }

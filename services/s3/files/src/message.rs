@@ -4,6 +4,7 @@
 //! Only `Query`, `Execute` and `Dates` concern buckets. The other requests mirror the variants of
 //! [`quorate_volumes::Request`]: they are documented there, and have the same encoding.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -69,6 +70,7 @@ pub enum Request {
         block_bytes: u32,
         source: Bytes,
     },
+    UploadWeights(BTreeMap<u32, u8>),
 }
 
 impl Request {
@@ -116,6 +118,7 @@ layout!(enum Request "request: unknown kind" {
     18 => Blocks(from),
     19 => Retain { bucket, blobs },
     20 => Derive { block, block_bytes, source },
+    60 => UploadWeights(weights),
 });
 layout!(enum Response "response: unknown kind" {
     1 => Done,
@@ -176,6 +179,7 @@ conversions!(Request {
     Blocks(from),
     Retain { owner: bucket, blobs: blobs },
     Derive { block: block, block_bytes: block_bytes, source: source },
+    UploadWeights(weights),
 });
 conversions!(Response {
     Done,

@@ -6,6 +6,7 @@
 //! beginning; the receiver discards the partial image. The field `stream` of each chunk holds the id of the
 //! image's group.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,6 +50,7 @@ impl Peers {
             if let Err(error) = &sent {
                 tracing::warn!(to = peers.name_of(to), "a snapshot did not arrive: {error}");
             }
+            peers.images.lock().sent_permille.remove(&(group, to.0));
             peers.end_sending(group);
             if sent.is_err() {
                 // Wait before reporting the failure, because the core retries as soon as it learns of it.
@@ -61,6 +63,11 @@ impl Peers {
             self.end_sending(group);
             self.report_sent(group, to, false);
         }
+    }
+
+    /// Returns how much of each snapshot in transit has been sent, by group and receiver.
+    pub fn snapshot_permille(&self) -> BTreeMap<(GroupId, u64), u32> {
+        self.images.lock().sent_permille.clone()
     }
 
     fn end_sending(&self, group: GroupId) {
@@ -90,6 +97,7 @@ impl Peers {
             let len = bytes.len() as u64;
             self.send_chunk(&mut socket, SnapshotChunk { stream, offset, last: false, bytes })?;
             self.count_sent(to, len);
+            self.images.lock().sent_permille.insert((group, to.0), image.read_permille());
             offset += len;
         }
         let end = SnapshotChunk { stream, offset, last: true, bytes: bytes::Bytes::new() };

@@ -74,6 +74,8 @@ pub(super) struct Images {
     /// Snapshots that are kept open until the core sends the message that refers to them.
     pub staged: BTreeMap<(GroupId, NodeId), ImageReader>,
     pub sending: BTreeMap<GroupId, usize>,
+    /// How much of each snapshot in transit has been sent, by group and receiver.
+    pub sent_permille: BTreeMap<(GroupId, u64), u32>,
 }
 
 impl std::fmt::Debug for Images {

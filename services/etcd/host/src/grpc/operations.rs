@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_admin::placement::{move_message, stalled_message, usage_message, zone_message};
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::assessment::{self, Health, State, Survey};
-use quorate_group::cluster::placement::Obstacle;
-use quorate_group::cluster::placement_status::ZoneHealth;
 use quorate_group::cluster::recovery::{Affected, Fate};
 use quorate_group::cluster::refusals::{Cause, Causes};
 use quorate_group::cluster::report::{DiskSpace, MemoryUsage};
@@ -41,6 +40,7 @@ fn member_message(survey: &Survey, member: &Member) -> pb::MemberHealth {
         state: state.into(),
         data_disk: report.map(|report| space(report.data_disk)),
         files_disk: report.map(|report| space(report.files_disk)),
+        usage: Some(usage_message(survey, member.id)),
         dropout: survey.dropout(member.id).map_or("", |cause| cause.name()).into(),
         memory: report.into_iter().flat_map(|report| &report.memory).map(memory_message).collect(),
     }
@@ -85,20 +85,6 @@ fn affected_message(group: Affected) -> pb::AffectedGroup {
     pb::AffectedGroup { kind: group.kind.noun().into(), name: group.name, fate: fate.into(), member }
 }
 
-fn zone_message(zone: ZoneHealth) -> pb::ZoneHealth {
-    pb::ZoneHealth { name: zone.name, members: zone.members, at_risk: zone.at_risk.len() as u32 }
-}
-
-fn stalled_message((obstacle, count): (Obstacle, usize)) -> pb::StalledMoves {
-    let (cause, member) = match obstacle {
-        Obstacle::Down(member) => ("member-down", member),
-        Obstacle::Full(member) => ("disk-full", member),
-        Obstacle::NoSource => ("no-source", 0),
-        Obstacle::NoRoom => ("no-room", 0),
-    };
-    pb::StalledMoves { cause: cause.into(), member, count: count as u32 }
-}
-
 fn status(
     assessed: &Assessed,
     own: u64,
@@ -126,6 +112,7 @@ fn status(
             .collect(),
         zones: survey.zones().into_iter().map(zone_message).collect(),
         stalled_moves: survey.stalled_moves(reserve_bytes).into_iter().map(stalled_message).collect(),
+        moves: survey.moves().into_iter().map(move_message).collect(),
         member: own,
         last_backup_ms: survey.directory.administration().last_backup_ms,
         warnings: Vec::new(),
