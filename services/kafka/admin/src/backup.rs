@@ -16,7 +16,7 @@ use quorate_protocol::codec::Writer;
 use quorate_streams::group::Offset;
 use quorate_streams::limits::{MAX_BATCH_BYTES, MAX_GROUP_NAME_BYTES, MAX_OFFSET_METADATA_BYTES};
 use quorate_streams::{
-    Catalog, Error, Exported, GroupOffset, Import, NewTopic, PartitionId, SHARDS, Streams, Topic,
+    Catalog, Error, Exported, GroupOffset, Import, MAX_SHARDS, NewTopic, PartitionId, SHARDS, Streams, Topic,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -61,7 +61,7 @@ fn invalid(why: impl std::fmt::Display) -> Status {
 fn shard_number(shard: u32) -> Result<u8, Status> {
     u8::try_from(shard)
         .ok()
-        .filter(|number| *number < SHARDS)
+        .filter(|number| *number < MAX_SHARDS)
         .ok_or_else(|| invalid("there is no such shard"))
 }
 

@@ -11,7 +11,7 @@ use super::numbered;
 
 /// Give up the shards that have no replica left, and replace them by empty ones
 ///
-/// Partitions and consumer groups are spread over twelve shards. A shard has no replica
+/// Partitions and consumer groups are spread over the shards. A shard has no replica
 /// left when all its members have been removed by `quorate recover` or --force-new-cluster. Until it is
 /// reset, its partitions are unavailable, and no move of volumes can finish. Stop producers and consumers
 /// first. The offsets that groups have committed in these partitions are set to 0. Without --apply, this only

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_streams::{Address, Catalog, SHARDS};
+use quorate_streams::{Address, Catalog};
 
 use crate::calls::Call;
 
@@ -105,7 +105,7 @@ impl Call<'_> {
                 ids: BTreeMap::new(),
                 racks: BTreeMap::new(),
                 own,
-                shards: vec![Placement::default(); SHARDS.into()],
+                shards: vec![Placement::default(); catalog.shards().into()],
                 is_cut_off: false,
             };
         }
@@ -128,7 +128,9 @@ impl Call<'_> {
             let offline = replicas.iter().copied().filter(|id| !alive.contains_key(id)).collect();
             Placement { leader, replicas, offline }
         };
-        let shards = placements.into_iter().map(place).collect();
+        let mut shards = Vec::from_iter(placements.into_iter().map(place));
+        // The catalog may know of added shards before this member's directory does.
+        shards.resize_with(shards.len().max(catalog.shards().into()), Placement::default);
         let all = listed.iter().map(|&(member, _, address)| (ids[&member], address));
         let fenced = all.filter(|(id, _)| !alive.contains_key(id)).map(|(id, it)| (id, it.clone())).collect();
         Brokers { alive, fenced, racks: self.racks(&ids), ids, own, shards, is_cut_off }

@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::limits::MAX_PARTITIONS;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::{Edit, Settings};
-use crate::topic::{SHARDS, Topic, TopicId};
+use crate::topic::{MAX_SHARDS, SHARDS, ShardPosition, Topic, TopicId};
 pub use quota::PartitionQuota;
 use trash::Move;
 pub use trash::{Fence, TrashChange};
@@ -99,6 +99,8 @@ pub enum CatalogChange {
         origin: Bytes,
     },
     FinishRestore(TopicId),
+    /// Lets new topics use this many shards, unless they use more already. The shards must exist.
+    UseShards(u8),
 }
 
 /// The counters from which the catalog allocates ids and shards.
@@ -107,7 +109,7 @@ pub(crate) struct Counters {
     /// Greater than the id of every topic so far.
     next_topic: u64,
     brokers: u32,
-    next_shard: u8,
+    next_shard: ShardPosition,
     /// The value of `next_producer` when a topic was last deleted: see [`Topic::first_new_producer`].
     first_new_producer: i64,
 }
@@ -162,6 +164,11 @@ pub(crate) enum Touched {
 }
 
 impl Catalog {
+    /// Returns the number of shards that new topics use. No topic uses more.
+    pub fn shards(&self) -> u8 {
+        self.counters.next_shard.count
+    }
+
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_id(*self.ids.get(name)?)
     }
@@ -293,6 +300,7 @@ impl Catalog {
                 new_origin = Some(follow::origin(&source));
                 self.create(topic, salt, time_ms)?
             }
+            CatalogChange::UseShards(count) => return Ok(self.use_shards(count.min(MAX_SHARDS))),
             CatalogChange::Unfollow(id) => return self.unfollow(id),
             CatalogChange::Delete(id) | CatalogChange::FinishRestore(id) => even_hidden(id)?,
             CatalogChange::Forget(id) => {
@@ -303,10 +311,7 @@ impl Catalog {
                 }
                 return Ok(Touched::Topics([id].into()));
             }
-            CatalogChange::Announce { member, addresses } => {
-                self.announce(member, addresses);
-                return Ok(Touched::Broker(member));
-            }
+            CatalogChange::Announce { member, addresses } => return Ok(self.announce(member, addresses)),
         };
         let id = topic.id;
         let mut touched = Vec::from([id]);
@@ -321,18 +326,31 @@ impl Catalog {
     fn create(&mut self, new: NewTopic, salt: u64, time_ms: u64) -> Result<Topic, Error> {
         self.check_create(&new)?;
         let NewTopic { name, partitions, settings } = new;
-        let Counters { next_shard: first_shard, first_new_producer, .. } = self.counters;
+        let Counters { next_shard, first_new_producer, .. } = self.counters;
+        let ShardPosition { number: first_shard, count: shards } = next_shard;
         let id = TopicId(allocate_id(&mut self.counters.next_topic, time_ms));
-        self.counters.next_shard = ((u32::from(first_shard) + partitions) % u32::from(SHARDS)) as u8;
-        Ok(Topic { id, name, salt, partitions, first_shard, first_new_producer, settings })
+        self.counters.next_shard = next_shard.advanced(partitions);
+        Ok(Topic { id, name, salt, partitions, first_shard, shards, first_new_producer, settings })
     }
 
-    fn announce(&mut self, member: u64, addresses: Vec<Address>) {
+    /// The next partitions go to the added shards, which are empty.
+    fn use_shards(&mut self, count: u8) -> Touched {
+        let old = self.counters.next_shard;
+        if count > old.count {
+            // Members join one by one, so shards that were added before may be empty, too.
+            let number = if old.number < SHARDS { old.count } else { old.number };
+            self.counters.next_shard = ShardPosition { number, count };
+        }
+        Touched::Topics(Vec::new())
+    }
+
+    fn announce(&mut self, member: u64, addresses: Vec<Address>) -> Touched {
         let broker = self.brokers.entry(member).or_insert_with(|| {
             self.counters.brokers += 1;
             Broker { number: self.counters.brokers, addresses: Vec::new() }
         });
         broker.addresses = addresses;
+        Touched::Broker(member)
     }
 }
 
@@ -399,6 +417,7 @@ layout!(enum CatalogChange "catalog: unknown change" {
     6 => Announce { member, addresses },
     7 => BeginRestore { topic, salt, origin },
     8 => FinishRestore(topic),
+    60 => UseShards(count),
     90 => Follow { topic, salt, source },
     91 => Unfollow(topic),
 });

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_consumers::{Changes, GroupSetting};
-use quorate_kv::levels::{RECORD_COUNTS, TOPIC_FOLLOWING};
+use quorate_kv::levels::{ADDED_SHARDS, RECORD_COUNTS, TOPIC_FOLLOWING};
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 use quorate_volumes::Blob;
@@ -200,6 +200,9 @@ impl Command {
                 if matches!(all[..], [CatalogChange::Follow { .. } | CatalogChange::Unfollow(_)]) =>
             {
                 level >= TOPIC_FOLLOWING
+            }
+            Command::Catalog(all) if matches!(all[..], [CatalogChange::UseShards(_)]) => {
+                level >= ADDED_SHARDS
             }
             Command::ReplaceCounted { .. } => level >= RECORD_COUNTS,
             Command::SetSettings { .. } | Command::ExpireOffsets { .. } => level >= SETTINGS_LEVEL,

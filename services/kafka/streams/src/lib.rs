@@ -2,7 +2,7 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | shard | a consensus group that holds many partitions and consumer groups. A cluster has [`SHARDS`] of them |
+//! | shard | a consensus group that holds many partitions and consumer groups. A cluster has at least [`SHARDS`] |
 //! | catalog | one more group of the same kind, with a replica on every voter. It lists topics and brokers |
 //! | tail | the newest batches of a partition, which are in the state of its shard |
 //! | segment | older batches of one partition, in one blob of the volumes |
@@ -52,11 +52,12 @@ pub use command::{Append, Appended, Command, GroupOffset, Import, Offload, Outco
 pub use copied::{CopiedOffset, CopiedRange};
 pub use error::Error;
 pub use host::{Call, ShardHost};
-pub use member::{Counted, Exported, Fetched, Options, SegmentCache, Streams};
+pub use member::{Counted, Exported, Fetched, Options, SegmentCache, Streams, wanted_shards};
 pub use message::{Request, Response};
 pub use query::{Answer, Bounds, Data, Found, Query, Read, Retention, Seek, Segment, Tail};
 pub use quorate_volumes::Task;
 pub use shard::{Entry, Input, Output, ShardKind, ShardSite, ShardState};
 pub use topic::{
-    CATALOG, PartitionId, SHARDS, Topic, TopicId, check_new_topic_name, check_topic_name, shard_of_group,
+    CATALOG, MAX_SHARDS, PartitionId, SHARDS, Topic, TopicId, check_new_topic_name, check_topic_name,
+    shard_of_group,
 };

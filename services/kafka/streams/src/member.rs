@@ -4,6 +4,7 @@
 //! | module | does |
 //! |---|---|
 //! | `routing` | creates the shards, and sends requests to their replicas |
+//! | `growth` | adds shards |
 //! | `topics` | reads and changes the catalog |
 //! | `trash` | moves topics into and out of the trash |
 //! | `admission` | makes appends wait until all replicas have room |
@@ -42,6 +43,7 @@ mod compaction;
 mod consumers;
 mod derivation;
 mod groups;
+mod growth;
 mod limits;
 mod losses;
 mod offload;
@@ -59,15 +61,18 @@ mod upkeep;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::future::poll_fn;
 use core::sync::atomic::AtomicUsize;
+use core::task::Poll;
 
 use quorate_volumes::{Task, Volumes};
 
 use crate::host::ShardHost;
-use crate::topic::SHARDS;
+use crate::topic::{MAX_SHARDS, SHARDS};
 pub use admission::Counted;
 pub use backup::Exported;
 pub use cache::SegmentCache;
+pub use growth::wanted_shards;
 pub use records::Fetched;
 
 /// How often a worker checks whether the shards have been created.
@@ -109,12 +114,21 @@ pub struct Streams {
     /// The number of appends that wait at this member because their shard has no room.
     waiting_appends: Arc<AtomicUsize>,
     /// For each shard by number, the size of the batches that this member has admitted and not yet applied.
-    admitted_bytes: Arc<[AtomicUsize; SHARDS as usize]>,
+    admitted_bytes: Arc<[AtomicUsize]>,
+    /// The leader of each added shard, as last found.
+    added_leaders: Arc<[routing::RecentLeader]>,
 }
 
 impl Streams {
     pub fn new(volumes: Volumes, host: Arc<dyn ShardHost>, options: Options) -> Self {
-        Streams { volumes, host, options, waiting_appends: Arc::default(), admitted_bytes: Arc::default() }
+        Streams {
+            volumes,
+            host,
+            options,
+            waiting_appends: Arc::default(),
+            admitted_bytes: (0..MAX_SHARDS).map(|_| AtomicUsize::default()).collect(),
+            added_leaders: (SHARDS..MAX_SHARDS).map(|_| routing::RecentLeader::default()).collect(),
+        }
     }
 
     pub fn volumes(&self) -> &Volumes {
@@ -133,12 +147,23 @@ impl Streams {
         ]
     }
 
-    /// Waits until the shards exist, and then runs `act` concurrently for each shard number.
-    async fn for_each_shard<F: Future>(&self, act: impl FnMut(u8) -> F) {
+    /// Waits until the shards exist, and then runs `act` concurrently for each shard number. Added
+    /// shards are noticed whenever one of these tasks wakes up.
+    async fn for_each_shard<F: Future>(&self, mut act: impl FnMut(u8) -> F) {
         while !self.has_shards() {
             self.sleep(SHARDS_CHECK_MS).await;
         }
-        join_all(0..SHARDS, act).await;
+        let mut running = Vec::new();
+        let mut next = 0;
+        poll_fn(|context| {
+            while next < SHARDS || (next < MAX_SHARDS && self.shard(next).is_ok()) {
+                running.push(Box::pin(act(next)));
+                next += 1;
+            }
+            running.retain_mut(|task| task.as_mut().poll(context).is_pending());
+            if running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 
     async fn sleep(&self, ms: u64) {

@@ -1,14 +1,23 @@
 //! Topics and their partitions, and the shard in which each partition and each consumer group lives.
 
 use alloc::string::String;
+use core::fmt;
 use core::ops::RangeInclusive;
 
+use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
 
 use crate::settings::Settings;
 
-/// The number of shards. Partitions and consumer groups never move between shards.
+/// The initial number of shards. Only these hold consumer groups and transactional ids. Nothing ever moves
+/// between shards.
 pub const SHARDS: u8 = 12;
+
+/// The number of shards up to which a cluster has one for each member.
+pub const MAX_SHARDS: u8 = 128;
+
+/// Precedes a [`ShardPosition`] among added shards. No shard has this number.
+const ADDED_MARKER: u8 = u8::MAX;
 
 /// The name of the catalog's group. The dot makes it a system group, which has a replica on every voting
 /// member of the cluster.
@@ -32,7 +41,27 @@ impl TopicId {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One of `count` shards. Among the initial shards, its encoding and its text are those of its number.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ShardPosition {
+    pub number: u8,
+    pub count: u8,
+}
+
+impl ShardPosition {
+    pub fn advanced(self, steps: u32) -> Self {
+        let number = (u64::from(self.number) + u64::from(steps)) % u64::from(self.count);
+        ShardPosition { number: number as u8, ..self }
+    }
+}
+
+impl Default for ShardPosition {
+    fn default() -> Self {
+        ShardPosition { number: 0, count: SHARDS }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq)]
 pub struct Topic {
     pub id: TopicId,
     pub name: String,
@@ -41,6 +70,8 @@ pub struct Topic {
     pub partitions: u32,
     /// The shard of partition 0. The other partitions are assigned round-robin from there.
     pub first_shard: u8,
+    /// The number of shards when the topic was created. All its partitions stay within those.
+    pub shards: u8,
     /// Producers with a smaller id may have written to an earlier topic of the same name. Their first batch
     /// for this topic may therefore have any sequence number.
     pub first_new_producer: i64,
@@ -56,8 +87,12 @@ impl Topic {
 
     /// Returns the partition with this index and the number of its shard, if the topic has that partition.
     pub fn partition(&self, index: u32) -> Option<(u8, PartitionId)> {
-        let shard = || ((u32::from(self.first_shard) + index) % u32::from(SHARDS)) as u8;
+        let shard = || self.start().advanced(index).number;
         (index < self.partitions).then(|| (shard(), PartitionId { topic: self.id, index }))
+    }
+
+    fn start(&self) -> ShardPosition {
+        ShardPosition { number: self.first_shard, count: self.shards }
     }
 }
 
@@ -102,4 +137,63 @@ pub fn check_new_topic_name(name: &str) -> Result<(), &'static str> {
 
 layout!(struct TopicId { 0 });
 layout!(struct PartitionId { topic, index });
-layout!(struct Topic { id, name, salt, partitions, first_shard, first_new_producer, settings });
+
+impl Encode for ShardPosition {
+    fn encode(&self, out: &mut Writer) {
+        if self.count != SHARDS {
+            out.u8(ADDED_MARKER);
+            out.u8(self.count);
+        }
+        out.u8(self.number);
+    }
+}
+
+impl Decode for ShardPosition {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        match input.u8()? {
+            ADDED_MARKER => match (input.u8()?, input.u8()?) {
+                (count, number) if (SHARDS + 1..=MAX_SHARDS).contains(&count) => Ok(Self { number, count }),
+                _ => Err(Malformed("catalog: invalid number of shards")),
+            },
+            number => Ok(Self { number, count: SHARDS }),
+        }
+    }
+}
+
+impl fmt::Debug for ShardPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.count {
+            SHARDS => write!(f, "{}", self.number),
+            count => write!(f, "{} of {count}", self.number),
+        }
+    }
+}
+
+impl Encode for Topic {
+    fn encode(&self, out: &mut Writer) {
+        (self.id, &self.name).encode(out);
+        (self.salt, self.partitions).encode(out);
+        self.start().encode(out);
+        (self.first_new_producer, &self.settings).encode(out);
+    }
+}
+
+impl Decode for Topic {
+    fn decode(input: &mut Reader) -> Result<Self, Malformed> {
+        let (id, name) = Decode::decode(input)?;
+        let (salt, partitions) = Decode::decode(input)?;
+        let ShardPosition { number: first_shard, count: shards } = ShardPosition::decode(input)?;
+        let (first_new_producer, settings) = Decode::decode(input)?;
+        Ok(Topic { id, name, salt, partitions, first_shard, shards, first_new_producer, settings })
+    }
+}
+
+/// Omits the initial number of shards, because recorded encodings include this text.
+impl fmt::Debug for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct("Topic");
+        out.field("id", &self.id).field("name", &self.name).field("salt", &self.salt);
+        out.field("partitions", &self.partitions).field("first_shard", &self.start());
+        out.field("first_new_producer", &self.first_new_producer).field("settings", &self.settings).finish()
+    }
+}

@@ -17,7 +17,7 @@ use quorate_streams::limits::{MAX_BATCH_BYTES, MAX_GROUP_NAME_BYTES, MAX_OFFSET_
 use quorate_streams::settings::{self, Edit, Settings};
 use quorate_streams::{
     Answer, Bounds, Catalog, CatalogChange, Command, CopiedOffset, CopiedRange, Error, NewTopic, Outcome,
-    PartitionId, Query, SHARDS, Streams, Topic, TopicId, check_topic_name, shard_of_group,
+    PartitionId, Query, Streams, Topic, TopicId, check_topic_name, shard_of_group,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -119,7 +119,8 @@ impl Call<'_> {
         let names = BTreeSet::from_iter(request.names);
         let topics = Vec::from_iter(names.iter().filter_map(|name| catalog.topic(name)));
         let asked = Vec::from_iter(topics.iter().flat_map(|topic| partitions(topic)));
-        let answers = join_all((0..SHARDS).map(|shard| cursors(&self.streams, shard, &asked))).await;
+        let answers =
+            join_all((0..catalog.shards()).map(|shard| cursors(&self.streams, shard, &asked))).await;
         let mut known = BTreeMap::from_iter(answers.into_iter().flatten());
         let topics = topics.into_iter().map(|topic| pb::FollowedTopic {
             name: topic.name.clone(),
@@ -180,12 +181,12 @@ impl Call<'_> {
         request: pb::TopicUnfollowRequest,
     ) -> Result<pb::TopicUnfollowResponse, Status> {
         self.check_can_follow()?;
-        let id = self.topic(Right::Manage, &request.name).await?.id;
+        let Topic { id, shards, .. } = *self.topic(Right::Manage, &request.name).await?;
         if self.streams.catalog().await.map_err(status_of)?.source(id).is_none() {
             return Err(invalid(format!("topic {} does not follow another cluster", request.name)));
         }
         let end = |streams: Streams| async move {
-            let shards = (0..SHARDS).map(|shard| streams.execute(shard, Command::EndCopies(id)));
+            let shards = (0..shards).map(|shard| streams.execute(shard, Command::EndCopies(id)));
             try_join_all(shards).await.map_err(status_of)?;
             only(streams.change_catalog(vec![CatalogChange::Unfollow(id)]).await)
         };

@@ -10,7 +10,7 @@ use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
 use quorate_kafka::Right;
 use quorate_kv::{Command, DirectoryChange, DirectoryEntry, GroupKind};
-use quorate_streams::{CATALOG, Error, PartitionId, SHARDS, Streams, Topic};
+use quorate_streams::{CATALOG, Error, MAX_SHARDS, PartitionId, SHARDS, Streams, Topic};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -71,7 +71,7 @@ impl Call<'_> {
         let lost_catalog = entry(CATALOG).filter(|entry| survey.has_no_replica(entry));
         let mut plan = pb::ShardsResetResponse { catalog: lost_catalog.is_some(), ..Default::default() };
         let mut entries = Vec::new();
-        for number in 0..u32::from(SHARDS) {
+        for number in 0..u32::from(MAX_SHARDS) {
             if let Some(entry) =
                 entry(&number.to_string()).filter(|it| plan.catalog || survey.has_no_replica(it))
             {
@@ -162,7 +162,10 @@ impl Call<'_> {
         // Create the missing shards even if none was removed above, to complete a reset that was interrupted.
         let replace = |streams: Streams| async move {
             streams.volumes().host().confirm_directory().await?;
-            if streams.has_shards() { streams.create_shards().await } else { Ok(()) }
+            if streams.has_shards() {
+                streams.create_shards().await?;
+            }
+            streams.add_shards(SHARDS).await
         };
         self.run(replace).await?.map_err(status_of)?;
         Ok(plan)

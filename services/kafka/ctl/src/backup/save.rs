@@ -120,7 +120,8 @@ fn all_offsets(
 
 impl Attempt<'_> {
     fn save(self, lost_shards: &BTreeSet<u32>) -> Result<pb::BackupEntry> {
-        for shard in (0..self.state.catalog().shards).filter(|shard| !lost_shards.contains(shard)) {
+        let group_shards = self.state.catalog().shards;
+        for shard in (0..group_shards).filter(|shard| !lost_shards.contains(shard)) {
             self.offsets(shard)?;
         }
         let partitions = || (0u32..).zip(self.topic.shards.iter().copied());
@@ -130,11 +131,17 @@ impl Attempt<'_> {
             self.output.into_inner().unwrap_or_else(|it| it.into_inner());
         let describe = |lost: &u32| {
             let count = partitions().filter(|(_, shard)| shard == lost).count() as u64;
+            if *lost >= group_shards {
+                let partitions = counted(count, "partition");
+                return (count > 0).then(|| format!("shard {lost} has {partitions}, but {NO_MAJORITY}"));
+            }
             let partitions =
                 if count > 0 { format!("{} and ", counted(count, "partition")) } else { String::new() };
-            format!("shard {lost} has {partitions}the offsets of some consumer groups, but {NO_MAJORITY}")
+            Some(format!(
+                "shard {lost} has {partitions}the offsets of some consumer groups, but {NO_MAJORITY}"
+            ))
         };
-        let mut failures: Vec<String> = lost_shards.iter().map(describe).collect();
+        let mut failures: Vec<String> = lost_shards.iter().filter_map(describe).collect();
         failures.extend(
             (unreadable > 0).then(|| format!("{} could not be read", counted(unreadable, "segment"))),
         );

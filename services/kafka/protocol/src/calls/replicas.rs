@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_kv::GroupKind;
-use quorate_streams::SHARDS;
 
 use super::Call;
 use super::lookup::{Key, Topics, code_of};
@@ -55,7 +54,7 @@ impl Call<'_> {
     fn shard_moves(&self, brokers: &Brokers) -> Vec<Option<Move>> {
         let directory = self.service.streams.volumes().host().directory();
         let id_of = |member: u64| brokers.ids.get(&member).copied();
-        let move_of = |number: u8| {
+        let move_of = |number: usize| {
             let entry = directory.get(&GroupKind::Shard.name(&number.to_string()))?;
             let old = BTreeSet::from_iter(entry.sources().filter_map(id_of));
             let new = BTreeSet::from_iter(entry.replicas.iter().copied().filter_map(id_of));
@@ -66,7 +65,7 @@ impl Call<'_> {
                 removing_replicas: old.difference(&new).copied().collect(),
             })
         };
-        (0..SHARDS).map(move_of).collect()
+        (0..brokers.shards.len()).map(move_of).collect()
     }
 
     pub(super) async fn list_partition_reassignments(

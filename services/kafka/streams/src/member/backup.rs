@@ -18,7 +18,7 @@ use crate::command::{Command, GroupOffset, Import};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
 use crate::query::{Answer, Bounds, Data, Found, Query, Read};
-use crate::topic::{PartitionId, SHARDS, Topic, TopicId, shard_of_group};
+use crate::topic::{PartitionId, Topic, TopicId, shard_of_group};
 
 /// The next records of a partition to be written to a backup: one segment, or a part of the tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ impl Streams {
         let finish = |(number, _)| async move {
             self.shard(number)?.execute(Command::FinishImports(topic.id)).await.map(drop)
         };
-        let one_of_each_shard = (0..SHARDS.into()).map_while(|index| topic.partition(index));
+        let one_of_each_shard = (0..u32::from(topic.shards)).map_while(|index| topic.partition(index));
         let finished = join_all(Vec::from_iter(one_of_each_shard), finish).await;
         finished.into_iter().collect::<Result<(), Error>>()?;
         self.change_catalog([CatalogChange::FinishRestore(topic.id)].into()).await.into_iter().collect()

@@ -9,7 +9,7 @@ use crate::command::Command;
 use crate::error::Error;
 use crate::limits::{LIMITS_LEVEL, Limit, Limits};
 use crate::query::{Answer, Query};
-use crate::topic::{CATALOG, SHARDS};
+use crate::topic::CATALOG;
 
 impl Streams {
     pub fn can_set_limits(&self) -> bool {
@@ -35,7 +35,8 @@ impl Streams {
         }
         self.create_shards().await?;
         self.named(CATALOG)?.execute(Command::SetLimits(values)).await?;
-        join_all(0..SHARDS, |number| async move { self.shard(number)?.copy_limits().await }).await;
+        join_all(0..self.known_shards(), |number| async move { self.shard(number)?.copy_limits().await })
+            .await;
         Ok(())
     }
 

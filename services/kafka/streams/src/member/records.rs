@@ -18,7 +18,7 @@ use crate::command::{Append, Appended, Command, Outcome};
 use crate::error::Error;
 use crate::limits::MAX_APPEND_BYTES;
 use crate::query::{Answer, Bounds, Data, Found, Query, Read, Seek};
-use crate::topic::{PartitionId, SHARDS};
+use crate::topic::{MAX_SHARDS, PartitionId};
 use crate::transaction::Aborted;
 
 /// The interval at which a waiting fetch polls a shard that has no replica on this member.
@@ -131,7 +131,7 @@ impl Streams {
     /// ones go by shard.
     pub async fn fetch(&self, reads: Vec<(u8, Read)>, max_bytes: u32) -> Vec<Result<Fetched, Error>> {
         let mut limit = Limit { bytes: max_bytes as usize, has_minimum: true };
-        let mut failures = [None; SHARDS as usize];
+        let mut failures = [None; MAX_SHARDS as usize];
         if reads.len() == 1 {
             return self.fetch_round(reads, &mut limit, &mut failures).await;
         }

@@ -2,6 +2,7 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_kv::{DirectoryEntry, GroupKind};
 use quorate_volumes::tasks::within;
@@ -24,6 +25,16 @@ const LEADER_TIMEOUT_MS: u64 = 300;
 /// How long clients are still told of a broker that is silent: Kafka's `broker.session.timeout.ms`. Some
 /// clients fail their calls to a broker as soon as the metadata omit it.
 const BROKER_SESSION_MS: u64 = 9_000;
+
+/// How long the leader of an added shard is remembered. Otherwise each request for metadata would cause a
+/// call for nearly every member of a large cluster. A stale leader only costs clients a hop.
+const LEADER_CACHE_MS: u64 = 1_000;
+
+#[derive(Default)]
+pub(super) struct RecentLeader {
+    member: AtomicU64,
+    until_ms: AtomicU64,
+}
 
 /// A handle to a shard or to the catalog.
 #[derive(Clone)]
@@ -90,12 +101,16 @@ impl Streams {
     /// requests. That is the leader, or else any replica that answers, or else this member. It is `None` if
     /// no majority is up.
     pub async fn placements(&self) -> Vec<(Vec<u64>, Option<u64>)> {
-        join_all(0..SHARDS, |number| async move {
+        join_all(0..self.known_shards(), |number| async move {
             let Ok(shard) = self.shard(number) else { return (Vec::new(), None) };
             let replicas: Vec<u64> = shard.entry().iter().flat_map(DirectoryEntry::sources).collect();
             let up = replicas.iter().copied().find(|member| shard.is_served_by(*member));
             let fallback = up.unwrap_or(self.volumes.host().member());
-            let best = if shard.has_majority() { shard.leader().await.or(Some(fallback)) } else { None };
+            let best = if shard.has_majority() {
+                shard.recent_leader(number).await.or(Some(fallback))
+            } else {
+                None
+            };
             (replicas, best)
         })
         .await
@@ -207,6 +222,22 @@ impl Shard {
             Response::Group(answer) => Ok(answer),
             _ => Err(Error::OutcomeUnknown),
         }
+    }
+
+    /// Like `leader`, but may repeat a recent answer for an added shard.
+    async fn recent_leader(&self, number: u8) -> Option<u64> {
+        let recent =
+            number.checked_sub(SHARDS).and_then(|at| self.streams.added_leaders.get(usize::from(at)));
+        let Some(recent) = recent else { return self.leader().await };
+        let now_ms = self.streams.volumes.now_ms();
+        let member = recent.member.load(Ordering::Relaxed);
+        if now_ms < recent.until_ms.load(Ordering::Relaxed) && self.is_served_by(member) {
+            return Some(member);
+        }
+        let leader = self.leader().await?;
+        recent.member.store(leader, Ordering::Relaxed);
+        recent.until_ms.store(now_ms + LEADER_CACHE_MS, Ordering::Relaxed);
+        Some(leader)
     }
 
     /// Returns the member that leads the shard, if one is known and alive.

@@ -14,7 +14,7 @@ use crate::limits::SETTINGS_LEVEL;
 use crate::query::{Answer, Query};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::{Edit, unmet_in_sync};
-use crate::topic::{CATALOG, SHARDS};
+use crate::topic::CATALOG;
 
 /// How often a change is tried while other changes get ahead of it.
 const ATTEMPTS: usize = 16;
@@ -65,8 +65,10 @@ impl Streams {
             }
             self.create_shards().await?;
             if self.named(CATALOG)?.replace_settings(&old, new).await? {
-                join_all(0..SHARDS, |number| async move { self.shard(number)?.copy_settings(new).await })
-                    .await;
+                join_all(0..self.known_shards(), |number| async move {
+                    self.shard(number)?.copy_settings(new).await
+                })
+                .await;
                 return Ok(Ok(()));
             }
         }

@@ -2,7 +2,6 @@
 
 use super::{Streams, join_all};
 use crate::error::Error;
-use crate::topic::SHARDS;
 
 impl Streams {
     /// Applies retention and begins a new epoch of blobs in every shard. Freeing the space of deleted records
@@ -18,6 +17,6 @@ impl Streams {
         // repair finds that its shard no longer lists it.
         self.volumes.repair_all().await;
         let sweep = |number| async move { self.shard(number)?.sweep().await };
-        join_all(0..SHARDS, sweep).await.into_iter().collect()
+        join_all(0..self.known_shards(), sweep).await.into_iter().collect()
     }
 }

@@ -12,7 +12,7 @@ use crate::command::{Command, Outcome};
 use crate::error::Error;
 use crate::limits::TRASH_LEVEL;
 use crate::query::{Answer, Query};
-use crate::topic::{CATALOG, SHARDS, TopicId};
+use crate::topic::{CATALOG, TopicId};
 
 /// The maximum number of catalog changes in one command.
 const MAX_CHANGES: usize = 1_000;
@@ -168,9 +168,13 @@ impl Streams {
         deleted.and(self.finish_moves(catalog).await)
     }
 
-    pub(super) async fn execute_in_all_shards(&self, command: &Command) -> Result<(), Error> {
+    pub(super) async fn execute_in_all_shards(
+        &self,
+        catalog: &Catalog,
+        command: &Command,
+    ) -> Result<(), Error> {
         let execute = |number| async move { self.shard(number)?.execute(command.clone()).await.map(drop) };
-        join_all(0..SHARDS, execute).await.into_iter().collect()
+        join_all(0..catalog.shards(), execute).await.into_iter().collect()
     }
 
     /// Removes the topics that `catalog` marks as deleted from all shards, and then frees their names.
@@ -179,7 +183,7 @@ impl Streams {
         if topics.is_empty() {
             return Ok(());
         }
-        self.execute_in_all_shards(&Command::CloseTopics(topics.clone())).await?;
+        self.execute_in_all_shards(catalog, &Command::CloseTopics(topics.clone())).await?;
         self.change_catalog(topics.into_iter().map(|(_, id)| CatalogChange::Forget(id)).collect())
             .await
             .into_iter()

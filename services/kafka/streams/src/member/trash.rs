@@ -109,7 +109,7 @@ impl Streams {
         }
         let settle = |&Fence { topic, version, .. }: &Fence| TrashChange::Settle { topic, version };
         let changes = fences.iter().map(settle).collect();
-        self.execute_in_all_shards(&Command::Fence(fences)).await?;
+        self.execute_in_all_shards(catalog, &Command::Fence(fences)).await?;
         self.change_trash(changes).await.into_iter().collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The periodic work of leaders: retention, sweeps, and the deletions of topics that were left unfinished.
+//! The periodic work of leaders: retention, sweeps, unfinished deletions of topics, and adding shards.
 
 use alloc::collections::BTreeMap;
 
@@ -44,6 +44,7 @@ impl Streams {
                 let message = format_args!("the deletion of topics is held up: {error}");
                 self.volumes.host().log(Severity::Warning, message);
             }
+            self.grow(&catalog).await;
         }
     }
 }
