@@ -23,6 +23,7 @@ mod json;
 mod kafka;
 mod links;
 mod lua;
+mod memcached;
 mod mutations;
 mod peer;
 mod rdb;
@@ -47,7 +48,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 21] = [
+pub const TARGETS: [Target; 22] = [
     Target { name: "batches", run: batches::run, seeds: batches::seeds },
     Target { name: "client", run: client::run, seeds: client::seeds },
     Target { name: "commands", run: commands::run, seeds: commands::seeds },
@@ -58,6 +59,7 @@ pub const TARGETS: [Target; 21] = [
     Target { name: "kafka", run: kafka::run, seeds: kafka::seeds },
     Target { name: "links", run: links::run, seeds: links::seeds },
     Target { name: "lua", run: lua::run, seeds: lua::seeds },
+    Target { name: "memcached", run: memcached::run, seeds: memcached::seeds },
     Target { name: "mutations", run: mutations::run, seeds: mutations::seeds },
     Target { name: "peer", run: peer::run, seeds: peer::seeds },
     Target { name: "rdb", run: rdb::run, seeds: rdb::seeds },

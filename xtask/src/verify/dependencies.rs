@@ -36,6 +36,7 @@ const PURE: [&str; 25] = [
     "rdb",
     "algorithms",
     "data",
+    "memcached",
     "commands",
     "cache",
     "mirror",

@@ -63,6 +63,7 @@ pub struct Engine {
     pub(crate) users: Users,
     pub(crate) topology: Topology,
     pub(crate) scripting: Scripting,
+    pub(crate) memcached: Box<quorate_memcached::Store>,
     pub(crate) environment: Box<dyn Environment>,
     pub(crate) leading_since_ms: u64,
     /// The responses that the current call has caused so far. They wait for the same commit as its answer.
@@ -94,6 +95,7 @@ impl Engine {
             users: Users::default(),
             topology: Topology::default(),
             scripting: Scripting::default(),
+            memcached: Box::default(),
             environment,
             leading_since_ms: 0,
             pending: Vec::new(),
@@ -170,6 +172,7 @@ impl Engine {
         self.db.has_published = false;
         self.leading_since_ms = now_ms;
         self.reset_statistics();
+        *self.memcached = Default::default();
         self.db.system_changed_at = 0;
         self.read_system();
         self.backlog = Backlog::default();
@@ -201,6 +204,7 @@ impl Engine {
     /// Reads the settings and the users from the hidden database.
     pub fn read_system(&mut self) {
         self.users = Users::read(&self.db.table);
+        self.memcached.read_system(&self.db.table);
         self.read_settings();
     }
 

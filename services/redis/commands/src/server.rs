@@ -9,6 +9,7 @@ mod diagnostics;
 mod info;
 mod introspection;
 mod latency;
+mod memcached;
 mod pubsub;
 mod refusals;
 mod roles;
@@ -37,6 +38,7 @@ pub(crate) static GROUPS: &[Group] = &[
     ("", diagnostics::COMMANDS),
     ("", info::COMMANDS),
     ("", latency::COMMANDS),
+    ("", memcached::COMMANDS),
     ("", roles::COMMANDS),
     ("", sentinel::COMMANDS),
     ("", transfer::COMMANDS),

@@ -40,6 +40,14 @@ pub struct Origin {
     pub is_operator: bool,
 }
 
+impl Origin {
+    /// Returns true for an operator without a socket. The Memcached port also has an operator's sessions, but
+    /// apart from their rights they are those of ordinary clients.
+    pub fn is_internal(&self) -> bool {
+        self.is_operator && self.address.is_empty()
+    }
+}
+
 /// The user as which a client has logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Login {

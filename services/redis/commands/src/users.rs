@@ -83,6 +83,11 @@ impl User {
         flags
     }
 
+    /// Returns true if anybody can log in as this user.
+    pub fn is_open(&self) -> bool {
+        self.is_enabled && self.needs_no_password
+    }
+
     pub fn selectors(&self) -> impl Iterator<Item = &Selector> {
         [&self.root].into_iter().chain(&self.further)
     }

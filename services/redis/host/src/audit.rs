@@ -77,7 +77,7 @@ pub fn administrative_commands(mut requests: &[u8]) -> Option<String> {
 fn describe(words: &[&[u8]]) -> Option<String> {
     let is = |at: usize, name: &str| words.get(at).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     let mut shown = match () {
-        () if is(0, "FLUSHALL") || is(0, "FLUSHDB") => words[..1].to_vec(),
+        () if is(0, "FLUSHALL") || is(0, "FLUSHDB") || is(0, "flush_all") => words[..1].to_vec(),
         () if is(0, "ACL") && is(1, "DELUSER") => words.to_vec(),
         () if is(0, "ACL") && is(1, "SETUSER") => words.iter().copied().take(3).collect(),
         () if is(0, "CONFIG") && is(1, "SET") && words.len().is_multiple_of(2) => {

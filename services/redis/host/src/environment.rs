@@ -80,7 +80,7 @@ impl Environment for MemberEnvironment {
     }
 
     fn audit(&self, origin: &Origin, user: &[u8], words: &[Vec<u8>]) {
-        if !origin.is_operator
+        if !origin.is_internal()
             && self.flushes.borrow_mut().admit(user, words, monotonic_us())
             && let Some(shared) = self.shared.upgrade()
         {

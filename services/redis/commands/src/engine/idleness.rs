@@ -19,7 +19,7 @@ impl Engine {
         self.idle_check_ms = now_ms;
         let timeout_ms = self.settings.idle_timeout_ms;
         for client in self.clients.values().flatten().filter(|it| it.active_ms + timeout_ms < now_ms) {
-            if client.wait.is_none() && !client.is_subscribed() && !client.profile.origin.is_operator {
+            if client.wait.is_none() && !client.is_subscribed() && !client.profile.origin.is_internal() {
                 let response = Response::Idle { timeout_ms };
                 self.responses.push(Outgoing { client: client.id, needs: 0, has_written: false, response });
             }

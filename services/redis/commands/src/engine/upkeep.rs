@@ -22,7 +22,12 @@ impl Engine {
         self.settings.max_memory.map_or(given, |chosen| chosen.min(given))
     }
 
-    fn is_full(&self) -> bool {
+    /// Returns true if items that `flush_all` has invalidated may be left.
+    pub(crate) fn is_sweep_due(&self) -> bool {
+        self.memcached.sweep_ms().is_some_and(|ms| ms <= self.db.conditions.time.expiry_ms)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
         self.db.table.memory() as u64 > self.memory_limit()
     }
 
@@ -83,11 +88,12 @@ impl Engine {
             }
         }
         while self.db.expire_some_fields() && !self.db.has_worked_long() {}
+        self.memcached.sweep(&mut self.db);
         let is_evicting = (0..ROUND_KEYS)
             .all(|at| self.must_shrink() && (at > 0 && self.db.has_worked_long() || self.free_one()));
         let has_expired = self.db.is_expired(self.db.table.next_expiry_ms());
         self.statistics.unfinished_expiries += u64::from(has_expired);
-        let is_behind = is_evicting || has_expired;
+        let is_behind = is_evicting || has_expired || self.is_sweep_due();
         self.upkeep_ms = conditions.monotonic_ms + if is_behind { BUSY_PAUSE_MS } else { IDLE_PAUSE_MS };
         self.carry_out_effects();
     }
@@ -112,8 +118,9 @@ impl Engine {
             _ if conditions.is_throttled || self.db.is_importing => return None,
             eviction if eviction != Eviction::None && self.must_shrink() => 0,
             _ => {
-                self.db.table.next_expiry_ms()?.saturating_sub(conditions.time.expiry_ms).min(MAX_SLEEP_MS)
-                    + 1
+                let due_ms =
+                    self.db.table.next_expiry_ms().into_iter().chain(self.memcached.sweep_ms()).min()?;
+                due_ms.saturating_sub(conditions.time.expiry_ms).min(MAX_SLEEP_MS) + 1
             }
         };
         Some(self.upkeep_ms.max(conditions.monotonic_ms + delay_ms))

@@ -230,7 +230,7 @@ impl<'a> Filter<'a> {
     fn matches(&self, client: &Client, caller: &Client) -> bool {
         let origin = &client.profile.origin;
         (self.includes_caller || client.id != caller.id)
-            && (!origin.is_operator || caller.profile.origin.is_operator)
+            && (!origin.is_internal() || caller.profile.origin.is_operator)
             && self.id.is_none_or(|id| id == client.id)
             && self.has_type.is_none_or(|has_type| has_type(client))
             && self.address.is_none_or(|address| address == origin.address.as_bytes())

@@ -104,7 +104,7 @@ impl Engine {
         }
         let now_us = self.db.conditions.time.now_us;
         let origin = &client.profile.origin;
-        let address = if origin.is_operator { "operator:0" } else { &origin.address };
+        let address = if origin.is_internal() { "operator:0" } else { &origin.address };
         let mut line =
             format!("+{}.{:06} [{} {address}]", now_us / 1_000_000, now_us % 1_000_000, client.profile.db)
                 .into();

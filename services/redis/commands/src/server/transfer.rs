@@ -77,7 +77,7 @@ fn check_not_restoring(db: &Database) -> Result {
 
 /// Checks that no restore or import forbids a command. The `flags` of `EXEC` are those of its transaction.
 pub(crate) fn check_available(db: &Database, client: &Client, command: &Command, flags: u32) -> Result {
-    match client.profile.origin.is_operator {
+    match client.profile.origin.is_internal() {
         true if command.has(WRITE) || command.name == "config|set" => check_not_restoring(db),
         false if db.is_importing && flags & (READ | WRITE | MAY_WRITE) != 0 => {
             Err("LOADING an import into this cache is unfinished".into())

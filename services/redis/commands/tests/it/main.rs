@@ -17,6 +17,7 @@ mod functions;
 mod import;
 mod libraries;
 mod manual;
+mod memcached;
 mod observers;
 mod pressure;
 mod pubsub;

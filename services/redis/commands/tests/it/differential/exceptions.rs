@@ -17,6 +17,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("acl", "rules have no grammar; see `acl`"),
     ("dump restore", "payloads have other bytes; see `payloads`"),
     ("object", "it exposes the encoding of a value"),
+    ("memcached", "it carries another protocol; see `memcached`"),
     ("monitor quit", "they take over or end the connection"),
     ("command commandlog config info latency memory role slowlog time", "they describe the server"),
     ("asking cluster readonly readwrite wait waitaof", "they involve other servers"),

@@ -1,0 +1,169 @@
+//! Memcached's protocol, from a client's bytes to the engine. `proof/clients/redis/memcached.py` compares the
+//! ordinary replies with those of Memcached.
+
+use quorate_commands::{ClientId, Origin};
+use quorate_memcached::{Adapter, Process};
+use quorate_resp::{Frame, Reply, split_request};
+
+use crate::common::{Driver, OPERATOR, START_MS};
+
+struct Port {
+    driver: Driver,
+    client: ClientId,
+    adapter: Adapter,
+}
+
+fn encode(frame: Frame, reply: &mut Reply) {
+    match frame {
+        Frame::Bulk(bytes) => reply.bulk(&bytes),
+        Frame::Status(text) => reply.status(&text),
+        Frame::Error(text) => reply.error(&text),
+        Frame::Integer(value) => reply.integer(value),
+        Frame::Array(items) => {
+            reply.array(items.len());
+            items.into_iter().for_each(|item| encode(item, reply));
+        }
+        other => panic!("unexpected: {other:?}"),
+    }
+}
+
+impl Port {
+    fn new(mut driver: Driver) -> Port {
+        let client =
+            driver.connect_from(Origin { address: "c:1".into(), is_operator: true, ..Origin::default() });
+        Port { driver, client, adapter: Adapter::new(false) }
+    }
+
+    /// In both texts, `|` stands for a line break.
+    fn ask(&mut self, text: &str) -> String {
+        let mut output = Vec::new();
+        for piece in text.replace('|', "\r\n").as_bytes().chunks(1 + text.len() / 100) {
+            if self.adapter.wants_input() {
+                self.adapter.input().extend_from_slice(piece);
+            }
+            loop {
+                self.exchange();
+                output.extend_from_slice(&self.adapter.take_output());
+                if self.adapter.is_idle() {
+                    break;
+                }
+            }
+        }
+        String::from_utf8(output).unwrap().replace("\r\n", "|")
+    }
+
+    fn exchange(&mut self) {
+        let requests = self.adapter.translate();
+        let mut rest = &requests[..];
+        let mut words = Vec::new();
+        while let Some(after) = split_request(rest, &mut words) {
+            let mut reply = Reply::new(false);
+            encode(self.driver.call(self.client, &words), &mut reply);
+            self.adapter.on_replies(reply.bytes(), &Process::default);
+            rest = after;
+        }
+    }
+
+    fn new_cas(&mut self) -> u64 {
+        self.ask("ms k 1 c|x|md k q|").trim_matches(|it: char| !it.is_ascii_digit()).parse().unwrap()
+    }
+}
+
+#[test]
+fn items_keep_their_flags_and_cas_numbers_at_a_failover() {
+    let mut port = Port::new(Driver::new());
+    assert_eq!(port.ask("set k 7 9 1 noreply|b|append k 0 0 1|c|prepend k 0 0 1|a|"), "STORED|STORED|");
+    port.driver.change_leader();
+    let cas = START_MS * 1000 + 2;
+    assert_eq!(port.ask("gets x k|mg k t|"), format!("VALUE k 7 3 {cas}|abc|END|HD t9|"));
+    assert_eq!(port.ask(&format!("cas k 0 1 1 {cas}|d|").repeat(2)), "STORED|EXISTS|");
+    assert!(
+        port.ask("stats|")
+            .contains("|STAT cas_badval 1|STAT cmd_set 2|STAT cmd_flush 0|STAT total_items 1|END")
+    );
+    port.driver.advance(1001);
+    assert_eq!(port.ask("get k|"), "END|");
+    port.driver.assert_replicated();
+}
+
+#[test]
+fn cas_numbers_grow_although_the_next_leader_has_an_earlier_clock() {
+    let mut port = Port::new(Driver::new());
+    let first = port.new_cas();
+    port.driver.set_time(START_MS - 60_000);
+    port.driver.change_leader();
+    assert!(port.new_cas() > first);
+}
+
+#[test]
+fn a_delayed_flush_outlives_its_leader_and_deletes_only_items() {
+    let mut port = Port::new(Driver::new());
+    port.driver.ask(OPERATOR, "MSET a redis memcached:foreign redis");
+    assert_eq!(port.ask("add a 0 0 1|1|flush_all 5|set b 0 0 1|2|get foreign|"), "STORED|OK|STORED|END|");
+    port.driver.change_leader();
+    port.driver.advance(4_999);
+    assert_eq!(port.ask("mg a|mg b|"), "HD|HD|");
+    port.driver.set_time(START_MS + 5_000);
+    assert_eq!(port.ask("get a b|mg b N0 v|flush_all 60|mg a|"), "END|VA 0 W||OK|EN|");
+    assert!(port.driver.engine.wake_ms(port.driver.conditions).is_some_and(|ms| ms < 5_100));
+    port.driver.advance(100);
+    assert_eq!(port.driver.ask(OPERATOR, "EXISTS memcached:a"), "0");
+    assert_eq!(port.driver.ask(OPERATOR, "DBSIZE"), "3");
+    port.driver.assert_replicated();
+}
+
+#[test]
+fn the_data_of_a_refused_request_are_never_executed() {
+    let mut port = Port::new(Driver::new());
+    let long_key = format!("set k 0 0 1|x|set {} 0 0 9|flush_all|mg k|", "k".repeat(251));
+    assert_eq!(port.ask(&long_key), "STORED|CLIENT_ERROR bad command line format|HD|");
+    let too_large = format!("set k 0 0 1048576|{}|mg k|", "mn|".repeat(1 << 18));
+    assert_eq!(port.ask(&too_large), "SERVER_ERROR object too large for cache|EN|");
+    assert_eq!(port.ask(&format!("set {} 0 0 2|mn|", "k".repeat(9_000))), "CLIENT_ERROR line too long|");
+}
+
+#[test]
+fn a_write_into_a_full_cache_leaves_no_outdated_item() {
+    let mut port = Port::new(Driver::new());
+    port.ask("set k 0 0 1|x|");
+    port.driver.conditions.is_disk_full = true;
+    assert_eq!(port.ask("set k 0 0 1|y|get k|"), "SERVER_ERROR out of memory storing object|END|");
+}
+
+#[test]
+fn rights_are_checked_at_each_request() {
+    let mut port = Port::new(Driver::locked());
+    assert_eq!(port.ask("get a b|mn|"), "SERVER_ERROR the cache is being created or restored|MN|");
+    port.driver.ask(OPERATOR, "ACL SETUSER default on nopass ~* +@all -@dangerous");
+    let large = format!("set k 0 0 50000|{}|", "x".repeat(50_000));
+    assert_eq!(port.ask(&large), "STORED|");
+    assert!(port.ask("flush_all|").starts_with("CLIENT_ERROR the rules"));
+    let other = port.driver.connect();
+    assert!(port.driver.ask(other, "MEMCACHED STATS certificate stats").starts_with("-NOPERM"));
+    port.driver.ask(OPERATOR, "CONFIG SET requirepass secret");
+    for request in ["delete k noreply|", &large] {
+        assert!(port.ask(request).starts_with("CLIENT_ERROR unauthenticated"));
+        assert!(port.adapter.is_closed() && port.adapter.memory() < 20_000);
+        port.adapter = Adapter::new(false);
+    }
+    port.adapter = Adapter::new(true);
+    assert_eq!(port.ask("mg k s|"), "HD s50000|");
+}
+
+#[test]
+fn other_protocols_are_refused() {
+    let mut port = Port::new(Driver::new());
+    assert_eq!(port.ask("POST / HTTP/1.1||flush_all|"), "");
+    let mut adapter = Adapter::new(false);
+    adapter.input().extend_from_slice(&[0x80; 24]);
+    assert!(adapter.translate().is_empty() && adapter.is_closed());
+    assert!(adapter.take_output().starts_with(&[0x81, 0x80, 0, 0, 0, 0, 0, 0x83]));
+}
+
+#[test]
+fn a_long_get_is_translated_in_parts() {
+    let mut adapter = Adapter::new(true);
+    adapter.input().extend_from_slice(format!("get{}\r\n", " k".repeat(50_000)).as_bytes());
+    assert!((1..100_000).contains(&adapter.translate().len()));
+    assert!(adapter.translate().is_empty() && !adapter.is_idle());
+}
