@@ -3,6 +3,8 @@
 
 #[path = "assessment/faults.rs"]
 mod faults;
+#[path = "assessment/progress.rs"]
+mod progress;
 #[path = "assessment/zones.rs"]
 mod zones;
 

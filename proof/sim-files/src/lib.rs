@@ -65,6 +65,7 @@ mod executor;
 mod expiry;
 mod folder;
 mod groups;
+mod growth;
 mod host;
 mod locks;
 mod member;

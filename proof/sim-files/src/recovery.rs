@@ -23,6 +23,9 @@ type Verdict = Result<(), (&'static str, String)>;
 pub async fn direct(sim: Sim) {
     sim.with(|world| note!(world, "{:?}", sim.settings));
     sim.runtime.spawn(None, operator::identify(sim.clone()));
+    if sim.settings.store.has_growth {
+        sim.runtime.spawn(None, super::growth::run(sim.clone()));
+    }
     sim.runtime.spawn(None, status::audit(sim.clone()));
     if sim.settings.store.has_lifecycle {
         sim.runtime.spawn(None, nemesis::leap(sim.clone()));

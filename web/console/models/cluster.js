@@ -6,6 +6,7 @@
 import { Failure, hex, reason } from "../api.js";
 import { isDefault, isUnavailable } from "../findings.js";
 import { Metrics } from "../metrics.js";
+import { toPlacement } from "./placement.js";
 
 /** @typedef {import('../api.js').Answer} Answer */
 
@@ -71,6 +72,7 @@ export class Cluster {
       warnings: /** @type {string[]} */ ([]),
       /** When the last complete backup began, in milliseconds since 1970; 0 if none is recorded. */
       lastBackup: 0,
+      placement: toPlacement({}),
       level: 0,
       isHeld: false,
       /** The data of the page's keyspace. */
@@ -129,6 +131,7 @@ export class Cluster {
     return {
       ...{ members: members.map(toMember).toSorted(byName), assessment, open, links, summary: null },
       isMinority: status.minority ?? false,
+      placement: toPlacement(status),
       warnings: status.warnings ?? [],
       lastBackup: Number(status.last_backup_ms ?? 0),
     };

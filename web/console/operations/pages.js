@@ -11,6 +11,7 @@ export const service = {
   texts: { en, zh },
   pages: [
     { name: "cluster", access: "port", load: async () => clusterPage },
+    { name: "map", load: async () => (await import("./map.js")).mapPage },
     { name: "applications", load: async () => (await import("./applications.js")).applicationsPage },
     { name: "links", load: async () => (await import("./links.js")).linksPage },
     { name: "events", load: async () => (await import("./events.js")).eventsPage },

@@ -6,11 +6,36 @@ export const en = {
   cluster: "Cluster",
   menu: "Operations",
   applications: "Applications",
+  map: "Map",
   links: "Links",
   events: "Events",
   trash: "Trash",
   backup: "Last backup",
   noBackup: "None is recorded",
+
+  placement: {
+    why: "The bar of the processor time is relative to the busiest member, or to one core. ↓ and ↑ count moves in and out.",
+    noZone: "Without a zone",
+    needed: "cannot be lost",
+    voter: "voter",
+    observer: "observer",
+    droppedOut: "dropped out",
+    cpu: "CPU",
+    data: "Data",
+    volumes: "Volumes",
+    leaders: "Leads",
+    moves: "Moves",
+    still: "Nothing is moving.",
+    heads: ["Group or volume", "From", "To", "Copied"],
+    /** @param {string} done @param {string} total */
+    share: (done, total) => `${done} of ${total}`,
+    /** @param {string} bytes */
+    left: (bytes) => `${bytes} to move`,
+    /** @param {number} count */
+    stalled: (count) => `${count} cannot finish: see quorate status`,
+    /** @param {number} count */
+    more: (count) => `and ${count} more`,
+  },
 
   app: {
     why: "An application is one identity for all four protocols, with its own data and quotas.",
@@ -108,11 +133,32 @@ export const zh = {
   cluster: "集群",
   menu: "运维",
   applications: "应用",
+  map: "分布图",
   links: "连接",
   events: "事件",
   trash: "回收站",
   backup: "上次备份",
   noBackup: "没有记录",
+
+  placement: {
+    why: "CPU 条以最繁忙的成员为满格，至少为一个核。↓ 和 ↑ 是迁入和迁出的数量。",
+    noZone: "未设置区域",
+    needed: "不能失去",
+    voter: "投票者",
+    observer: "观察者",
+    droppedOut: "已退出",
+    cpu: "CPU",
+    data: "数据",
+    volumes: "卷",
+    leaders: "领导",
+    moves: "迁移",
+    still: "没有正在进行的迁移。",
+    heads: ["组或卷", "来源", "目标", "已复制"],
+    share: (done, total) => `${done} / ${total}`,
+    left: (bytes) => `待迁移 ${bytes}`,
+    stalled: (count) => `${count} 个无法完成：请查看 quorate status`,
+    more: (count) => `另有 ${count} 个`,
+  },
 
   app: {
     why: "应用是四种协议共用的一个身份，拥有自己的数据和配额。",

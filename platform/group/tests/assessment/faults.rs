@@ -158,6 +158,7 @@ fn refusals_come_from_the_leader_and_block_no_remedy() {
 fn the_encodings_are_those_of_level_7() {
     let report = MemberReport {
         unreached: [1].into(),
+        snapshot_permille: [((2, 3), 4)].into(),
         dropout: Some(Dropout::DiskFull),
         refusals: Refusals {
             groups: Cause::ALL.map(|cause| (2, cause)).into(),

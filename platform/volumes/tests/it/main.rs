@@ -2,5 +2,6 @@
 //! and under faults.
 
 mod folder;
+mod growth;
 mod host;
 mod owners;

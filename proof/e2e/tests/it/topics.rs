@@ -9,6 +9,7 @@ mod commands;
 mod consumers;
 mod durability;
 mod follow;
+mod growth;
 mod limits;
 mod members;
 mod operation;

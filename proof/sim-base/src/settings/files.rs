@@ -65,6 +65,8 @@ pub struct Store {
     pub has_topics: bool,
     /// Whether an operator moves topics to the trash and restores them. No seed draws this.
     pub has_trash: bool,
+    /// Whether volumes and shards are added during the run. No seed draws this.
+    pub has_growth: bool,
 }
 
 impl Store {
@@ -90,6 +92,7 @@ impl Store {
             has_one_victim,
             has_topics: false,
             has_trash: false,
+            has_growth: false,
         }
     }
 }

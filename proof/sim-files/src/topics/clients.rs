@@ -9,7 +9,7 @@ use quorate_checker::topics::{self, Commit, Operation, Record, Retention, Step};
 use quorate_kv::Deletion;
 use quorate_streams::batch::HEADER_BYTES;
 use quorate_streams::settings::{Edit, Settings};
-use quorate_streams::{Bounds, Error, NewTopic, PartitionId, Streams, Topic};
+use quorate_streams::{Bounds, Error, NewTopic, PartitionId, SHARDS, Streams, Topic};
 
 use super::batches::RECORD_BYTES;
 use super::consumer::Consumer;
@@ -104,10 +104,16 @@ pub async fn run<F: Future<Output = Option<()>> + Send + 'static>(
     let deadline_ms = sim.settings.faults_ms + DEADLINE_MS;
     let mut admin =
         Client { sim: sim.clone(), number: 0, partitions: Arc::new([]), is_patient: false, deadline_ms };
+    if sim.settings.store.has_growth {
+        admin.insist("the addition of a shard", || admin.request(add_shard)).await?;
+    }
     let topics = admin.insist("the creation of topics", || admin.request(create_topics)).await?;
     let mut partitions = Vec::new();
     for (topic, plan) in topics.iter().zip(TOPICS) {
         for (shard, id) in (0..topic.partitions).filter_map(|index| topic.partition(index)) {
+            if shard >= SHARDS {
+                sim.world().count("added shards used");
+            }
             let number = partitions.len() as u64;
             let is_compacted = topic.settings.is_compacted();
             partitions.push(Partition {
@@ -179,6 +185,11 @@ pub async fn read_everything(admin: Client) {
     if let Err(violation) = topics::check(&world.topics.history) {
         world.fail(violation.property, violation.detail);
     }
+}
+
+async fn add_shard(streams: Streams) -> Result<(), Error> {
+    streams.create_shards().await?;
+    streams.add_shards(SHARDS + 1).await
 }
 
 async fn create_topics(streams: Streams) -> Result<Vec<Arc<Topic>>, Error> {

@@ -116,6 +116,19 @@ mod long {
     const CORRECT: u64 = 2;
 
     #[test]
+    fn volumes_and_shards_are_added_under_faults() {
+        let mut missing = vec!["added volumes used", "added shards used"];
+        for seed in 0..8 {
+            let mut options = options(seed);
+            options.plan.set(&format!("files.has_growth=1,files.has_trash={}", seed % 2)).expect("settings");
+            let report = run(&options, None);
+            assert_eq!(report.failure, None, "seed {seed}");
+            missing.retain(|name| !report.stats.files.contains_key(name));
+        }
+        assert!(missing.is_empty(), "no run had {missing:?}");
+    }
+
+    #[test]
     fn topics_come_back_from_the_trash_with_every_acknowledged_write() {
         let mut missing = vec!["topics restored", "requests for trashed topics"];
         for seed in 0..8 {

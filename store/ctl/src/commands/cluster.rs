@@ -120,6 +120,7 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
         "last_backup_ms": (status.last_backup_ms > 0).then_some(status.last_backup_ms),
         "last_backup_age_seconds": backup_age_seconds(status),
         "zones": Vec::from_iter(status.zones.iter().map(placement::zone_in_json)),
+        "moves": Vec::from_iter(status.moves.iter().map(placement::move_in_json)),
         "stalled_moves": Vec::from_iter(status.stalled_moves.iter().map(placement::stalled_in_json)),
         "cut_off": view.cut_off(),
         "broken_links": Vec::from_iter(status.broken_links.iter().map(|link| &link.members)),

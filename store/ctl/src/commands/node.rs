@@ -1,6 +1,8 @@
 //! `quorate node`: shows which members have replicas of keyspaces, buckets and volumes, drains members, and
 //! sets their zones.
 
+mod usage;
+
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
@@ -24,7 +26,7 @@ pub struct Nodes {
 
 #[derive(Debug, Clone, clap::Subcommand)]
 enum Action {
-    /// List the members with their zone, replica count, number of keyspaces they lead, and free space
+    /// List the members with their zone, replica count, number of keyspaces they lead, space, and load
     List,
     /// Check that all data stays available if these members are stopped together; exit code 1 if not
     CanStop {
@@ -111,6 +113,7 @@ async fn set(
 async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, ClientError> {
     let context = &context.without_end();
     let (mut progress, mut last, mut changed) = (Progress::default(), String::new(), Instant::now());
+    let mut drain = usage::Drain::default();
     loop {
         let node = find(context, id).await?;
         let left = node.replicas + node.moving;
@@ -118,14 +121,14 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
             return Ok(node);
         }
         let state = format!("{left} replicas are left on {}{}", node.name, blocks_left(context, id).await);
-        if state != last {
+        if drain.measure(context, id).await || state != last {
             (last, changed) = (state.clone(), Instant::now());
         } else if changed.elapsed() > MOVE_TIMEOUT && context.client.whole_timeout().is_none() {
             return Err(ClientError::Input(format!(
                 "nothing has moved for {MOVE_TIMEOUT:?}: see `quorate node list` and `quorate files status`"
             )));
         }
-        progress.show(state);
+        progress.show(state + &drain.clause());
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -173,10 +176,14 @@ async fn show(context: &Context) -> Result<(), ClientError> {
             leads,
         ];
         row.extend(health(node).map_or_else(|| ["-"; 3].map(String::from), state_and_space));
+        row.extend(usage::columns(health(node)));
         row
     };
     let rows: Vec<Vec<String>> = nodes.iter().map(row).collect();
-    let columns = ["ID", "NAME", "ZONE", "DRAINED", "REPLICAS", "MOVING", "LEADS", "STATE", "USED", "FREE"];
+    let columns = [
+        "ID", "NAME", "ZONE", "DRAINED", "REPLICAS", "MOVING", "LEADS", "STATE", "USED", "FREE", "DATA",
+        "CPU",
+    ];
     let json = |node| {
         let mut json = in_json(node, Some(leads(node)));
         if let Some(member) = health(node) {
@@ -184,6 +191,7 @@ async fn show(context: &Context) -> Result<(), ClientError> {
                 |disk: pb::DiskSpace| json!({ "used_bytes": disk.used_bytes, "free_bytes": disk.free_bytes });
             json["state"] = cluster::member_state(member).into();
             json["dropout"] = json!(Some(&member.dropout).filter(|cause| !cause.is_empty()));
+            usage::add_to_json(&mut json, member);
             json["data_disk"] = member.data_disk.map(space).into();
             json["files_disk"] = member.files_disk.map(space).into();
         }

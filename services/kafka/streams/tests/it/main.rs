@@ -11,6 +11,7 @@ mod encodings;
 mod fetches;
 mod follow;
 mod groups;
+mod growth;
 mod host;
 mod ids;
 mod imports;

@@ -263,3 +263,10 @@ fn the_messages_of_the_volumes_have_the_same_bytes() {
     let errors = tags_of_volumes::<quorate_volumes::Error, Error>((0..=255).map(|tag| vec![tag].into()));
     assert_eq!(errors, [1, 2, 4, 25, 26].into_iter().chain(12..=23).collect());
 }
+
+#[test]
+fn weights_of_volumes() {
+    let request = quorate_volumes::Request::UploadWeights([(2, 0), (3, 7)].into());
+    let form = Form::of(|sample| format!("{sample:?}"));
+    encodings::check("tests/encodings/weights-level-7.txt", &form, [request]);
+}

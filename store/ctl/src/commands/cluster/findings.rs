@@ -121,6 +121,7 @@ impl<'a> Findings<'a> {
         sentences.extend(self.status.members.iter().filter_map(|member| self.of_disks(member)));
         sentences.extend(self.status.members.iter().filter_map(|it| memory::warning(it, &self.names)));
         sentences.extend(self.of_open_keyspaces());
+        sentences.extend(placement::of_moves(&self.status.moves));
         sentences.extend(self.status.stalled_moves.iter().map(|it| placement::of_stalled(it, &self.names)));
         sentences.extend(self.of_tolerance());
         sentences

@@ -1,7 +1,7 @@
-//! What the status says about zones and stalled moves.
+//! What the status says about zones and moves.
 
 use quorate_api::proto::quorate as pb;
-use quorate_cli::counted;
+use quorate_cli::{bytes, counted};
 use serde_json::{Value, json};
 
 use crate::commands::names::Names;
@@ -12,6 +12,25 @@ pub(super) fn zone_in_json(zone: &pb::ZoneHealth) -> Value {
 
 pub(super) fn stalled_in_json(moves: &pb::StalledMoves) -> Value {
     json!({ "cause": moves.cause, "member": moves.member, "count": moves.count })
+}
+
+pub(super) fn move_in_json(progress: &pb::MoveProgress) -> Value {
+    let pb::MoveProgress { kind, name, leaving, joining, done_bytes, total_bytes } = progress;
+    json!({
+        "kind": kind, "name": name, "leaving": leaving, "joining": joining,
+        "done_bytes": done_bytes, "total_bytes": total_bytes,
+    })
+}
+
+pub(super) fn of_moves(moves: &[pb::MoveProgress]) -> Option<String> {
+    let sum = |read: fn(&pb::MoveProgress) -> u64| moves.iter().map(read).fold(0, u64::saturating_add);
+    let count = counted(moves.len() as u64, "move");
+    (!moves.is_empty()).then(|| match sum(|it| it.total_bytes) {
+        0 => format!("{count} in progress."),
+        total => {
+            format!("{count} in progress: {} of {} copied.", bytes(sum(|it| it.done_bytes)), bytes(total))
+        }
+    })
 }
 
 pub(super) fn of_stalled(moves: &pb::StalledMoves, names: &Names) -> String {
