@@ -121,6 +121,9 @@ pub const ADDED_VOLUMES: u32 = 7;
 /// Shards are added as the cluster grows, and a topic records how many it uses.
 pub const ADDED_SHARDS: u32 = 7;
 
+/// Owners of blobs tell their changes since a position, and members report single disks that have failed.
+pub const INCREMENTAL_REPAIR: u32 = 7;
+
 /// Shards store their limits.
 pub const SHARD_LIMITS: u32 = 7;
 

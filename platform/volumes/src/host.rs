@@ -1,6 +1,7 @@
 //! The interface through which [`Volumes`](crate::Volumes) reaches its environment.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -133,10 +134,21 @@ pub trait Host: Send + Sync {
     /// Returns the number of blocks and their total bytes.
     fn usage(&self) -> (u64, u64);
 
+    /// Returns the total bytes of the blocks of each volume, if the host counts them.
+    fn bytes_by_volume(&self) -> BTreeMap<u32, u64> {
+        BTreeMap::new()
+    }
+
     fn free_space(&self) -> FreeSpace;
 
     /// Returns the last known state of the disk. Does not block on I/O.
     fn disk(&self) -> DiskState;
+
+    /// Returns why some disks cannot be used. With several disks, [`DiskState::failure`] is set only if all
+    /// of them have failed.
+    fn disk_failures(&self) -> Option<String> {
+        self.disk().failure
+    }
 
     /// Returns the scrub position that this member saved last, possibly before a restart. If the position is
     /// lost, the scrub merely starts afresh.

@@ -29,6 +29,7 @@
 extern crate alloc;
 
 mod blob;
+mod changes;
 mod clocks;
 mod error;
 pub mod folder;
@@ -41,6 +42,7 @@ mod state;
 pub mod tasks;
 
 pub use blob::{Blob, BlobId, BlockId, FENCE_EPOCHS};
+pub use changes::{BlobChange, ChangeLog, ChangePage, ChangesSince, Position};
 pub use clocks::ClusterTime;
 pub use error::Error;
 pub use host::{Call, DiskState, FreeSpace, Host, ScrubPosition, Severity, Task};

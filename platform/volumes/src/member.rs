@@ -8,7 +8,9 @@
 //! | `growth` | adds volumes, and chooses the volume of an upload |
 //! | `serve` | answers other members |
 //! | `heartbeat` | finds members that hang, and sends hints to members that have missed blocks |
-//! | `repair` | runs `fetch`, `garbage` and `moves` in rounds |
+//! | `repair` | runs `follow`, `fetch`, `garbage` and `moves` in rounds |
+//! | `rounds` | the state that is kept from one round to the next |
+//! | `follow` | asks the owners what has changed |
 //! | `fetch` | fetches the blocks that this member lacks |
 //! | `garbage` | removes blocks that no owner lists as in use |
 //! | `moves` | hands over the blocks of volumes that have moved to other members, and settles those moves |
@@ -24,6 +26,7 @@ mod admin;
 mod background;
 mod download;
 mod fetch;
+mod follow;
 mod garbage;
 mod growth;
 mod health;
@@ -33,6 +36,7 @@ mod moves;
 mod owners;
 mod removal;
 mod repair;
+mod rounds;
 mod scrub;
 mod serve;
 mod time;

@@ -46,6 +46,9 @@ pub enum Request {
     Repair,
     /// Reads and verifies all blocks.
     Scrub,
+    /// Asks for the member's health as an operator sees it: `disk_failure` also names disks that have failed
+    /// while others work. Needs level 7.
+    Status,
     /// Asks for the time on the member's own clock. Needs level 6.
     Clock,
     /// A heartbeat, which is answered with the member's health. `missed` lists the owners of the uploaded
@@ -165,6 +168,7 @@ layout!(enum Request "request: unknown kind" {
     18 => Blocks(from),
     19 => Retain { owner, blobs },
     20 => Derive { block, block_bytes, source },
+    30 => Status,
     60 => UploadWeights(weights),
 });
 layout!(enum Response "response: unknown kind" {

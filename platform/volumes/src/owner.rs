@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::blob::BlobId;
+use crate::changes::{ChangePage, ChangesSince};
 use crate::error::Error;
 use crate::host::Task;
 
@@ -49,6 +50,20 @@ pub trait Owner: Send + Sync {
     /// Returns the `blobs` that are neither committed nor reserved, in their original order. Also returns the
     /// group's epoch, which is read at the same moment.
     fn unlisted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<(Vec<BlobId>, u32), Error>>;
+
+    /// Returns a page of the blobs that were committed or deleted since a position. This method is called
+    /// only if the cluster's level is at least 7. If it fails with [`Error::NotAllUpgraded`], repair compares
+    /// whole lists instead.
+    fn changes_since(&mut self, _asked: ChangesSince) -> Task<'_, Result<ChangePage, Error>> {
+        Box::pin(async { Err(Error::NotAllUpgraded) })
+    }
+
+    /// Returns the `blobs` that are not committed, in their original order. Unlike `unlisted`, this includes
+    /// reserved blobs, which can become garbage without a [change](Self::changes_since). It is called only
+    /// after `changes_since` has succeeded. The default suits a group that reserves nothing.
+    fn uncommitted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<Vec<BlobId>, Error>> {
+        Box::pin(async { Ok(self.unlisted(blobs).await?.0) })
+    }
 
     /// Returns the bytes of a whole blob from this member's replica of the group. Returns `None` if the
     /// replica cannot reproduce the bytes exactly. `source` is the value that the uploader passed to

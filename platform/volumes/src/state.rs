@@ -18,8 +18,9 @@ pub struct MemberState {
     /// The number of block reads that have failed on the disk.
     pub(crate) unreadable: u64,
     pub(crate) writes: Writes,
-    /// The owners whose blobs the next round of repair must compare with the disk, because some of their
-    /// blocks may be missing here.
+    pub(crate) list_bytes: u64,
+    /// The volumes that the scrub has begun to read. The next round of repair compares them in full.
+    pub(crate) scrubbed: BTreeSet<u32>,
     pub(crate) stale: Stale,
     /// The volumes whose missing blocks are counted in `report`, each with its generation. `None` while the
     /// count is in progress.
@@ -30,9 +31,9 @@ pub struct MemberState {
     /// (move counter) when that round began. An entry is void once the generation has changed, because the
     /// volume may have moved away and back meanwhile.
     pub(crate) complete: BTreeMap<u32, u64>,
-    /// Owners whose blocks were written here since the last round of repair began. The next check for garbage
-    /// must include these owners, because the uploads may never be committed.
-    pub(crate) written: BTreeSet<u32>,
+    /// The blobs that were written here since the last round of repair began, each with the id of its owner.
+    /// They are candidates for garbage, because their uploads may never be committed.
+    pub(crate) written: BTreeSet<(u32, BlobId)>,
     /// The blobs that long downloads are still reading, each with the id of its owner. The next round of
     /// garbage collection spares them, and empties this set.
     pub(crate) retained: BTreeSet<(u32, BlobId)>,
@@ -69,15 +70,21 @@ pub(crate) struct Writes {
     pub progress_ms: u64,
 }
 
+/// What the next round of repair must examine, because blocks may be missing here.
 #[derive(Debug, Default)]
 pub(crate) struct Stale {
+    /// True if all lists must be compared with the disk.
     pub is_everything: bool,
+    /// True if all owners must be asked for their changes. Otherwise only `owners` must.
+    pub are_all_owners: bool,
     pub owners: BTreeSet<u32>,
+    /// The owners and volumes of blocks that could not be read.
+    pub damaged: BTreeSet<(u32, u32)>,
 }
 
 impl Stale {
     pub fn is_empty(&self) -> bool {
-        !self.is_everything && self.owners.is_empty()
+        !self.is_everything && !self.are_all_owners && self.owners.is_empty() && self.damaged.is_empty()
     }
 }
 
@@ -87,6 +94,10 @@ pub(crate) struct Peer {
     /// The time at which the unanswered heartbeat was sent. `None` unless the member is suspected to hang.
     pub silent_since_ms: Option<u64>,
     pub is_slow: bool,
+    /// When this member last had a request for the peer, or else when it found the peer connected.
+    pub used_ms: Option<u64>,
+    /// When the last heartbeat that the peer has answered was sent.
+    pub confirmed_ms: u64,
     /// The owners of the blocks that this peer has missed. The peer has not been told yet about the owners in
     /// `hints`. It has been told about those in `hints_sent`, but has not acknowledged them.
     pub hints: BTreeSet<u32>,

@@ -35,8 +35,10 @@ impl Volumes {
     pub async fn survey_members(&self, limit_ms: Option<u64>) -> Vec<(u64, Option<Report>, Option<Health>)> {
         let request = if self.host.level() < levels::VOLUME_HEARTBEATS {
             Request::Report
-        } else {
+        } else if self.host.level() < levels::INCREMENTAL_REPAIR {
             Request::Heartbeat { missed: Vec::new() }
+        } else {
+            Request::Status
         };
         let mut members = Vec::new();
         for (member, answer) in self.answers(&request, limit_ms).await {

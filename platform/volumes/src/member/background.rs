@@ -30,6 +30,7 @@ impl Volumes {
 
     async fn watch(self) {
         let (mut seen, mut deleted, mut moving) = (None, 0, (0, 0));
+        let mut has_failed = false;
         let mut generations = BTreeMap::new();
         loop {
             let directory = self.host.directory();
@@ -44,9 +45,12 @@ impl Volumes {
                 self.report_free_space(&up);
                 // A change in the volumes, the live members or this member's disk may make a repair
                 // necessary, or let a stalled repair go on.
-                let now = (volumes, up, self.free_space_of(own), self.host.disk().failure.is_some());
+                let now = (volumes, up, self.free_space_of(own));
                 if seen.replace(now.clone()) != Some(now) {
-                    self.compare(None);
+                    self.schedule(|stale| stale.are_all_owners = true);
+                }
+                if core::mem::replace(&mut has_failed, self.host.disk().failure.is_some()) != has_failed {
+                    self.schedule(|stale| stale.is_everything = true);
                 }
                 let now_deleted = directory.last_id() as usize - directory.len();
                 if core::mem::replace(&mut deleted, now_deleted) != now_deleted {

@@ -79,6 +79,7 @@ impl Download {
         {
             let source = self.volumes.sources(section.block, &self.silent).first().copied();
             let source = source.unwrap_or_else(|| self.volumes.host.member());
+            self.volumes.note_request(source);
             self.asked.push_back((section, source, self.volumes.host.call(source, section.request())));
         }
         let Some((section, source, call)) = self.asked.pop_front() else { return Ok(None) };

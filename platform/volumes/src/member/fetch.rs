@@ -14,11 +14,12 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use quorate_directory::levels;
 
 use super::owners::OwnerHandle;
-use super::repair::Rounds;
+use super::rounds::Rounds;
 use super::volumes::Volumes;
 use crate::blob::{BlobId, BlockId};
 use crate::error::Error;
@@ -28,6 +29,9 @@ use crate::tasks::for_each_concurrent;
 
 /// The number of blocks that are fetched concurrently.
 const WINDOW: usize = 4;
+
+/// The number of missing blocks that are collected before they are fetched.
+const BATCH_BLOCKS: usize = 256;
 
 /// How long a new replica waits for an owner's list of blobs, before it copies that owner's blocks from the
 /// other members instead.
@@ -41,23 +45,22 @@ impl Volumes {
     /// Fails if some blocks are still missing, or if some owners do not answer. The error's text gives the
     /// reason.
     pub(super) async fn fill(&self, rounds: &mut Rounds, answering: Vec<OwnerHandle>) -> Result<(), String> {
-        let volumes: Vec<u32> = rounds.volumes.keys().copied().collect();
         // Count the missing blocks before fetching any, so that the operator can see the progress.
-        let lacking = self.count_missing(rounds, answering, &volumes).await;
+        let mut lacking = Vec::new();
+        for mut owner in answering {
+            match self.find_wanted(rounds, &mut owner).await {
+                Ok(()) => lacking.extend((!rounds.of(owner.id).wanted.is_empty()).then_some(owner.id)),
+                Err(Error::NoSuchOwner) => _ = rounds.owners.remove(&owner.id),
+                Err(_) => _ = rounds.of(owner.id).silent_since_ms.get_or_insert(self.now_ms()),
+            }
+        }
         let (before, begun_ms) = (self.publish_count(rounds), self.now_ms());
         let is_news = !lacking.is_empty() && self.can_write() && rounds.fetch_failed != before;
         if is_news {
             self.host.log(Severity::Info, format_args!("repair begins: {before} blocks are missing here"));
         }
-        let mut incomplete = BTreeSet::new();
-        for mut owner in lacking {
-            let (mut pages, mut failed) = (Listed::new(&volumes), 0);
-            while let Some(blocks) = pages.next_missing(&mut owner, self).await {
-                let left = self.fetch_all(blocks).await;
-                failed += left.len() as u64;
-                incomplete.extend(left.iter().map(|block| block.volume));
-            }
-            self.record(rounds, &owner, &pages, failed);
+        for owner in lacking {
+            self.fetch_wanted(rounds, owner).await;
         }
         let missing = self.publish_count(rounds);
         rounds.fetch_failed = missing;
@@ -67,51 +70,77 @@ impl Volumes {
                 format!("repair ends: {fetched} blocks fetched in {seconds} s, {missing} still missing");
             self.host.log(Severity::Info, format_args!("{ended}"));
         }
-        self.publish_complete(rounds, &incomplete).await;
+        self.publish_complete(rounds).await;
         self.obstacle(rounds, missing).map_or(Ok(()), Err)
     }
 
-    /// Counts the blocks that this member lacks, and returns the owners of those blocks.
-    async fn count_missing(
-        &self,
-        rounds: &mut Rounds,
-        answering: Vec<OwnerHandle>,
-        volumes: &[u32],
-    ) -> Vec<OwnerHandle> {
-        let mut lacking = Vec::new();
-        for mut owner in answering {
-            if rounds.owners[&owner.id].is_filled {
-                continue;
-            }
-            let (mut pages, mut missing) = (Listed::new(volumes), 0);
-            while let Some(blocks) = pages.next_missing(&mut owner, self).await {
-                missing += blocks.len() as u64;
-            }
-            self.record(rounds, &owner, &pages, missing);
-            lacking.extend((missing > 0 && !pages.has_failed).then_some(owner));
+    /// Reads an owner's whole list for the volumes that need a full comparison.
+    async fn find_wanted(&self, rounds: &mut Rounds, owner: &mut OwnerHandle) -> Result<(), Error> {
+        let id = owner.id;
+        let mut volumes = Vec::from_iter(core::mem::take(&mut rounds.of(id).uncompared));
+        volumes.retain(|volume| rounds.volumes.contains_key(volume));
+        rounds.of(id).wanted.retain(|blob, _| volumes.binary_search(&blob.volume).is_err());
+        let mut after = None;
+        while !volumes.is_empty() {
+            let begun_ms = self.now_ms();
+            let page = owner.blobs(volumes.clone(), after).await;
+            let page = page.inspect_err(|_| rounds.of(id).uncompared.extend(&volumes))?;
+            let Some(&(last, _)) = page.last() else { break };
+            after = Some(last);
+            volumes.retain(|volume| *volume >= last.volume);
+            let blocks = page.iter().map(|(_, blocks)| *blocks as usize).sum();
+            rounds.of(id).wanted.extend(page.into_iter().filter(|it| !self.is_whole(id, it.0, it.1)));
+            self.pace(rounds, blocks, begun_ms).await;
         }
-        lacking
+        Ok(())
     }
 
-    fn record(&self, rounds: &mut Rounds, owner: &OwnerHandle, pages: &Listed, missing: u64) {
-        let known = rounds.owners.entry(owner.id).or_default();
-        match pages.has_failed {
-            true => known.set_silent(self.now_ms()),
-            false => (known.is_filled, known.missing) = (missing == 0, missing),
+    /// Tries once to fetch each missing block of an owner.
+    async fn fetch_wanted(&self, rounds: &mut Rounds, owner: u32) {
+        let mut after: core::ops::Bound<BlobId> = Unbounded;
+        while self.can_write() {
+            let mut batch = Vec::new();
+            for (blob, blocks) in rounds.of(owner).wanted.range((after, Unbounded)) {
+                after = Excluded(*blob);
+                batch.extend(self.missing_blocks(owner, *blob, *blocks));
+                if batch.len() >= BATCH_BLOCKS {
+                    break;
+                }
+            }
+            if batch.is_empty() {
+                break;
+            }
+            self.fetch_all(batch).await;
+            self.keep_up(rounds).await;
         }
     }
 
-    /// Publishes the number of missing blocks in this member's `Report`, and returns it.
-    fn publish_count(&self, rounds: &Rounds) -> u64 {
-        let missing = rounds.owners.values().map(|known| known.missing).sum();
-        let (silent, volumes) = (self.silent_owners(rounds), rounds.volumes.clone());
+    /// Forgets the wanted blobs that are whole by now. Publishes the number of missing blocks in this
+    /// member's `Report`, and returns it.
+    fn publish_count(&self, rounds: &mut Rounds) -> u64 {
+        let mut missing = 0;
+        for (owner, known) in &mut rounds.owners {
+            known.wanted.retain(|blob, blocks| {
+                let count = self.missing_blocks(*owner, *blob, *blocks).count();
+                missing += count as u64;
+                count > 0
+            });
+        }
+        let silent = self.silent_owners(rounds);
+        let is_counted = rounds.owners.values().all(|known| known.uncompared.is_empty());
+        let counted = is_counted.then(|| rounds.volumes.clone());
         self.state(|state| {
-            (state.report.missing, state.silent_owners, state.counted) = (missing, silent, Some(volumes));
+            (state.report.missing, state.silent_owners, state.counted) = (missing, silent, counted)
         });
         missing
     }
 
-    async fn publish_complete(&self, rounds: &Rounds, incomplete: &BTreeSet<u32>) {
+    async fn publish_complete(&self, rounds: &Rounds) {
+        let mut incomplete = BTreeSet::new();
+        for known in rounds.owners.values().filter(|known| known.silent_since_ms.is_none()) {
+            incomplete
+                .extend(known.wanted.keys().map(|blob| blob.volume).chain(known.uncompared.iter().copied()));
+        }
         let silent = rounds.owners.iter().filter_map(|(id, known)| Some((*id, known.silent_since_ms?)));
         let silent: Vec<(u32, u64)> = silent.collect();
         let may_copy = self.host.level() >= levels::BLOCK_COPIES
@@ -220,12 +249,5 @@ impl<'a> Listed<'a> {
         let id = owner.id;
         let blocks_of = |(blob, count): (BlobId, u32)| (0..count).map(move |index| blob.block(id, index));
         Some(blobs.into_iter().flat_map(blocks_of).collect())
-    }
-
-    /// Reads the next page, and returns those of its blocks that this member lacks.
-    async fn next_missing(&mut self, owner: &mut OwnerHandle, member: &Volumes) -> Option<Vec<BlockId>> {
-        let mut blocks = self.next(owner).await?;
-        blocks.retain(|block| !member.host.has_block(*block));
-        Some(blocks)
     }
 }

@@ -8,14 +8,16 @@
 //!   asked to keep it.
 //! * The owner was deleted: the directory has allocated the owner's id, but no longer lists the owner.
 //!
-//! No block is removed while its owner does not answer.
+//! The query is made only for *candidates*: blobs that were deleted, and blobs on this disk that are not
+//! known to be committed. No block is removed while its owner does not answer.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::owners::OwnerHandle;
+use super::rounds::{Known, Rounds};
 use super::volumes::Volumes;
 use crate::blob::{BlobId, BlockId};
 use crate::error::Error;
@@ -24,11 +26,16 @@ use crate::host::Severity;
 /// The number of local blocks that are checked for garbage at a time.
 const PAGE_BLOCKS: usize = 4096;
 
+/// The number of blocks that are read from the disk's index at a time. An owner may have few in a volume.
+const SCAN_BLOCKS: usize = 64;
+
 const GRACE_EPOCHS: u32 = 2;
 
-/// The blobs on this disk that their owner did not list at the last check. Maps (owner, blob) to the epoch
-/// that the owner had when the blob was first found to be unlisted.
-pub(super) type Unlisted = BTreeMap<(u32, BlobId), u32>;
+const DISK_FAILURE: &str = "this member's disk fails to remove them";
+
+fn no_answer(error: Error) -> String {
+    format!("a group does not say what it lists: {error}")
+}
 
 impl Volumes {
     /// Removes the garbage of the owners in `of`, and all blocks of deleted owners.
@@ -38,42 +45,18 @@ impl Volumes {
     /// which of the two happened.
     pub(super) async fn remove_garbage(
         &self,
-        of: Vec<&mut OwnerHandle>,
-        unlisted: &mut Unlisted,
+        rounds: &mut Rounds,
+        of: &mut [OwnerHandle],
     ) -> Result<(), String> {
-        // The list and `last_id` must come from the same copy of the directory: an owner whose id is
-        // allocated but not listed has been deleted.
-        let directory = self.host.directory();
-        let listed: BTreeSet<u32> = directory.iter().map(|(_, group)| group.id).collect();
-        let is_deleted = |id: u32| id <= directory.last_id() && !listed.contains(&id);
-        let mut owners: BTreeMap<u32, &mut OwnerHandle> =
-            of.into_iter().map(|owner| (owner.id, owner)).collect();
-        let retained = self.state(|state| core::mem::take(&mut state.retained));
-        unlisted.retain(|key, _| !retained.contains(key) && !is_deleted(key.0));
-        let mut before: Unlisted = unlisted.extract_if(.., |(id, _), _| owners.contains_key(id)).collect();
-
-        let (mut from, mut removed, mut result) = (Some(BlockId::default()), 0, Ok(()));
-        while let Some(page) = self.page_of(&mut from, |id| owners.contains_key(&id) || is_deleted(id)) {
-            let mut garbage = Vec::new();
-            for blocks in page.chunk_by(|a, b| a.bucket == b.bucket) {
-                let id = blocks[0].bucket;
-                match owners.get_mut(&id) {
-                    _ if is_deleted(id) => garbage.extend(blocks),
-                    Some(owner) => match garbage_in(owner, blocks, &before, unlisted).await {
-                        Ok(found) => garbage.extend(found),
-                        Err(error) => {
-                            // Skip this owner for the rest of this round of repair, to avoid another timeout.
-                            owners.remove(&id);
-                            unlisted.extend(before.extract_if(.., |(of, _), _| *of == id));
-                            result = Err(format!("a group does not say what it lists: {error}"));
-                        }
-                    },
-                    None => {}
-                }
-            }
-            if !garbage.is_empty() && self.remove(garbage, &mut removed).await.is_err() {
-                result = Err("this member's disk fails to remove them".into());
-            }
+        let mut removed = 0;
+        let mut result = self.remove_deleted_owners(&mut removed).await;
+        self.spare_retained(rounds);
+        for owner in of {
+            let swept = match self.find_candidates(rounds, owner).await {
+                Ok(()) => self.sweep(rounds, owner, &mut removed).await,
+                Err(error) => Err(no_answer(error)),
+            };
+            result = swept.and(result);
         }
         if removed > 0 {
             self.host.log(Severity::Info, format_args!("the sweep of blocks ends: {removed} removed"));
@@ -81,8 +64,105 @@ impl Volumes {
         result
     }
 
-    /// Returns the next page of local blocks, ordered by owner, and advances `from`. Includes a block only if
-    /// `is_wanted` accepts its owner. Returns `None` at the end.
+    async fn remove_deleted_owners(&self, removed: &mut u64) -> Result<(), String> {
+        // The list and `last_id` must come from the same copy of the directory: an owner whose id is
+        // allocated but not listed has been deleted.
+        let directory = self.host.directory();
+        let listed: BTreeSet<u32> = directory.iter().map(|(_, group)| group.id).collect();
+        let is_deleted = |id: u32| id <= directory.last_id() && !listed.contains(&id);
+        let mut from = Some(BlockId::default());
+        while let Some(page) = self.page_of(&mut from, is_deleted) {
+            self.remove(page, removed).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks all of an owner's blocks in the volumes that need a full comparison.
+    async fn find_candidates(&self, rounds: &mut Rounds, owner: &mut OwnerHandle) -> Result<(), Error> {
+        let id = owner.id;
+        let mut volumes = core::mem::take(&mut rounds.of(id).unswept);
+        let mut from = BlockId::default();
+        while !volumes.is_empty() {
+            let begun_ms = self.now_ms();
+            let mut page: Vec<BlockId> = Vec::new();
+            let mut finished = Vec::new();
+            while let Some(&volume) = volumes.first().filter(|_| page.len() < PAGE_BLOCKS) {
+                from = from.max(BlockId { bucket: id, ..BlockId::first_of(volume) });
+                let before = page.len();
+                page.extend(self.blocks_of(from, SCAN_BLOCKS).into_iter().filter(|block| block.bucket == id));
+                match page[before..].get(SCAN_BLOCKS - 1) {
+                    Some(last) => from = last.next(),
+                    None => finished.extend(volumes.pop_first()),
+                }
+            }
+            let mut blobs: Vec<BlobId> = page.iter().map(|block| block.blob()).collect();
+            blobs.dedup();
+            let known = rounds.of(id);
+            known.swept_epoch = None;
+            if let Err(error) = classify(owner, known, blobs).await {
+                known.unswept.extend(finished.into_iter().chain(volumes));
+                return Err(error);
+            }
+            self.pace(rounds, page.len(), begun_ms).await;
+        }
+        Ok(())
+    }
+
+    /// Asks an owner about its candidates, and removes those that are garbage.
+    async fn sweep(
+        &self,
+        rounds: &mut Rounds,
+        owner: &mut OwnerHandle,
+        removed: &mut u64,
+    ) -> Result<(), String> {
+        let id = owner.id;
+        let known = rounds.of(id);
+        let begun_epoch = Some(known.epoch);
+        // A blob that is known as unlisted only waits for a later epoch.
+        let due =
+            known.candidates.iter().filter(|(_, since)| since.is_none() || known.swept_epoch != begun_epoch);
+        let due: Vec<BlobId> = due.map(|(blob, _)| *blob).collect();
+        for page in due.chunks(PAGE_BLOCKS) {
+            let blobs = classify(owner, rounds.of(id), page.into()).await.map_err(no_answer)?;
+            if blobs.is_empty() {
+                continue;
+            }
+            let (mut garbage, epoch) = owner.unlisted(blobs.clone()).await.map_err(no_answer)?;
+            self.spare_retained(rounds);
+            let candidates = &mut rounds.of(id).candidates;
+            for listed in blobs.into_iter().filter(|blob| garbage.binary_search(blob).is_err()) {
+                candidates.insert(listed, None);
+            }
+            garbage.retain(|blob| {
+                let since = *candidates.entry(*blob).or_default().get_or_insert(epoch);
+                blob.is_fenced(epoch) && epoch.saturating_sub(since) >= GRACE_EPOCHS
+            });
+            let mut blocks = Vec::new();
+            for blob in &garbage {
+                blocks.extend(self.stored_blocks(id, *blob));
+                if blocks.len() >= PAGE_BLOCKS {
+                    self.remove(core::mem::take(&mut blocks), removed).await?;
+                }
+            }
+            self.remove(blocks, removed).await?;
+            garbage.iter().for_each(|blob| _ = candidates.remove(blob));
+            self.keep_up(rounds).await;
+        }
+        rounds.of(id).swept_epoch = begun_epoch;
+        Ok(())
+    }
+
+    /// Restarts the grace period of the blobs that downloads have asked to keep.
+    fn spare_retained(&self, rounds: &mut Rounds) {
+        for (owner, blob) in self.state(|state| core::mem::take(&mut state.retained)) {
+            if let Some(since) = rounds.owners.get_mut(&owner).and_then(|it| it.candidates.get_mut(&blob)) {
+                *since = None;
+            }
+        }
+    }
+
+    /// Returns the next page of local blocks, and advances `from`. Includes a block only if `is_wanted`
+    /// accepts its owner. Returns `None` at the end.
     fn page_of(&self, from: &mut Option<BlockId>, is_wanted: impl Fn(u32) -> bool) -> Option<Vec<BlockId>> {
         let mut first = self.host.blocks((*from)?, 1).pop()?;
         while !is_wanted(first.bucket) {
@@ -91,36 +171,41 @@ impl Volumes {
         let mut page = self.host.blocks(first, PAGE_BLOCKS);
         *from = page.last().map(|last| last.next());
         page.retain(|block| is_wanted(block.bucket));
-        page.sort_by_key(|block| block.bucket);
         Some(page)
     }
 
-    async fn remove(&self, garbage: Vec<BlockId>, removed: &mut u64) -> Result<(), Error> {
+    async fn remove(&self, garbage: Vec<BlockId>, removed: &mut u64) -> Result<(), String> {
+        if garbage.is_empty() {
+            return Ok(());
+        }
         if *removed == 0 {
             self.host.log(Severity::Info, format_args!("the sweep of blocks begins to remove garbage"));
         }
         let count = garbage.len() as u64;
-        self.host.remove_blocks(garbage).await?;
+        self.host.remove_blocks(garbage).await.map_err(|_| DISK_FAILURE)?;
         self.state(|state| state.report.swept += count);
         *removed += count;
         Ok(())
     }
 }
 
-/// Returns the garbage among `blocks`, which must be in ascending order.
-async fn garbage_in(
+/// Asks the owner which of `blobs` are candidates for garbage, records the answer, and returns them. `blobs`
+/// must be in ascending order.
+async fn classify(
     owner: &mut OwnerHandle,
-    blocks: &[BlockId],
-    before: &Unlisted,
-    unlisted: &mut Unlisted,
-) -> Result<Vec<BlockId>, Error> {
-    let mut blobs: Vec<BlobId> = blocks.iter().map(|block| block.blob()).collect();
-    blobs.dedup();
-    let (mut blobs, epoch) = owner.unlisted(blobs).await?;
-    blobs.retain(|blob| {
-        let key = (owner.id, *blob);
-        let since = *unlisted.entry(key).or_insert(before.get(&key).copied().unwrap_or(epoch));
-        blob.is_fenced(epoch) && epoch.saturating_sub(since) >= GRACE_EPOCHS
-    });
-    Ok(blocks.iter().copied().filter(|block| blobs.binary_search(&block.blob()).is_ok()).collect())
+    known: &mut Known,
+    blobs: Vec<BlobId>,
+) -> Result<Vec<BlobId>, Error> {
+    let candidates = match known.position {
+        _ if blobs.is_empty() => Vec::new(),
+        Some(_) => owner.uncommitted(blobs.clone()).await?,
+        None => owner.unlisted(blobs.clone()).await?.0,
+    };
+    for blob in blobs {
+        match candidates.binary_search(&blob) {
+            Ok(_) => _ = known.candidates.entry(blob).or_default(),
+            Err(_) => _ = known.candidates.remove(&blob),
+        }
+    }
+    Ok(candidates)
 }

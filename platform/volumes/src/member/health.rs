@@ -1,5 +1,7 @@
 //! A member's reports of its own state.
 
+use alloc::collections::BTreeMap;
+
 use super::volumes::Volumes;
 use super::writer::GRACE_MS;
 use crate::host::DiskState;
@@ -12,6 +14,20 @@ impl Volumes {
         let ((blocks, bytes), space) = (self.host.usage(), self.free_space_of(self.host.member()));
         let is_full = !(space.for_blocks && space.for_records);
         Report { blocks, bytes, is_full, ..self.state(|state| state.report.clone()) }
+    }
+
+    /// Returns the total bytes of this member's blocks in each volume.
+    pub fn bytes_by_volume(&self) -> BTreeMap<u32, u64> {
+        self.host.bytes_by_volume()
+    }
+
+    /// Returns the bytes of the lists of blobs and of changes that this member has exchanged with owners.
+    pub fn list_bytes(&self) -> u64 {
+        self.state(|state| state.list_bytes)
+    }
+
+    pub(super) fn status(&self) -> Health {
+        Health { disk_failure: self.host.disk_failures(), ..self.health() }
     }
 
     /// Returns this member's report with further details: the state of its disk and clock, and whether its

@@ -2,6 +2,7 @@
 //!
 //! The member's failure detector says who is up. But blocks have threads, connections and perhaps a disk of
 //! their own. Members therefore send each other a heartbeat twice a second, over the same path as requests.
+//! A healthy member for which there are no recent requests and no hints gets one only every five seconds.
 //!
 //! | a member is | if | and then |
 //! |---|---|---|
@@ -30,6 +31,11 @@ use crate::message::{Request, Response};
 use crate::tasks::within;
 
 const HEARTBEAT_MS: u64 = 500;
+const IDLE_HEARTBEAT_MS: u64 = 5_000;
+
+/// A member counts as idle when there has been no request for it for this long.
+const IDLE_AFTER_MS: u64 = 15_000;
+
 const SUSPECTED_MS: u64 = 1_000;
 const HUNG_MS: u64 = 5_000;
 
@@ -47,12 +53,13 @@ impl Volumes {
                 match unanswered.get(&member) {
                     Some((sent_ms, _)) if now >= sent_ms + SUSPECTED_MS => self.suspect(member, *sent_ms),
                     Some(_) => {}
+                    None if is_up(&member) && !self.is_heartbeat_due(member, now) => {}
                     None if is_up(&member) => {
                         unanswered.insert(member, (now, Box::pin(self.clone().heartbeat(member))));
                     }
-                    None => {
-                        self.with_peer(member, |peer| (peer.silent_since_ms, peer.is_slow) = (None, false))
-                    }
+                    None => self.with_peer(member, |peer| {
+                        (peer.silent_since_ms, peer.used_ms, peer.is_slow) = (None, None, false)
+                    }),
                 }
             }
             let mut pause = self.host.sleep(HEARTBEAT_MS);
@@ -62,6 +69,21 @@ impl Volumes {
             })
             .await;
         }
+    }
+
+    fn is_heartbeat_due(&self, member: u64, now_ms: u64) -> bool {
+        self.is_slow(member)
+            || self.with_peer(member, |peer| {
+                now_ms < *peer.used_ms.get_or_insert(now_ms) + IDLE_AFTER_MS
+                    || now_ms >= peer.confirmed_ms + IDLE_HEARTBEAT_MS
+                    || peer.has_hints()
+            })
+    }
+
+    /// Records that there is a request for a member, which therefore gets frequent heartbeats.
+    pub(super) fn note_request(&self, member: u64) {
+        let now = self.now_ms();
+        self.with_peer(member, |peer| peer.used_ms = Some(now));
     }
 
     async fn heartbeat(self, member: u64) {
@@ -84,6 +106,7 @@ impl Volumes {
         };
         let was_suspected = self.with_peer(member, |peer| {
             peer.hints_sent.clear();
+            peer.confirmed_ms = now;
             peer.is_slow = is_slow;
             peer.silent_since_ms.take().is_some()
         });
@@ -135,6 +158,8 @@ impl Volumes {
         let suspicion = async {
             while !self.is_suspected(member) {
                 self.host.sleep(HEARTBEAT_MS / 2).await;
+                // Only a late answer counts, so that periodic queries do not keep heartbeats frequent.
+                self.note_request(member);
             }
         };
         within(call, suspicion).await.unwrap_or_else(|| Err(Error::OutcomeUnknown.into()))

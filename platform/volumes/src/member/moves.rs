@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 
 use quorate_directory::{DirectoryChange, DirectoryEntry, GroupKind, Move};
 
+use super::rounds::Rounds;
 use super::volumes::Volumes;
 use crate::blob::BlockId;
 use crate::error::Error;
@@ -40,16 +41,16 @@ impl Volumes {
     /// # Errors
     /// Fails if some blocks could not be handed over. If several volumes fail, the error is that of the last
     /// one.
-    pub(super) async fn hand_over_all(&self) -> Result<(), String> {
+    pub(super) async fn hand_over_all(&self, rounds: &mut Rounds) -> Result<(), String> {
         let (mut next, mut result) = (Some(0), Ok(()));
         while let Some(first) = next.and_then(|id| self.host.blocks(BlockId::first_of(id), 1).pop()) {
             next = first.volume.checked_add(1);
-            result = self.hand_over(first.volume).await.and(result);
+            result = self.hand_over(rounds, first.volume).await.and(result);
         }
         result
     }
 
-    async fn hand_over(&self, id: u32) -> Result<(), String> {
+    async fn hand_over(&self, rounds: &mut Rounds, id: u32) -> Result<(), String> {
         let is_others = |volume: &DirectoryEntry| !volume.replicas.contains(&self.host.member());
         let mut count = 0;
         while let Some(volume) = self.volume(id).filter(is_others) {
@@ -71,10 +72,13 @@ impl Volumes {
                 self.host.log(Severity::Info, format_args!("the hand-over of volume {id} begins"));
             }
             count += blocks.len();
+            // If the volume comes back before the next round, that round must treat it as new.
+            rounds.volumes.remove(&id);
             self.state(|state| state.handing_over = Some(id));
             let removed = self.confirm_and_remove(&volume.replicas, blocks).await;
             self.state(|state| state.handing_over = None);
             removed?;
+            self.keep_up(rounds).await;
         }
         if count > 0 {
             self.host.log(Severity::Info, format_args!("the hand-over of volume {id} ends: {count} blocks"));

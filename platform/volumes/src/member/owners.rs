@@ -4,9 +4,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use quorate_directory::{Directory, GroupKind, levels};
+use quorate_protocol::codec::{Encode, Writer};
 
 use super::volumes::Volumes;
 use crate::blob::BlobId;
+use crate::changes::{ChangePage, ChangesSince};
 use crate::error::Error;
 use crate::owner::Owner;
 
@@ -15,6 +17,7 @@ use crate::owner::Owner;
 pub(super) struct OwnerHandle {
     pub id: u32,
     owner: Option<Box<dyn Owner>>,
+    member: Volumes,
 }
 
 /// Returns the kind, name and id of every owner. The name lacks the prefix that the directory adds for the
@@ -28,7 +31,11 @@ impl Volumes {
     /// Returns all owners in this member's directory.
     pub(super) fn known_owners(&self) -> Vec<OwnerHandle> {
         let directory = self.host.directory();
-        let handle = |(kind, name, id)| OwnerHandle { id, owner: self.host.owner(kind, name, id) };
+        let handle = |(kind, name, id)| OwnerHandle {
+            id,
+            owner: self.host.owner(kind, name, id),
+            member: self.clone(),
+        };
         owners_in(&directory).map(handle).collect()
     }
 
@@ -63,11 +70,31 @@ impl OwnerHandle {
         volumes: Vec<u32>,
         after: Option<BlobId>,
     ) -> Result<Vec<(BlobId, u32)>, Error> {
-        self.owner()?.blobs(volumes, after).await
+        self.count(&volumes);
+        self.owner()?.blobs(volumes, after).await.inspect(|page| self.count(page))
     }
 
     pub async fn unlisted(&mut self, blobs: Vec<BlobId>) -> Result<(Vec<BlobId>, u32), Error> {
-        self.owner()?.unlisted(blobs).await
+        self.count(&blobs);
+        self.owner()?.unlisted(blobs).await.inspect(|answer| self.count(answer))
+    }
+
+    pub async fn uncommitted(&mut self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Error> {
+        self.count(&blobs);
+        self.owner()?.uncommitted(blobs).await.inspect(|answer| self.count(answer))
+    }
+
+    pub async fn changes_since(&mut self, asked: ChangesSince) -> Result<ChangePage, Error> {
+        if self.member.host.level() < levels::INCREMENTAL_REPAIR {
+            return Err(Error::NotAllUpgraded);
+        }
+        self.count(&asked);
+        self.owner()?.changes_since(asked).await.inspect(|page| self.count(page))
+    }
+
+    fn count(&self, list: &impl Encode) {
+        let bytes = Writer::whole(list).len() as u64;
+        self.member.state(|state| state.list_bytes += bytes);
     }
 
     fn owner(&mut self) -> Result<&mut Box<dyn Owner>, Error> {

@@ -1,31 +1,34 @@
 //! Rounds of repair, in which a member makes the blocks on its disk match the owners' lists of blobs.
 //!
-//! A round asks the owners whether they have changed, and then removes [garbage](super::garbage),
+//! A round [follows](super::follow) the owners' changes, and then removes [garbage](super::garbage),
 //! [fetches](super::fetch) missing blocks and [hands over](super::moves) the blocks of volumes that have
-//! moved. It compares an owner's list of blobs with the disk only if the two may differ:
+//! moved. It compares whole lists of blobs with the disk only where the changes do not suffice:
 //!
-//! | when a round begins | whose lists it compares |
-//! |---|---|
-//! | after the member starts, a volume moves, or the connections, the free space or the disk change; on an operator's command | every owner |
-//! | after a [hint](super::heartbeat) about missed blocks, or a failed read | the owner of those blocks |
-//! | at intervals | the owners that have changed |
-//! | after the deletion of an owner | none |
+//! | when | whose changes it follows | what it compares in full |
+//! |---|---|---|
+//! | at intervals | the owners that may have changed | nothing |
+//! | after a [hint](super::heartbeat) about missed blocks | their owner | nothing |
+//! | a volume moves, or the connections or the free space change | every owner | a volume that is new here |
+//! | the scrub reads a volume | every owner | that volume |
+//! | a read has failed | the block's owner | its list for the block's volume |
+//! | an owner's changes have a gap, or it was recovered | that owner | its list |
+//! | after a start or a change of the disks; on an operator's command | every owner | everything |
 //!
 //! Work that a round leaves undone is carried over to the next.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::mem::take;
 
 use quorate_directory::GroupKind;
 
-use super::garbage::Unlisted;
 use super::owners::{OwnerHandle, owners_in};
+use super::rounds::Rounds;
 use super::volumes::Volumes;
-use crate::blob::FENCE_EPOCHS;
-use crate::error::Error;
+use crate::blob::{BlobId, BlockId};
 use crate::host::Severity;
-use crate::tasks::for_each_concurrent;
+use crate::state::Stale;
 
 /// The delay after a round of repair that has left work undone. It doubles with each further such round.
 const RETRY_MS: u64 = 500;
@@ -35,52 +38,13 @@ const RETRY_MS: u64 = 500;
 const MIN_PAUSE_MS: u64 = 100;
 const MAX_PAUSE_MS: u64 = 2_000;
 
-/// The number of owners that are asked concurrently whether they have changed.
-const SURVEY_WINDOW: usize = 16;
-
 /// The maximum number of unresponsive owners that are named in a report.
 const MAX_NAMED: usize = 10;
 
-/// The state that repair keeps for an owner.
-#[derive(Default)]
-pub(super) struct Known {
-    /// A pair of the owner's change counter and the epoch in which that count was first seen. `None` if the
-    /// counter is unknown, as it always is below cluster level 6.
-    changes: Option<(u64, u32)>,
-    epoch: u32,
-    /// True if none of the owner's blocks on this disk is garbage, and none can become garbage until the
-    /// owner or the disk changes.
-    is_clean: bool,
-    /// True if this disk has all of the owner's blocks that belong to this member's volumes.
-    pub is_filled: bool,
-    /// The number of missing blocks, as last counted.
-    pub missing: u64,
-    pub silent_since_ms: Option<u64>,
-}
-
-/// The state that a member keeps from one round of repair to the next.
-#[derive(Default)]
-pub(super) struct Rounds {
-    pub owners: BTreeMap<u32, Known>,
-    /// This member's volumes, with their generations, when the last round of repair began.
-    pub volumes: BTreeMap<u32, u64>,
-    /// The number of blocks that were still missing after the last round of repair.
-    pub fetch_failed: u64,
-    unlisted: Unlisted,
-    next_survey_ms: u64,
-    /// The failure last logged for each step of a round of repair, so that a persistent failure is logged
-    /// only once.
-    failures: BTreeMap<&'static str, String>,
-}
-
 impl Volumes {
-    /// Schedules a round of repair that compares the disk with the blobs that `owner` lists. If `owner` is
-    /// `None`, the round does so for all owners.
-    pub(super) fn compare(&self, owner: Option<u32>) {
-        self.state(|state| match owner {
-            Some(owner) => _ = state.stale.owners.insert(owner),
-            None => state.stale.is_everything = true,
-        });
+    /// Schedules a round of repair. `mark` says what it must examine.
+    pub(super) fn schedule(&self, mark: impl FnOnce(&mut Stale)) {
+        self.state(|state| mark(&mut state.stale));
         self.signal(|state| &mut state.repair);
     }
 
@@ -105,85 +69,86 @@ impl Volumes {
     async fn repair(&self, rounds: &mut Rounds) -> bool {
         let confirmed = self.host.confirm_directory().await;
         if !self.note(rounds, "comparison", confirmed.map_err(|error| alloc::format!("{error}"))) {
-            self.state(|state| state.stale.is_everything = true);
+            self.state(|state| state.stale.are_all_owners = true);
             return false;
         }
         let asked = self.owners_to_ask(rounds);
         let mut answering = self.survey(rounds, asked).await;
 
         // Remove garbage before fetching blocks, because the disk may be full.
-        let unclean: Vec<&mut OwnerHandle> =
-            answering.iter_mut().filter(|owner| !rounds.owners[&owner.id].is_clean).collect();
-        let examined: Vec<u32> = unclean.iter().map(|owner| owner.id).collect();
-        let removed = self.remove_garbage(unclean, &mut rounds.unlisted).await;
-        if removed.is_ok() {
-            rounds.set_clean(&examined);
-        }
+        let removed = self.remove_garbage(rounds, &mut answering).await;
         let is_clean = self.note(rounds, "sweep", removed);
 
         let filled = self.fill(rounds, answering).await;
         let is_filled = self.note(rounds, "repair", filled);
-        let handed_over = self.hand_over_all().await;
-        self.note(rounds, "move", handed_over) && is_filled && is_clean
+        let handed_over = self.hand_over_all(rounds).await;
+        self.note(rounds, "move", handed_over)
+            && is_filled
+            && is_clean
+            && !rounds.owners.values().any(|known| known.has_work())
     }
 
-    /// Returns the owners that this round of repair must ask about their changes. Also takes and clears
-    /// `state.stale`, which holds the requests since the last round to compare an owner's blobs with the
-    /// disk.
+    /// Returns the owners that this round of repair must ask about their changes. Also moves the work that
+    /// was scheduled since the last round into `rounds`.
     fn owners_to_ask(&self, rounds: &mut Rounds) -> Vec<OwnerHandle> {
-        let (volumes, now) = (self.own_volumes(), self.now_ms());
-        let (mut stale, written) = self.state(|state| {
+        let (mut stale, written, mut compared) = self.state(|state| {
             if !state.stale.is_empty() {
                 state.counted = None;
             }
-            (core::mem::take(&mut state.stale), core::mem::take(&mut state.written))
+            (take(&mut state.stale), take(&mut state.written), take(&mut state.scrubbed))
         });
-        stale.is_everything |= core::mem::replace(&mut rounds.volumes, volumes) != rounds.volumes;
-        let is_survey_due = stale.is_everything || now >= rounds.next_survey_ms;
+        let own = self.own_volumes();
+        let held: BTreeSet<u32> = own.keys().copied().chain(self.stored_volumes()).collect();
+        compared.retain(|volume| held.contains(volume));
+        compared.extend(own.keys().filter(|volume| !rounds.volumes.contains_key(volume)));
+        compared.extend(held.iter().filter(|volume| stale.is_everything || !rounds.held.contains(volume)));
+        stale.are_all_owners |= stale.is_everything || own != rounds.volumes;
+        rounds.volumes = own;
+        rounds.held = held;
+
+        let is_survey_due = stale.are_all_owners || self.now_ms() >= rounds.next_survey_ms;
         if is_survey_due {
-            rounds.next_survey_ms = now + self.options.repair_ms;
+            rounds.next_survey_ms = self.now_ms() + self.options.repair_ms;
         }
-        let mut before = core::mem::take(&mut rounds.owners);
+        let directory = self.host.directory();
+        let mut before = take(&mut rounds.owners);
         let mut asked = Vec::new();
         for owner in self.known_owners() {
-            // Assume that no blocks of a new owner are missing here. If an upload skips this member, the
-            // uploader sends it a hint.
-            let new = || Known { is_filled: true, ..Known::default() };
-            let mut known = before.remove(&owner.id).unwrap_or_else(new);
-            known.is_filled &= !stale.is_everything && !stale.owners.contains(&owner.id);
-            known.is_clean &= !stale.is_everything && !written.contains(&owner.id);
-            let is_asked = !known.is_filled || (is_survey_due && !known.is_idle(&owner));
-            rounds.owners.insert(owner.id, known);
+            // A new owner can wait for the periodic round. If an upload skips this member, the uploader sends
+            // it a hint.
+            let id = owner.id;
+            let mut known = before.remove(&id).unwrap_or_default();
+            let rebuild = directory.recovery().rebuilds.get(&id).copied();
+            let is_rebuilt = core::mem::replace(&mut known.rebuild, rebuild) != rebuild;
+            known.compare(if is_rebuilt { &rounds.held } else { &compared });
+            known.uncompared.extend(stale.damaged.range((id, 0)..=(id, u32::MAX)).map(|(_, volume)| volume));
+            known.wanted.retain(|blob, _| rounds.volumes.contains_key(&blob.volume));
+            for (_, blob) in written.range((id, BlobId::default())..).take_while(|(of, _)| *of == id) {
+                known.candidates.entry(*blob).or_default();
+            }
+            let is_asked = stale.are_all_owners
+                || stale.owners.contains(&id)
+                || known.has_work()
+                || (is_survey_due && !known.is_idle(owner.local_changes()));
+            rounds.owners.insert(id, known);
             asked.extend(is_asked.then_some(owner));
         }
         // A hint can name an owner that was not yet in this member's directory when the loop above began.
         // Carry such a hint over to the next round.
         let last_id = self.host.directory().last_id();
         let is_pending = |id: &u32| !rounds.owners.contains_key(id) && (*id > last_id || self.is_owner(*id));
-        stale.owners.into_iter().filter(is_pending).for_each(|id| self.compare(Some(id)));
+        stale
+            .owners
+            .into_iter()
+            .filter(is_pending)
+            .for_each(|id| self.schedule(|it| _ = it.owners.insert(id)));
         asked
     }
 
-    /// Asks owners whether their lists of blobs may have changed. Returns those that answer.
-    async fn survey(&self, rounds: &mut Rounds, asked: Vec<OwnerHandle>) -> Vec<OwnerHandle> {
-        let ask = |mut owner: OwnerHandle| async move { (owner.changes(self.host.level()).await, owner) };
-        let mut answering = Vec::new();
-        for (answer, owner) in for_each_concurrent(asked, SURVEY_WINDOW, ask).await {
-            let known = rounds.owners.entry(owner.id).or_default();
-            match answer {
-                Ok((changes, epoch)) => {
-                    if changes.is_none() || changes != known.changes.map(|(changes, _)| changes) {
-                        known.changes = changes.map(|changes| (changes, epoch));
-                        (known.is_clean, known.is_filled) = (false, false);
-                    }
-                    (known.epoch, known.silent_since_ms) = (epoch, None);
-                    answering.push(owner);
-                }
-                Err(Error::NoSuchOwner) => _ = rounds.owners.remove(&owner.id),
-                Err(_) => known.set_silent(self.now_ms()),
-            }
-        }
-        answering
+    /// Returns the volumes of which this member has blocks.
+    fn stored_volumes(&self) -> impl Iterator<Item = u32> {
+        let from = |volume| Some(self.host.blocks(BlockId::first_of(volume), 1).pop()?.volume);
+        core::iter::successors(from(0), move |last: &u32| from(last.checked_add(1)?))
     }
 
     /// Returns the names of some of the owners that do not answer.
@@ -212,37 +177,5 @@ impl Volumes {
             _ => {}
         }
         result.is_ok()
-    }
-}
-
-impl Known {
-    /// Returns true if this round of repair need not ask the owner whether it has changed. That is so if the
-    /// owner has no garbage on this disk, and this member's replica of the owner shows no change since the
-    /// last round. Asking would wake a quiescent group.
-    fn is_idle(&self, owner: &OwnerHandle) -> bool {
-        let changes = self.changes.map(|(changes, _)| changes);
-        self.is_clean && changes.is_some() && owner.local_changes() == changes
-    }
-
-    pub fn set_silent(&mut self, now_ms: u64) {
-        self.silent_since_ms.get_or_insert(now_ms);
-        self.is_filled = false;
-    }
-}
-
-impl Rounds {
-    /// Records that these owners have been examined for garbage, and marks an owner as clean if it need not
-    /// be examined again.
-    ///
-    /// An owner becomes clean only `FENCE_EPOCHS` epochs after its last change. Until then, the reservation
-    /// of an unfinished upload can expire. The upload's blob then becomes garbage, although the owner reports
-    /// no change.
-    fn set_clean(&mut self, examined: &[u32]) {
-        let has_unlisted: BTreeSet<u32> = self.unlisted.keys().map(|(owner, _)| *owner).collect();
-        for id in examined.iter().filter(|id| !has_unlisted.contains(id)) {
-            if let Some(known) = self.owners.get_mut(id) {
-                known.is_clean = known.changes.is_some_and(|(_, since)| known.epoch >= since + FENCE_EPOCHS);
-            }
-        }
     }
 }

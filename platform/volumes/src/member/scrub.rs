@@ -68,6 +68,7 @@ impl Volumes {
     /// Scrubs a volume from `position` to its last block, and then advances `position` to `end`. Stops early
     /// if a full scrub is requested.
     async fn scrub_slowly(&self, volume: u32, position: &mut ScrubPosition, end: ScrubPosition) {
+        self.state(|state| state.scrubbed.insert(volume));
         if position.next.volume != volume {
             position.next = BlockId::first_of(volume);
         }

@@ -42,9 +42,10 @@ impl Volumes {
                 Response::Done
             }
             Request::Report => Response::Report(self.report()),
+            Request::Status => Response::Health(self.status()),
             Request::Repair => {
                 let report = self.report();
-                self.compare(None);
+                self.schedule(|stale| stale.is_everything = true);
                 Response::Report(report)
             }
             Request::Scrub => {
@@ -53,7 +54,7 @@ impl Volumes {
                 Response::Report(self.report())
             }
             Request::Heartbeat { missed } => {
-                missed.into_iter().for_each(|owner| self.compare(Some(owner)));
+                missed.into_iter().for_each(|owner| self.schedule(|stale| _ = stale.owners.insert(owner)));
                 Response::Health(self.health())
             }
             Request::PrepareRemoval { attempt } => {
@@ -128,7 +129,7 @@ impl Volumes {
         let now = self.now_ms();
         self.state(|state| {
             (state.writes.count, state.writes.progress_ms) = (state.writes.count - 1, now);
-            state.written.insert(block.bucket);
+            state.written.extend(written.is_ok().then_some((block.bucket, block.blob())));
         });
         written
     }
@@ -142,7 +143,7 @@ impl Volumes {
             Err(_) => self.state(|state| state.unreadable += 1),
         }
         if was_trusted && !self.host.has_block(block) {
-            self.compare(Some(block.bucket));
+            self.schedule(|stale| _ = stale.damaged.insert((block.bucket, block.volume)));
         }
         data
     }

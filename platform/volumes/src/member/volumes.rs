@@ -225,6 +225,7 @@ impl Volumes {
     /// Like [`Host::call`], but fails at once if the member is down or seems to hang. A healthy member can
     /// seem to hang, so use this only for work that no client waits for.
     pub(super) async fn ask(&self, member: u64, request: Request) -> Result<Response, Error> {
+        self.note_request(member);
         if self.is_alive(member) { self.host.call(member, request).await } else { Err(Error::Unavailable) }
     }
 }

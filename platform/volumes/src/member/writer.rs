@@ -258,6 +258,7 @@ impl<O: Owner> Writer<O> {
     }
 
     fn store_at(&self, member: u64, block: BlockId, data: Bytes) -> Call {
+        self.volumes.note_request(member);
         let Volumes { host, options } = self.volumes.clone();
         let store = Request::Store { block, data };
         if member == host.member() || !self.holders.contains(&member) {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use quorate_protocol::layout;
-use quorate_volumes::{Blob, BlobId};
+use quorate_volumes::{Blob, BlobId, ChangePage, ChangesSince};
 
 use crate::catalog::{Catalog, Fence, take_shared};
 use crate::command::{GroupOffset, Unsubscribed};
@@ -89,6 +89,8 @@ pub enum Query {
     },
     /// Asks which of these blobs are not in use: see [`Owner::unlisted`](quorate_volumes::Owner::unlisted).
     Unlisted(Vec<BlobId>),
+    /// Asks which segments were added or removed since a position. Needs level 7.
+    BlobChanges(ChangesSince),
     /// Asks for a page of the offsets that any consumer group has committed for a topic. `from` is the field
     /// `next` of the previous page, or empty for the first page.
     TopicOffsets {
@@ -211,6 +213,7 @@ pub enum Answer {
     Summary { tail_bytes: u64, epoch: u32, changes: u64 },
     Offsets(GroupOffsets),
     Blobs(Vec<(BlobId, u32)>),
+    BlobChanges(ChangePage),
     Unlisted { blobs: Vec<BlobId>, epoch: u32 },
     TopicOffsets { offsets: Vec<GroupOffset>, next: Option<Bytes> },
     Enlisted(Result<u64, Error>),
@@ -253,6 +256,7 @@ layout!(enum Query "shard: unknown query" {
     18 => DueCompactions(rules),
     19 => Limits,
     20 => Fences,
+    30 => BlobChanges(asked),
     70 => OldTails { rules, segment_bytes },
     71 => Unsubscribed { catalog <- take_shared, now_ms },
     90 => Cursors(partitions),
@@ -277,6 +281,7 @@ layout!(enum Answer "shard: unknown answer" {
     16 => DueCompactions(all),
     17 => Limits(limits),
     18 => Fences(fences),
+    30 => BlobChanges(page),
     70 => Unsubscribed(all),
     90 => Cursors(results),
     91 => Counts(results),

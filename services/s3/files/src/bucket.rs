@@ -8,6 +8,7 @@
 //! are compacted only after two further sweeps, and only if no backup is still reading them. Here a *sweep*
 //! is the periodic command that begins the bucket's next epoch.
 
+mod blob_changes;
 mod change;
 mod documents;
 mod expiry;
@@ -33,6 +34,7 @@ use quorate_volumes::FENCE_EPOCHS;
 
 use crate::command::{Command, Outcome, Proposal};
 use crate::error::Error;
+pub use blob_changes::BlobChanges;
 use change::Change;
 pub(crate) use change::decode;
 pub(crate) use documents::LOCK;

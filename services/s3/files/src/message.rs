@@ -47,6 +47,9 @@ pub enum Request {
     Report,
     Repair,
     Scrub,
+    /// Asks for the member's health as an operator sees it: `disk_failure` also names disks that have failed
+    /// while others work. Needs level 7.
+    Status,
     Clock,
     /// Asks for the creation times of these buckets, as far as the member's replicas know them. Needs cluster
     /// level 6.
@@ -118,6 +121,7 @@ layout!(enum Request "request: unknown kind" {
     18 => Blocks(from),
     19 => Retain { bucket, blobs },
     20 => Derive { block, block_bytes, source },
+    30 => Status,
     60 => UploadWeights(weights),
 });
 layout!(enum Response "response: unknown kind" {
@@ -172,6 +176,7 @@ conversions!(Request {
     Report,
     Repair,
     Scrub,
+    Status,
     Clock,
     Heartbeat { missed: missed },
     PrepareRemoval { attempt: attempt },

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use quorate_protocol::codec::{Decode, Encode, Malformed, Reader, Writer};
 use quorate_protocol::layout;
-use quorate_volumes::BlobId;
+use quorate_volumes::{BlobId, ChangePage, ChangesSince};
 
 use crate::backup::Saved;
 use crate::lifecycle::Rule;
@@ -125,6 +125,10 @@ pub enum Query {
     ListedObjects(List),
     /// Like `Versions`, with each version's storage class and checksum. Needs level 6.
     ListedVersions(List),
+    /// Asks which blobs were committed or deleted since a position. Needs level 7.
+    BlobChanges(ChangesSince),
+    /// Asks to which of these blobs no record refers at present. Needs level 7.
+    Uncommitted(Vec<BlobId>),
 }
 
 impl Query {
@@ -151,6 +155,8 @@ pub enum Answer {
     Document(Option<Bytes>),
     /// The blobs, each with its number of blocks. Empty after the last page.
     Blobs(Vec<(BlobId, u32)>),
+    BlobChanges(ChangePage),
+    Uncommitted(Vec<BlobId>),
     Unlisted {
         blobs: Vec<BlobId>,
         epoch: u32,
@@ -191,6 +197,8 @@ layout!(enum Query "query: unknown kind" {
     30 => Export { revision, from },
     31 => Unrestored(blobs),
     32 => WithBlobs { from, may_be_stale },
+    33 => BlobChanges(asked),
+    34 => Uncommitted(blobs),
     40 => ListedObjects(list),
     41 => ListedVersions(list),
 });
@@ -209,6 +217,8 @@ layout!(enum Answer "answer of a bucket: unknown kind" {
     21 => Bytes(bytes),
     30 => Export { items, next },
     31 => Unrestored(blobs),
+    33 => BlobChanges(page),
+    34 => Uncommitted(blobs),
     40 => Listed(page),
 });
 

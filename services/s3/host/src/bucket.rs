@@ -42,6 +42,7 @@ pub struct BucketReplica {
     machine: SharedMachine<Self>,
     proposer: Proposer<Result<Outcome, Error>>,
     pub verdict: Mutex<Verdict>,
+    blob_changes: Mutex<bucket::BlobChanges>,
 }
 
 impl BucketReplica {
@@ -52,6 +53,7 @@ impl BucketReplica {
             state: RwLock::new(state),
             proposer: Proposer::new(replica),
             verdict: Mutex::default(),
+            blob_changes: Mutex::default(),
         }
     }
 
@@ -86,7 +88,13 @@ impl BucketReplica {
             self.replica.confirm_read().await.map_err(unavailable)?;
         }
         let state = self.state.read();
-        if self.replica.has_failed() { Err(Error::NotHere) } else { bucket::query(&state, query) }
+        match query {
+            _ if self.replica.has_failed() => Err(Error::NotHere),
+            Query::BlobChanges(asked) => {
+                self.blob_changes.lock().page(&state, asked).map(Answer::BlobChanges)
+            }
+            _ => bucket::query(&state, query),
+        }
     }
 
     /// See [`BucketHost::local_info`](quorate_files::BucketHost::local_info).

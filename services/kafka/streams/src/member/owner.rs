@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_volumes::{BlobId, Error as VolumesError, Owner, Task};
+use quorate_volumes::{BlobId, ChangePage, ChangesSince, Error as VolumesError, Owner, Task};
 
 use super::Streams;
 use super::routing::Shard;
@@ -49,6 +49,12 @@ impl Owner for Shard {
         Box::pin(async {
             ask!(self, Query::Summary, Answer::Summary { changes, epoch, .. } => (changes, epoch))
                 .map_err(unavailable)
+        })
+    }
+
+    fn changes_since(&mut self, asked: ChangesSince) -> Task<'_, Result<ChangePage, VolumesError>> {
+        Box::pin(async {
+            ask!(self, Query::BlobChanges(asked), Answer::BlobChanges(page) => page).map_err(unavailable)
         })
     }
 

@@ -211,8 +211,7 @@ impl<S: Storage> ShardState<S> {
         partition.push_segment(page, segment);
         partition.write_pages(id, [page], writes);
         partition.head.save(id, writes);
-        self.blobs.insert(blob.id, blob.block_count());
-        self.counters.changes += 1;
+        self.replace_blobs(&[], Some(blob));
         Ok(())
     }
 
@@ -250,8 +249,7 @@ impl<S: Storage> ShardState<S> {
         let (pages, removed) = partition.pop_segments(offset);
         partition.write_pages(id, pages, writes);
         removed.iter().for_each(|segment| self.set_count(id, segment.end_offset, None, writes));
-        removed.iter().for_each(|segment| _ = self.blobs.remove(&segment.blob.id));
-        self.counters.changes += u64::from(!removed.is_empty());
+        self.replace_blobs(&Vec::from_iter(removed.iter().map(|segment| segment.blob.id)), None);
     }
 
     fn sweep(&mut self, now_ms: u64, time_ms: u64, writes: &mut Writes) {

@@ -108,9 +108,7 @@ impl<S: Storage> ShardState<S> {
         partition.write_pages(id, pages, writes);
         removed.iter().for_each(|segment| self.set_count(id, segment.end_offset, None, writes));
         self.set_count(id, new.end_offset, records, writes);
-        old.iter().for_each(|blob| _ = self.blobs.remove(blob));
-        self.blobs.insert(new.blob.id, new.blob.block_count());
-        self.counters.changes += 1;
+        self.replace_blobs(old, Some(new.blob));
         // Forget the aborted transactions in the compacted range. The compaction may have removed their
         // markers, and a consumer that is told of an aborted transaction must find its marker.
         self.remove_aborted(id, cleaned_offset, writes);

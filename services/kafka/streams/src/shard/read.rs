@@ -7,7 +7,7 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 use quorate_kv::Storage;
-use quorate_volumes::BlobId;
+use quorate_volumes::{BlobId, Position};
 
 use super::keys;
 use super::partition::{Partition, TailBatch};
@@ -51,6 +51,11 @@ impl<S: Storage> ShardState<S> {
             }
             Query::TopicOffsets { topic, from } => self.topic_offsets(*topic, from),
             Query::Blobs { volumes, after } => Answer::Blobs(self.blobs_in(volumes, *after)),
+            Query::BlobChanges(asked) => {
+                let rebuilds = quorate_kv::Rebuild::count_before(self.store.meta().applied_index);
+                let now = Position { rebuilds, revision: self.counters.changes, epoch };
+                Answer::BlobChanges(self.blob_changes.page(asked, now, now.revision))
+            }
             Query::Unlisted(blobs) => {
                 let blobs = blobs.iter().copied().filter(|id| !self.blobs.contains_key(id)).collect();
                 Answer::Unlisted { blobs, epoch }

@@ -14,7 +14,7 @@ use quorate_group::Replicated;
 use quorate_kv::{self as kv, DeleteRange, KeyRange, Op, Principal, Put, State, Storage, Txn};
 use quorate_protocol::codec::{Decode, Malformed, Reader};
 use quorate_protocol::layout;
-use quorate_volumes::BlobId;
+use quorate_volumes::{Blob, BlobId, ChangeLog};
 
 use super::groups::StoredGroup;
 use super::keys;
@@ -85,6 +85,8 @@ pub struct ShardState<S> {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     /// The blob of every segment, with its number of blocks.
     pub(super) blobs: BTreeMap<BlobId, u32>,
+    /// The latest changes of `blobs` since this state was loaded, by the count of changes.
+    pub(super) blob_changes: ChangeLog<16_384>,
     /// The memory that all tails take.
     pub(super) tail_weight: u64,
     /// The transactions that this shard coordinates and that are ongoing or ending, by transactional id.
@@ -128,6 +130,18 @@ impl<S: Storage> ShardState<S> {
             partition.head.producers.use_own_keys();
         }
         partition
+    }
+
+    pub(super) fn replace_blobs(&mut self, old: &[BlobId], new: Option<Blob>) {
+        self.counters.changes += u64::from(!old.is_empty() || new.is_some());
+        for id in old {
+            self.blobs.remove(id);
+            self.blob_changes.push(self.counters.changes, *id, 0);
+        }
+        if let Some(blob) = new {
+            self.blobs.insert(blob.id, blob.block_count());
+            self.blob_changes.push(self.counters.changes, blob.id, blob.block_count());
+        }
     }
 
     pub(super) fn is_closed(&self, topic: TopicId) -> bool {
@@ -261,6 +275,7 @@ impl<S: Storage> Replicated for ShardState<S> {
             fences: BTreeMap::new(),
             partitions: BTreeMap::new(),
             blobs: BTreeMap::new(),
+            blob_changes: ChangeLog::default(),
             tail_weight: 0,
             active: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -270,6 +285,7 @@ impl<S: Storage> Replicated for ShardState<S> {
             offset_bytes_by_group: BTreeMap::new(),
         };
         state.keys(&[], |key| !key.is_empty()).iter().try_for_each(|key| state.load(key))?;
+        state.blob_changes.forget(state.counters.changes);
         state.producer_count = state.partitions.values().map(|it| it.head.producers.count()).sum();
         Ok(state)
     }

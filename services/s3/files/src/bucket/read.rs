@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use quorate_kv::{State, Storage};
 use quorate_volumes::BlobId;
 
+use super::blob_changes::BlobChanges;
 use super::change::View;
 use super::keys;
 use crate::error::Error;
@@ -53,18 +54,27 @@ pub fn query<S: Storage>(state: &State<S>, query: &Query) -> Result<Answer, Erro
         Query::WithBlobs { from, .. } => view.with_blobs(from)?,
         Query::Unrestored(blobs) => Answer::Unrestored(view.unrestored(blobs)),
         Query::Bytes => Answer::Bytes(view.bytes()?),
-        // Every change adds one revision, and a sweep also adds one epoch. So the revision minus the epoch
-        // counts the changes other than sweeps. Add the expired holds (a backup's pins on a revision): they
-        // expire during a sweep, but can leave garbage like any other change.
-        Query::Changes => Answer::Changes {
-            changes: view.revision.unsigned_abs().saturating_sub(settings.epoch.into())
-                + view.get::<u64>(keys::EXPIRED_HOLDS)?.unwrap_or(0),
-            epoch: settings.epoch,
-        },
+        Query::Changes => {
+            Answer::Changes { changes: view.change_count(settings.epoch)?, epoch: settings.epoch }
+        }
+        Query::BlobChanges(asked) => Answer::BlobChanges(BlobChanges::default().page(state, asked)?),
+        Query::Uncommitted(blobs) => Answer::Uncommitted(view.uncommitted(blobs)),
     })
 }
 
 impl View<'_> {
+    /// Counts the changes other than sweeps. Every change adds one revision, and a sweep also adds one epoch.
+    /// A backup's hold on a revision expires during a sweep, but counts too, because it can leave garbage.
+    pub(super) fn change_count(&self, epoch: u32) -> Result<u64, Error> {
+        let expired_holds: u64 = self.get(keys::EXPIRED_HOLDS)?.unwrap_or(0);
+        Ok(self.revision.unsigned_abs().saturating_sub(epoch.into()) + expired_holds)
+    }
+
+    fn uncommitted(&self, blobs: &[BlobId]) -> Vec<BlobId> {
+        let is_absent = |prefix: Vec<u8>| self.first(&prefix, &prefix).is_none();
+        blobs.iter().copied().filter(|id| is_absent(keys::blob_prefix(*id))).collect()
+    }
+
     fn object(&self, name: &[u8], version: Option<VersionId>) -> Result<Object, Error> {
         let key = match version {
             Some(version) => self.find(name, version)?.ok_or(Error::NoSuchVersion)?,

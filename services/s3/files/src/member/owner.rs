@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use quorate_volumes::{BlobId, Error, Owner, Task};
+use quorate_volumes::{BlobId, ChangePage, ChangesSince, Error, Owner, Task};
 
 use super::buckets::Bucket;
 use super::store::ObjectStore;
@@ -35,6 +35,24 @@ impl Owner for Bucket {
         Box::pin(async {
             match self.query(Query::Changes).await? {
                 Answer::Changes { changes, epoch } => Ok((changes, epoch)),
+                _ => Err(Error::UnexpectedResponse),
+            }
+        })
+    }
+
+    fn changes_since(&mut self, asked: ChangesSince) -> Task<'_, Result<ChangePage, Error>> {
+        Box::pin(async {
+            match self.query(Query::BlobChanges(asked)).await? {
+                Answer::BlobChanges(page) => Ok(page),
+                _ => Err(Error::UnexpectedResponse),
+            }
+        })
+    }
+
+    fn uncommitted(&mut self, blobs: Vec<BlobId>) -> Task<'_, Result<Vec<BlobId>, Error>> {
+        Box::pin(async {
+            match self.query(Query::Uncommitted(blobs)).await? {
+                Answer::Uncommitted(blobs) => Ok(blobs),
                 _ => Err(Error::UnexpectedResponse),
             }
         })
