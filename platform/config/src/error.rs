@@ -91,6 +91,8 @@ pub enum ConfigError {
         "--s3-domains has \"{first}\" and \"{second}\", so that a host name could mean two buckets: keep one of them"
     )]
     S3DomainsOverlap { first: String, second: String },
+    #[error("--files-dir names {path} twice: name one directory on each disk")]
+    FilesDirRepeated { path: String },
     #[error("--files-dir is the same as --{flag}: name a directory for the blocks alone, or leave it out")]
     FilesDirShared { flag: &'static str },
     #[error(

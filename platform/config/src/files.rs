@@ -2,7 +2,7 @@
 //! not serve S3 clients.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::Url;
@@ -12,6 +12,8 @@ pub struct FileSettings {
     /// The directory in which blocks are stored, if not the default. See
     /// [`Config::files_directory`](super::Config::files_directory).
     pub directory: Option<PathBuf>,
+    /// The directories on further disks, if `--files-dir` names several.
+    pub further_directories: Vec<PathBuf>,
     /// `--replace-lost-files`: the folder of the blocks is lost, and the member begins with an empty one.
     pub replace_lost: bool,
     /// `--adopt-files-dir`: treat the blocks in the folder as this member's, even if the folder's label file
@@ -33,6 +35,14 @@ pub struct FileSettings {
     /// The file that gets a line for each S3 request; `-` means standard output.
     pub s3_access_log: Option<PathBuf>,
     pub limits: RequestLimits,
+}
+
+impl FileSettings {
+    /// Returns all directories in which blocks are stored. There is at least one.
+    pub fn directories(&self, data_dir: &Path) -> Vec<PathBuf> {
+        let first = self.directory.clone().unwrap_or_else(|| data_dir.join("files"));
+        [&[first][..], &self.further_directories].concat()
+    }
 }
 
 /// Limits on the time and the memory that requests may use.

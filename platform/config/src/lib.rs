@@ -379,7 +379,11 @@ impl Config {
 
     /// Returns the directory of the object store's blocks.
     pub fn files_directory(&self) -> PathBuf {
-        self.files.directory.clone().unwrap_or_else(|| self.data_dir.join("files"))
+        self.files_directories().swap_remove(0)
+    }
+
+    pub fn files_directories(&self) -> Vec<PathBuf> {
+        self.files.directories(&self.data_dir)
     }
 
     /// Returns true if the data directory has been used before, that is, if it contains `wal`.

@@ -117,9 +117,12 @@ impl Config {
                 return Err(ConfigError::S3DomainsOverlap { first: other.clone(), second: domain.clone() });
             }
         }
-        let files = self.files_directory();
+        let files = self.files_directories();
+        if let Some(path) = files.iter().find(|path| files.iter().filter(|it| it == path).count() > 1) {
+            return Err(ConfigError::FilesDirRepeated { path: path.display().to_string() });
+        }
         let others = [("data-dir", Some(&self.data_dir)), ("wal-dir", self.wal_dir.as_ref())];
-        match others.into_iter().find(|(_, other)| other.is_some_and(|other| *other == files)) {
+        match others.into_iter().find(|(_, other)| other.is_some_and(|other| files.contains(other))) {
             Some((flag, _)) => Err(ConfigError::FilesDirShared { flag }),
             None => Ok(()),
         }

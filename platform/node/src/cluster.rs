@@ -69,6 +69,7 @@ pub struct VolumeAccess {
     pub volumes: Volumes,
     /// The runtime for work on blocks, whose threads have a low priority.
     pub runtime: Handle,
+    pub folders: Arc<quorate_disks::Folders>,
 }
 
 pub struct Cluster {

@@ -5,7 +5,6 @@
 //! threads have a lower priority, for the sake of keyspaces when uploads use all processors.
 
 mod disk;
-mod folder;
 mod growth;
 mod host;
 mod scrub_file;
@@ -21,9 +20,9 @@ use tokio::runtime::Runtime;
 use crate::cluster::{Cluster, VolumeAccess};
 use crate::node::workers::Worker;
 use crate::node::{descriptors, entropy, threads};
-pub use folder::{Folder, FolderError, Known};
 pub use host::unavailable;
 use host::{BlockCalls, VolumeHost};
+pub use quorate_disks::{FolderError, Folders, Holder, Known};
 
 /// These threads get half the processor share of normal ones. With less, the busy clients of any other
 /// service would starve those of S3.
@@ -51,17 +50,20 @@ pub struct RunningVolumes {
     cluster: Arc<Cluster>,
     volumes: Volumes,
     runtime: Option<Runtime>,
-    folder: Arc<Folder>,
+    folders: Arc<Folders>,
 }
 
 impl RunningVolumes {
     /// Makes the volumes [available](Cluster::volumes) to the services.
-    pub fn new(cluster: &Arc<Cluster>, runtime: Runtime, folder: Folder) -> Self {
-        let folder = Arc::new(folder);
-        let volumes = VolumeHost::volumes(cluster, runtime.handle(), &folder);
-        cluster
-            .set_volumes(Some(VolumeAccess { volumes: volumes.clone(), runtime: runtime.handle().clone() }));
-        RunningVolumes { cluster: Arc::clone(cluster), volumes, runtime: Some(runtime), folder }
+    pub fn new(cluster: &Arc<Cluster>, runtime: Runtime, folders: Folders) -> Self {
+        let folders = Arc::new(folders);
+        let volumes = VolumeHost::volumes(cluster, runtime.handle(), &folders);
+        cluster.set_volumes(Some(VolumeAccess {
+            volumes: volumes.clone(),
+            runtime: runtime.handle().clone(),
+            folders: Arc::clone(&folders),
+        }));
+        RunningVolumes { cluster: Arc::clone(cluster), volumes, runtime: Some(runtime), folders }
     }
 
     /// Starts answering other members' calls at once, and begins repairs when this member is ready. Call it
@@ -69,7 +71,8 @@ impl RunningVolumes {
     pub fn start(&self) {
         let Some(runtime) = self.runtime.as_ref().map(Runtime::handle) else { return };
         let cluster = &self.cluster;
-        let watch = watch::watch_folder(Arc::clone(cluster), Arc::clone(&self.folder), self.volumes.clone());
+        let watch =
+            watch::watch_folders(Arc::clone(cluster), Arc::clone(&self.folders), self.volumes.clone());
         let identify = watch::identify_store(Arc::clone(cluster), entropy());
         let own: [Worker; 2] = [("folder", Box::pin(watch)), ("store-id", Box::pin(identify))];
         for worker in own.into_iter().chain(self.volumes.workers()) {
@@ -92,7 +95,7 @@ impl RunningVolumes {
         self.cluster.set_volumes(None);
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(STOP_TIMEOUT);
-            self.folder.close();
+            self.folders.close();
         }
     }
 }

@@ -128,6 +128,10 @@ pub(crate) fn parse(
             (None, Kind::Bool) => "true".into(),
             (None, _) => rest.next().ok_or_else(|| FlagError::NoValue(name.into()))?.clone(),
         };
+        let value = match values.set.get(flag.name) {
+            Some(earlier) if flag.kind == Kind::Paths => format!("{earlier},{value}"),
+            _ => value,
+        };
         values.set_flag(flag, &format!("--{name}"), value)?;
     }
     values.read_environment(environment)?;

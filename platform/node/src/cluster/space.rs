@@ -1,5 +1,8 @@
 //! The members' disk space, for the balancer and for the guard of drains.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +19,20 @@ use crate::node::groups::GroupId;
 const REPORT_TIMEOUT_MS: u64 = 2_000;
 
 impl Cluster {
+    /// Returns one usable folder of blocks on each file system.
+    pub(super) fn files_disks(&self) -> Vec<PathBuf> {
+        let mut paths = match self.volumes() {
+            Some(access) => access.folders.usable_paths().map(PathBuf::from).collect(),
+            None => self.node.config.files_directories(),
+        };
+        let mut devices = BTreeSet::new();
+        paths.retain(|path| {
+            let found = path.ancestors().chain([Path::new(".")]).find_map(|it| it.metadata().ok());
+            devices.insert(found.map(|it| it.dev()))
+        });
+        paths
+    }
+
     /// Returns the replicas, by member and id, that take no new data for lack of space.
     pub fn withdrawn_replicas(&self) -> Vec<(u64, GroupId)> {
         let directory = self.directory();

@@ -248,8 +248,12 @@ impl Cluster {
     }
 
     fn measure_disks(&self) -> [DiskSpace; 2] {
-        let config = &self.node.config;
-        [disk_space(&config.data_dir), disk_space(&config.files_directory())]
+        let mut files = DiskSpace::default();
+        for space in self.files_disks().iter().map(|path| disk_space(path)) {
+            files.used_bytes = files.used_bytes.saturating_add(space.used_bytes);
+            files.free_bytes = files.free_bytes.saturating_add(space.free_bytes);
+        }
+        [disk_space(&self.node.config.data_dir), files]
     }
 
     fn find_refusals(&self) -> Refusals {

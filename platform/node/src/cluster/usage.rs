@@ -13,7 +13,7 @@ impl Cluster {
         let config = &self.node.config;
         let mut usage = Usage {
             data_disk_id: disk_id(&config.data_dir).unwrap_or(0),
-            files_disk_id: disk_id(&config.files_directory()).unwrap_or(0),
+            files_disk_id: self.files_disks().iter().filter_map(|it| disk_id(it)).fold(0, u64::wrapping_add),
             ..Usage::default()
         };
         for replica in self.replicas() {

@@ -2,9 +2,10 @@
 //! alerts never refer to a missing series.
 
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
+use quorate_disks::{FolderState, Folders};
 
 use crate::cluster::Cluster;
-use crate::node::metrics::family::{Family, one};
+use crate::node::metrics::family::{Family, Value, one};
 
 pub fn families(cluster: &Cluster) -> Vec<Family> {
     let Some(access) = cluster.volumes() else { return Vec::new() };
@@ -17,8 +18,8 @@ pub fn families(cluster: &Cluster) -> Vec<Family> {
         (
             Gauge,
             "quorate_files_disk_failed",
-            "Whether this member's disk for blocks cannot be used",
-            health.disk_failure.is_some().into(),
+            "Whether one of this member's disks for blocks cannot be used",
+            access.folders.failures().is_some().into(),
         ),
         (
             Gauge,
@@ -50,6 +51,35 @@ pub fn families(cluster: &Cluster) -> Vec<Family> {
         (Counter, "quorate_files_swept_blocks", "Blocks removed as garbage", report.swept),
         (Counter, "quorate_files_damaged_blocks", "Blocks that failed their checksum", report.damaged),
         (Counter, "quorate_files_repair_rounds", "Rounds of repair that have ended", report.repairs_ended),
+        (
+            Counter,
+            "quorate_files_list_bytes",
+            "Lists of blobs that repair has exchanged",
+            access.volumes.list_bytes(),
+        ),
     ];
-    rows.into_iter().map(|(kind, name, help, value)| one(kind, name, help, value as i64)).collect()
+    rows.into_iter()
+        .map(|(kind, name, help, value)| one(kind, name, help, value as i64))
+        .chain(of_folders(&access.folders))
+        .collect()
+}
+
+fn of_folders(folders: &Folders) -> [Family; 2] {
+    let family = |name, help, value: fn(&FolderState) -> i64| {
+        let sample = |state: FolderState| {
+            // The encoder does not escape the values of labels.
+            let path = state.path.to_string_lossy().replace(['"', '\\', '\n'], "_");
+            (vec![("folder", path)], Value::Number(value(&state)))
+        };
+        let samples = (0..folders.count()).map(|number| sample(folders.state_of(number))).collect();
+        Family { name, help, kind: Gauge, samples }
+    };
+    [
+        family("quorate_files_folder_failed", "Whether a folder of blocks cannot be used", |it| {
+            it.failure.is_some().into()
+        }),
+        family("quorate_files_folder_used_bytes", "Space that a folder's blocks take", |it| {
+            it.used_bytes as i64
+        }),
+    ]
 }

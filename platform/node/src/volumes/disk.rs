@@ -1,18 +1,18 @@
 //! Asynchronous access to the member's blocks. Calls that wait for the disk run on blocking threads.
 //!
-//! This module removes only the blocks that its caller names, and only from a [`Folder`] that is known to be
+//! This module removes only the blocks that its caller names, and only from [`Folders`] that are known to be
 //! the member's own.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_blocks::{BlockError, Capacity, MAX_BLOCK_BYTES, has_room};
+use quorate_disks::Folders;
 use quorate_volumes::{BlockId, Error, FreeSpace};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::folder::Folder;
 use crate::node::NodeContext;
 use crate::node::disk_limits::DiskLimits;
 
@@ -21,24 +21,21 @@ use crate::node::disk_limits::DiskLimits;
 const MAX_WRITES: usize = 32;
 
 pub struct Disk {
-    pub folder: Arc<Folder>,
+    pub folders: Arc<Folders>,
     runtime: Handle,
     writes: Semaphore,
-    /// The directory of the blocks.
-    directory: PathBuf,
     /// The directories that hold the log and the groups' state files.
     record_directories: Vec<PathBuf>,
     limits: Arc<DiskLimits>,
 }
 
 impl Disk {
-    pub fn new(folder: &Arc<Folder>, node: &NodeContext, runtime: &Handle) -> Self {
+    pub fn new(folders: &Arc<Folders>, node: &NodeContext, runtime: &Handle) -> Self {
         let config = &node.config;
         Disk {
-            folder: Arc::clone(folder),
+            folders: Arc::clone(folders),
             runtime: runtime.clone(),
             writes: Semaphore::new(MAX_WRITES),
-            directory: config.files_directory(),
             record_directories: config.wal_dir.iter().chain([&config.data_dir]).cloned().collect(),
             limits: Arc::clone(&node.disk_limits),
         }
@@ -46,29 +43,24 @@ impl Disk {
 
     pub fn free_space(&self) -> FreeSpace {
         let for_records = self.record_directories.iter().all(|directory| has_room(directory));
-        FreeSpace { for_records, for_blocks: has_room(&self.directory) && self.has_room_for(1) }
-    }
-
-    /// Returns false if this many full-size blocks would use [withheld](DiskLimits::withhold) space.
-    fn has_room_for(&self, blocks: usize) -> bool {
         let withheld = self.limits.withheld_bytes();
-        let needed = withheld.saturating_add((blocks * MAX_BLOCK_BYTES) as u64);
-        withheld == 0 || Capacity::of(&self.directory).is_none_or(|it| it.spare_bytes >= Some(needed))
+        let for_blocks =
+            self.folders.usable_paths().any(|path| has_room(path) && can_take(path, 1, withheld));
+        FreeSpace { for_records, for_blocks }
     }
 
     pub fn has_block(&self, block: BlockId) -> bool {
-        !self.folder.is_gone() && self.folder.blocks.contains(block.to_key())
+        self.folders.contains(block.to_key())
     }
 
     pub async fn write(&self, block: BlockId, data: Bytes) -> Result<(), Error> {
         let _turn = self.writes.acquire().await;
-        if !self.has_room_for(MAX_WRITES - self.writes.available_permits()) && !self.has_block(block) {
-            return Err(Error::Full);
-        }
-        self.change(move |folder| {
-            folder.begin_write().and_then(|()| folder.blocks.write_bytes(block.to_key(), data))
+        let pending = MAX_WRITES - self.writes.available_permits();
+        let withheld = self.limits.withheld_bytes();
+        self.run(move |folders| {
+            folders.write(block.to_key(), &data, |path| can_take(path, pending, withheld))
         })
-        .await
+        .await?
     }
 
     pub async fn read(&self, block: BlockId, offset: u32, length: u32) -> Result<Bytes, Error> {
@@ -76,7 +68,7 @@ impl Disk {
         // failed read. So each unreadable block is logged once, and nothing is logged if the whole folder is
         // gone.
         let is_news = self.has_block(block);
-        let read = self.run(move |folder| folder.blocks.read(block.to_key(), offset, length)).await?;
+        let read = self.run(move |folders| folders.read(block.to_key(), offset, length)).await?;
         let read = read.inspect_err(|error| {
             if is_news {
                 tracing::warn!(?block, "{error}");
@@ -91,35 +83,20 @@ impl Disk {
 
     pub async fn remove(&self, removed: Vec<BlockId>) -> Result<(), Error> {
         let keys: Vec<_> = removed.into_iter().map(BlockId::to_key).collect();
-        self.change(move |folder| folder.blocks.remove(&keys)).await
-    }
-
-    /// Runs a write or a removal. A failing disk does not stop the member: other members have the blocks, and
-    /// this member's log may be on another disk.
-    async fn change(
-        &self,
-        work: impl FnOnce(&Folder) -> Result<(), BlockError> + Send + 'static,
-    ) -> Result<(), Error> {
-        if self.folder.has_failed() {
-            return Err(Error::Unavailable);
-        }
-        self.run(work).await?.map_err(|error| {
-            match &error {
-                BlockError::Full => return Error::Full,
-                BlockError::Io { .. } | BlockError::Locked { .. } if !error.is_exhaustion() => {
-                    self.folder.report(&error)
-                }
-                _ => tracing::error!("{error}"),
-            }
-            Error::Unavailable
-        })
+        self.run(move |folders| folders.remove(&keys)).await?
     }
 
     async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Folder) -> T + Send + 'static,
+        work: impl FnOnce(&Folders) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let folder = Arc::clone(&self.folder);
-        self.runtime.spawn_blocking(move || work(&folder)).await.map_err(|_| Error::Unavailable)
+        let folders = Arc::clone(&self.folders);
+        self.runtime.spawn_blocking(move || work(&folders)).await.map_err(|_| Error::Unavailable)
     }
+}
+
+/// Returns false if this many full-size blocks would use [withheld](DiskLimits::withhold) space.
+fn can_take(folder: &Path, blocks: usize, withheld_bytes: u64) -> bool {
+    let needed = withheld_bytes.saturating_add((blocks * MAX_BLOCK_BYTES) as u64);
+    withheld_bytes == 0 || Capacity::of(folder).is_none_or(|it| it.spare_bytes >= Some(needed))
 }

@@ -1,11 +1,13 @@
 //! Implements [`Host`] for a member, so that the member can run its volumes.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_disks::Folders;
 use quorate_group::Now;
 use quorate_group::cluster::placement::Fitness;
 use quorate_kv::{Directory, DirectoryChange, GroupKind, Members};
@@ -17,7 +19,6 @@ use quorate_volumes::{
 use tokio::runtime::Handle;
 
 use super::disk::Disk;
-use super::folder::Folder;
 use super::scrub_file;
 use crate::cluster::Cluster;
 use crate::node::Shortage;
@@ -68,12 +69,12 @@ pub struct VolumeHost {
 
 impl VolumeHost {
     /// Creates this member's `Volumes`, with a `VolumeHost` as their host.
-    pub fn volumes(cluster: &Arc<Cluster>, runtime: &Handle, folder: &Arc<Folder>) -> Volumes {
+    pub fn volumes(cluster: &Arc<Cluster>, runtime: &Handle, folders: &Arc<Folders>) -> Volumes {
         let host = Arc::new_cyclic(|own| VolumeHost {
             own: own.clone(),
             cluster: Arc::clone(cluster),
             runtime: runtime.clone(),
-            disk: Disk::new(folder, &cluster.node, runtime),
+            disk: Disk::new(folders, &cluster.node, runtime),
             next_nonce: entropy().into(),
             state: Mutex::default(),
         });
@@ -185,12 +186,20 @@ impl Host for VolumeHost {
     }
 
     fn blocks(&self, from: BlockId, limit: usize) -> Vec<BlockId> {
-        self.disk.folder.blocks.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
+        self.disk.folders.keys(from.to_key(), limit).into_iter().map(BlockId::from_key).collect()
     }
 
     fn usage(&self) -> (u64, u64) {
-        let usage = self.disk.folder.blocks.usage();
+        let usage = self.disk.folders.usage();
         (usage.blocks, usage.bytes)
+    }
+
+    fn bytes_by_volume(&self) -> BTreeMap<u32, u64> {
+        self.disk.folders.bytes_by_volume()
+    }
+
+    fn disk_failures(&self) -> Option<String> {
+        self.disk.folders.failures()
     }
 
     fn free_space(&self) -> FreeSpace {
@@ -198,7 +207,7 @@ impl Host for VolumeHost {
     }
 
     fn disk(&self) -> DiskState {
-        self.disk.folder.disk_state()
+        self.disk.folders.disk_state()
     }
 
     fn scrub_position(&self) -> Task<'_, Option<ScrubPosition>> {

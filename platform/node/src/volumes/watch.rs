@@ -1,27 +1,33 @@
-//! Checks the [`Folder`] of this member's blocks once a second, and assigns an id to the object store.
+//! Checks the [`Folders`] of this member's blocks once a second, and assigns an id to the object store.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use quorate_disks::{Folders, Known};
 use quorate_kv::{Command, DirectoryChange};
 use quorate_volumes::{Request, Volumes};
 
-use super::folder::{Folder, Known};
 use crate::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks the folder of blocks periodically, until the member stops.
-pub async fn watch_folder(cluster: Arc<Cluster>, folder: Arc<Folder>, volumes: Volumes) {
+/// Checks the folders of blocks periodically, until the member stops. A disk that hangs delays no other.
+pub async fn watch_folders(cluster: Arc<Cluster>, folders: Arc<Folders>, volumes: Volumes) {
+    join_all((0..folders.count()).map(|number| watch_folder(&cluster, &folders, number, &volumes))).await;
+}
+
+async fn watch_folder(cluster: &Cluster, folders: &Arc<Folders>, number: usize, volumes: &Volumes) {
     let mut is_confirmed = false;
     loop {
+        let has_failed = folders.state_of(number).failure.is_some();
         // To decide to which member the folder of blocks belongs, `check` may need an up-to-date cluster
         // directory, which takes a linearizable read. Until that is decided, the folder counts as failed, so
         // only a failed folder needs that read.
-        is_confirmed = is_confirmed || (folder.has_failed() && cluster.first.confirm_read().await.is_ok());
-        let Some(known) = known(&cluster, is_confirmed) else { return };
-        let checked = Arc::clone(&folder);
-        match tokio::task::spawn_blocking(move || checked.check(&known)).await {
+        is_confirmed = is_confirmed || (has_failed && cluster.first.confirm_read().await.is_ok());
+        let Some(known) = known(cluster, is_confirmed) else { return };
+        let checked = Arc::clone(folders);
+        match tokio::task::spawn_blocking(move || checked.check(number, &known)).await {
             Ok(Ok(true)) => _ = volumes.serve(Request::Repair).await,
             Ok(Ok(false)) => {}
             Ok(Err(error)) => return cluster.node.stop_signal.fail(error.to_string()),

@@ -226,11 +226,14 @@ fn measure(cluster: &Cluster) -> Measurement {
     let config = &cluster.node.config;
     let log = config.wal_dir.as_ref().unwrap_or(&config.data_dir);
     let states = own_shards(cluster).into_iter().map(|(_, shard)| shard.map(|shard| state_file(&shard)));
+    // Of several disks for blocks, the one that matters is shared with the states or the log.
+    let devices = config.files_directories().into_iter().map(|folder| device(&folder));
+    let blocks_device = devices.max_by_key(|it| (*it == device(&config.data_dir), *it == device(log)));
     Measurement {
         states: states.map(Option::unwrap_or_default).collect(),
         log_bytes: allocated_bytes(&config.data_dir.join("wal")),
         segment_bytes: config.wal_segment_bytes,
-        blocks_device: device(&config.files_directory()),
+        blocks_device: blocks_device.unwrap_or(0),
         log_disk: disk(log),
         state_disk: disk(&config.data_dir),
     }

@@ -1,5 +1,7 @@
 //! The types of the values of flags.
 
+use std::path::{Path, PathBuf};
+
 use quorate_api::duration::parse_duration;
 use quorate_server::config::Url;
 
@@ -19,6 +21,8 @@ pub(super) enum Kind {
     Duration,
     /// A comma-separated list of URLs: `http://host:port,...`.
     Urls,
+    /// A comma-separated list of paths. A repeated flag adds to the list.
+    Paths,
     OneOf(&'static [&'static str]),
 }
 
@@ -26,7 +30,7 @@ impl Kind {
     /// Checks a value. The error describes the accepted values.
     pub(super) fn check(self, value: &str) -> Result<(), String> {
         let good = match self {
-            Kind::Text => true,
+            Kind::Text | Kind::Paths => true,
             Kind::Bool => boolean(value).is_some(),
             Kind::Number => !value.starts_with(['-', '+']) && whole(value).is_some(),
             Kind::Signed => whole(value).is_some_and(|number| i64::try_from(number).is_ok()),
@@ -41,7 +45,7 @@ impl Kind {
             Kind::Signed => "a whole number".into(),
             Kind::Duration => "a duration such as 100ms, 5s or 1h30m".into(),
             Kind::OneOf(choices) => format!("one of {}", choices.join(", ")),
-            Kind::Text | Kind::Urls => String::new(),
+            Kind::Text | Kind::Paths | Kind::Urls => String::new(),
         };
         Err(taken)
     }
@@ -63,6 +67,19 @@ impl Kind {
             _ => a == b,
         }
     }
+}
+
+/// Splits a list of paths. A comma that is part of the name of an existing directory does not separate.
+pub(super) fn paths(list: &str) -> Vec<PathBuf> {
+    let mut parts: Vec<&str> = list.split(',').collect();
+    let mut paths = Vec::new();
+    while !parts.is_empty() {
+        let count =
+            (2..=parts.len()).rfind(|count| Path::new(&parts[..*count].join(",")).is_dir()).unwrap_or(1);
+        let path = Vec::from_iter(parts.drain(..count)).join(",");
+        paths.extend((!path.is_empty()).then(|| PathBuf::from(path)));
+    }
+    paths
 }
 
 /// Parses a boolean as Go does.

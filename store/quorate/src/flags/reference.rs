@@ -227,6 +227,7 @@ fn value(kind: Kind) -> &'static str {
         Kind::Bool => "BOOL",
         Kind::Number | Kind::Signed => "NUMBER",
         Kind::Duration => "DURATION",
+        Kind::Paths => "DIR,...",
         Kind::Urls => "URL,...",
         Kind::OneOf(_) => "CHOICE",
     }

@@ -198,10 +198,12 @@ impl Values {
 
     fn files(&self) -> Result<FileSettings, FlagError> {
         let normal = |domain: &String| domain.trim_matches('.').to_ascii_lowercase();
+        let mut directories = super::kind::paths(self.get("files-dir")).into_iter();
         Ok(FileSettings {
             listen_s3_urls: Vec::new(),
             s3_domains: self.list("s3-domains").iter().map(normal).collect(),
-            directory: self.path("files-dir"),
+            directory: directories.next(),
+            further_directories: directories.collect(),
             replace_lost: self.truth("replace-lost-files"),
             adopt: self.truth("adopt-files-dir"),
             s3_root_key: None,

@@ -155,7 +155,12 @@ const TABLE: &[Flag] = &[
         "0",
         "memory for the bodies and blocks of all requests of S3 and Kafka (0: a share of --memory-limit)",
     ),
-    honoured("files-dir", Text, "", "directory for the blocks of objects [default: files in --data-dir]"),
+    honoured(
+        "files-dir",
+        Kind::Paths,
+        "",
+        "directory for blocks; repeat it for each disk [default: files in --data-dir]",
+    ),
     honoured("listen-peer-urls", Urls, "http://localhost:2380", "where peers are served"),
     honoured("initial-advertise-peer-urls", Urls, "http://localhost:2380", "what peers are told to dial"),
     honoured("initial-cluster", Text, "", "founding members: name=url,name=url,... [default: this member]"),

@@ -221,6 +221,7 @@ const REFUSALS: &[(&str, u8, &str)] = &[
     ),
     ("--kafka-password-urls=https://127.0.0.1:1", 1, "not one of the https URLs of --listen-kafka-urls"),
     ("--kafka-auto-create=maybe", 2, "--kafka-auto-create"),
+    ("--files-dir=/a,/b --files-dir=/b/", 1, "--files-dir names /b twice"),
     ("--data-dir=/d --files-dir=/d/", 1, "--files-dir is the same as --data-dir"),
     ("--config-file=/nonexistent/a.yaml", 1, "--config-file=/nonexistent/a.yaml"),
     ("--discovery-srv=a.b", 1, "list the members in --initial-cluster"),

@@ -46,7 +46,7 @@ use quorate_node::readiness::Readiness;
 use quorate_node::removal::Removal;
 use quorate_node::replica::consensus::Core;
 use quorate_node::stop_signal::{StopReason, StopSignal};
-use quorate_node::volumes::{self, Folder, RunningVolumes};
+use quorate_node::volumes::{self, Folders, RunningVolumes};
 use quorate_node::workers::Workers;
 use quorate_node::{ManagerInput, NodeContext};
 use quorate_storage::{StorageError, Store};
@@ -211,7 +211,7 @@ fn open_disks(
     services: &Services,
     protocol: &'static str,
     found: Bootstrap,
-) -> Result<(Opened, Folder), StartError> {
+) -> Result<(Opened, Folders), StartError> {
     files_dir::check_before_founding(config, &found)?;
     let opened = open_data(config, services, protocol, found)?;
     files_dir::open(config, &opened).map(|folder| (opened, folder))

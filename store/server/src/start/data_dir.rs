@@ -6,7 +6,7 @@
 //! | `state/` | the state of the first group |
 //! | `state-<id>/` | the state of any other group |
 //! | `removed` | exists once the member knows that it has been removed from the cluster |
-//! | `files-label` | a copy of the label that identifies the member's folder of blocks |
+//! | `files-label`, `files-label-ID` | copies of the labels that identify the member's folders of blocks |
 //!
 //! A lock keeps two processes from using the directory at once. The log records which member it belongs to,
 //! which keeps another member from using the directory.

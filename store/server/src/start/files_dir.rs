@@ -1,4 +1,4 @@
-//! Opens the [`Folder`] of the blocks, and checks it against the member's identity and state in the data
+//! Opens the [`Folders`] of the blocks, and checks them against the member's identity and state in the data
 //! directory. This happens before the member runs, so that a folder that is missing or belongs to another
 //! member makes the start fail.
 
@@ -18,7 +18,8 @@ use super::private;
 use quorate_config::Config;
 use quorate_node::entropy;
 use quorate_node::groups::FIRST_GROUP;
-use quorate_node::volumes::{Folder, Known};
+use quorate_node::identity::Identity;
+use quorate_node::volumes::{Folders, Holder, Known};
 
 /// Refuses to initialize an empty data directory if the folder of blocks already contains blocks. The data
 /// directory may look empty only because its disk is not mounted.
@@ -31,17 +32,17 @@ pub fn check_before_founding(config: &Config, found: &Bootstrap) -> Result<(), S
         // better error.
         Bootstrap::NewCluster(initial) if !exists(&data_dir::files(config, FIRST_GROUP).directory)? => {
             let known = Known { directory: Arc::default(), members: Arc::default(), is_confirmed: false };
-            Ok(Folder::new(config, initial.identity, Origin::Founded, 0).preview(&known)?)
+            Ok(folders(config, initial.identity, Origin::Founded).preview(&known)?)
         }
         _ => Ok(()),
     }
 }
 
-/// Opens the folder of this member's blocks.
+/// Opens the folders of this member's blocks.
 ///
 /// # Errors
 /// Fails if the folder is missing, belongs to another member, or is in use.
-pub fn open(config: &Config, opened: &Opened) -> Result<Folder, StartError> {
+pub fn open(config: &Config, opened: &Opened) -> Result<Folders, StartError> {
     let (first, meta) = (&opened.groups[0], opened.groups[0].state.meta());
     let members = match &opened.roster {
         Some(roster) => {
@@ -51,10 +52,15 @@ pub fn open(config: &Config, opened: &Opened) -> Result<Folder, StartError> {
         None => Arc::clone(&meta.members),
     };
     let known = Known { directory: meta.directory.clone().unwrap_or_default(), members, is_confirmed: false };
-    let folder = Folder::new(config, opened.identity, origin(config, first, &known), entropy());
-    folder.open(&known)?;
-    private::close(&config.files_directory());
-    Ok(folder)
+    let folders = folders(config, opened.identity, origin(config, first, &known));
+    folders.open(&known)?;
+    config.files_directories().iter().for_each(|directory| private::close(directory));
+    Ok(folders)
+}
+
+fn folders(config: &Config, identity: Identity, origin: Origin) -> Folders {
+    let holder = Holder { cluster: identity.cluster, member: identity.member, origin };
+    Folders::new(&config.files, &config.data_dir, holder, entropy())
 }
 
 fn origin(config: &Config, first: &OpenedGroup, known: &Known) -> Origin {

@@ -20,11 +20,12 @@ pub const EDGES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "blocks", "budget", "config", "detector", "group", "kv", "pool", "ports", "protocol", "storage",
-            "tls", "volumes", "wal", "wire",
+            "blocks", "budget", "config", "detector", "disks", "group", "kv", "pool", "ports", "protocol",
+            "storage", "tls", "volumes", "wal", "wire",
         ],
     ),
     ("ports", &["budget", "config", "tls"]),
+    ("disks", &["blocks", "config", "kv", "volumes", "wal"]),
     ("crc", &[]),
     ("duration", &[]),
     ("egress", &["api", "budget", "kv"]),

@@ -1,4 +1,4 @@
-//! The folder of a member's blocks. Checks that it belongs to this member and that it can be used.
+//! One folder of a member's blocks. Checks that it belongs to this member and that it can be used.
 //!
 //! The folder has a *label* that names its member, and the data directory has a copy of the label. From these
 //! two, [`judge`] decides whether the folder belongs to the member. Until that is decided, the pack files
@@ -9,6 +9,7 @@
 //! If the folder cannot be read or written, the member does not stop: its keyspaces and the other members
 //! keep working. [`Folder::check`] detects when the folder works again.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,15 +19,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate_blocks::{BlockError, DiskBlocks};
 use quorate_kv::{Directory, GroupKind, Members};
-use quorate_volumes::DiskState;
 use quorate_volumes::folder::{Consent, Facts, Label, Origin, Refusal, Verdict, is_of_other_store, judge};
-use quorate_wal::{Disk, RealDisk};
 
-use crate::node::identity::Identity;
-use quorate_config::Config;
-
-/// The name of the file in the data directory that holds a copy of the label of the folder of blocks.
-const COPY: &str = "files-label";
+use crate::copies;
 
 /// How often the generation counter in the label is incremented while blocks are written. If the data
 /// directory is restored from a backup, its copy of the label has a lower counter than the folder's label.
@@ -45,6 +40,8 @@ pub enum FolderError {
     Refused { path: PathBuf, refusal: Refusal },
     #[error("{path} is not used until this member has learned from the others whether it is its own")]
     Undecided { path: PathBuf },
+    #[error("{path} and {other} (--files-dir) have the same label, so one is a copy: name only one of them")]
+    Copied { path: PathBuf, other: PathBuf },
     #[error(transparent)]
     Blocks(#[from] BlockError),
 }
@@ -64,13 +61,42 @@ impl Known {
     }
 }
 
+/// The member that the folders must belong to.
+#[derive(Clone, Copy, Debug)]
+pub struct Holder {
+    pub cluster: u64,
+    pub member: u64,
+    pub origin: Origin,
+}
+
+/// What the folders of a member have in common.
+pub struct Shared {
+    pub holder: Holder,
+    pub data_dir: PathBuf,
+    pub consent: Consent,
+    pub paths: Vec<PathBuf>,
+    /// The folders that are known to be this member's, by the ids in their labels.
+    pub accepted: Mutex<BTreeMap<u64, PathBuf>>,
+    /// Set whenever a folder begins or ceases to fail.
+    pub has_changed: AtomicBool,
+}
+
+struct Judgement {
+    verdict: Verdict,
+    /// The file for the copy of the label.
+    file: String,
+    /// True if the verdict's label is already stored in both the folder and the data directory.
+    is_recorded: bool,
+    has_moved: bool,
+    /// True if the data directory has a copy of the folder's label.
+    is_remembered: bool,
+    is_consent_needless: bool,
+}
+
 pub struct Folder {
     pub blocks: DiskBlocks,
-    path: PathBuf,
-    data_dir: PathBuf,
-    member: u64,
-    origin: Origin,
-    consent: Consent,
+    pub path: PathBuf,
+    shared: Arc<Shared>,
     nonce: u64,
     /// The mutable state. Its lock is held during I/O.
     state: Mutex<State>,
@@ -87,6 +113,8 @@ pub struct Folder {
 struct State {
     /// The folder's label; `None` until the folder of blocks is known to be this member's and is loaded.
     label: Option<Label>,
+    /// The file in the data directory that has the copy of the label.
+    file: String,
     /// When the label was last written to both the folder and the data directory, or was found in both.
     recorded: Option<Instant>,
     /// True if the member has started without knowing whether the folder of blocks is its own, and can decide
@@ -101,15 +129,11 @@ struct State {
 impl Folder {
     /// Creates a `Folder` without touching the disk. `nonce` is a random number, from which the folder's id
     /// is made if it has no label yet.
-    pub fn new(config: &Config, identity: Identity, origin: Origin, nonce: u64) -> Folder {
-        let path = config.files_directory();
+    pub fn new(shared: &Arc<Shared>, path: PathBuf, nonce: u64) -> Folder {
         Folder {
-            blocks: DiskBlocks::unloaded_directory(&path, identity.cluster),
+            blocks: DiskBlocks::unloaded_directory(&path, shared.holder.cluster),
             path,
-            data_dir: config.data_dir.clone(),
-            member: identity.member,
-            origin,
-            consent: Consent { replace_lost: config.files.replace_lost, adopt: config.files.adopt },
+            shared: Arc::clone(shared),
             nonce,
             state: Mutex::default(),
             failure: Mutex::default(),
@@ -125,15 +149,23 @@ impl Folder {
     /// Returns `FolderError::Refused` if the folder would be refused.
     pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
         match self.judge(known) {
-            Ok((Verdict::Refuse(refusal), _)) => Err(self.refused(refusal)),
+            Ok(Judgement { verdict: Verdict::Refuse(refusal), .. }) => Err(self.refused(refusal)),
             _ => Ok(()),
         }
+    }
+
+    pub fn is_remembered(&self, known: &Known) -> bool {
+        self.judge(known).is_ok_and(|it| it.is_remembered)
+    }
+
+    pub fn is_consent_needless(&self, known: &Known) -> bool {
+        self.judge(known).is_ok_and(|it| it.is_consent_needless)
     }
 
     /// Runs the first [check](Self::check).
     ///
     /// # Errors
-    /// Fails if the folder is missing, belongs to another member, or is in use.
+    /// Fails if the folder belongs to another member or is in use, or if it is missing and there is no other.
     pub fn open(&self, known: &Known) -> Result<(), FolderError> {
         match self.maintain(&mut self.state.lock(), known) {
             Err(error @ FolderError::Undecided { .. }) => {
@@ -142,6 +174,12 @@ impl Folder {
                 Ok(())
             }
             Err(error @ FolderError::Blocks(BlockError::Io { .. })) => {
+                self.set_failure(Some(error.to_string()));
+                Ok(())
+            }
+            Err(error @ FolderError::Refused { refusal: Refusal::Missing, .. })
+                if !self.shared.accepted.lock().is_empty() =>
+            {
                 self.set_failure(Some(error.to_string()));
                 Ok(())
             }
@@ -228,15 +266,16 @@ impl Folder {
     /// Decides whether the folder of blocks is this member's. If so, loads its pack files and returns its
     /// label.
     fn decide(&self, state: &mut State, known: &Known) -> Result<Label, FolderError> {
-        let (verdict, is_recorded) = self.judge(known)?;
+        let Judgement { verdict, file, is_recorded, has_moved, .. } = self.judge(known)?;
         let label = match verdict {
             Verdict::Own(label) => label,
             Verdict::Unused(label) => {
-                if self.origin == (Origin::Restarted { has_volumes: true }) {
+                let is_alone = self.shared.accepted.lock().is_empty();
+                if is_alone && self.shared.holder.origin == (Origin::Restarted { has_volumes: true }) {
                     let path = self.path.display();
                     tracing::warn!("{path} has no blocks; this member fetches those that it ought to have");
                 }
-                self.forget().map_err(|error| self.copy_error(error))?;
+                copies::remove(&self.shared.data_dir, &file).map_err(|error| self.copy_error(error))?;
                 label
             }
             Verdict::Wait => {
@@ -245,9 +284,14 @@ impl Folder {
             }
             Verdict::Refuse(refusal) => return Err(self.refused(refusal)),
         };
+        let other = self.shared.accepted.lock().entry(label.folder).or_insert(self.path.clone()).clone();
+        if other != self.path {
+            return Err(FolderError::Copied { path: self.path.clone(), other });
+        }
         self.load(state)?;
+        state.file = file;
         (state.label, state.recorded, state.is_waiting) =
-            (Some(label), is_recorded.then(Instant::now), false);
+            (Some(label), (is_recorded && !has_moved).then(Instant::now), false);
         if !is_recorded && matches!(verdict, Verdict::Own(_)) {
             let (path, blocks) = (self.path.display(), self.blocks.usage().blocks);
             tracing::info!("{path} is labelled as this member's, with the {blocks} blocks that it has");
@@ -256,27 +300,47 @@ impl Folder {
         Ok(label)
     }
 
-    /// Decides whether the folder of blocks is this member's. The returned `bool` is true if the verdict's
-    /// label is already stored in both the folder and the data directory.
-    fn judge(&self, known: &Known) -> Result<(Verdict, bool), BlockError> {
-        // If the copy of the label is damaged, use a blank label with this member's id. The copy's existence
-        // still shows that this member has had a folder.
-        let parse =
-            |text: Vec<u8>| Label::parse(&text).unwrap_or(Label { member: self.member, ..Label::default() });
+    fn judge(&self, known: &Known) -> Result<Judgement, BlockError> {
+        let Shared { holder, data_dir, consent, paths, accepted, .. } = &*self.shared;
+        let all = copies::read(data_dir, holder.member).map_err(|error| self.copy_error(error))?;
+        let label = self.blocks.disk().label()?.and_then(|text| Label::parse(&text));
+        let has_packs = self.blocks.disk().has_packs()?;
+        let own = copies::find(&all, label, &self.path);
+        // A folder without a copy counts as an addition only beside a folder that is known to be this
+        // member's, and never if it has blocks without a label. Otherwise it has taken another one's place.
+        let is_added =
+            !accepted.lock().is_empty() && (!has_packs || label.is_some_and(|it| it.generation > 0));
         let facts = Facts {
-            member: self.member,
-            origin: self.origin,
-            consent: self.consent,
-            remembered: self.read_copy().map_err(|error| self.copy_error(error))?.map(parse),
-            label: self.blocks.disk().label()?.and_then(|text| Label::parse(&text)),
-            has_packs: self.blocks.disk().has_packs()?,
+            member: holder.member,
+            origin: holder.origin,
+            consent: *consent,
+            remembered: own.or(all.first().filter(|_| !is_added)).map(|copy| copy.label),
+            label,
+            has_packs,
             store: known.directory.store_id(),
             removed: known.members.removed(),
             is_confirmed: known.is_confirmed,
             nonce: self.nonce,
         };
-        let verdict = judge(&facts);
-        Ok((verdict, facts.label == facts.remembered && facts.label.map(Verdict::Own) == Some(verdict)))
+        let mut verdict = judge(&facts);
+        // The consent may be meant for another folder.
+        let is_consent_needless = verdict == Verdict::Refuse(Refusal::NeedlessConsent);
+        if is_consent_needless {
+            verdict = judge(&Facts { consent: Consent::default(), ..facts });
+        }
+        let file = match own {
+            Some(copy) => copy.file.clone(),
+            None if paths[0] == self.path && (paths.len() == 1 || all.is_empty()) => copies::FIRST.into(),
+            None => format!("{}-{:x}", copies::FIRST, self.nonce),
+        };
+        Ok(Judgement {
+            verdict,
+            file,
+            is_recorded: label == facts.remembered && label.map(Verdict::Own) == Some(verdict),
+            has_moved: own.is_some_and(|copy| copy.path != Some(copies::spelling(&self.path))),
+            is_remembered: own.zip(label).is_some_and(|(copy, label)| copy.label.folder == label.folder),
+            is_consent_needless,
+        })
     }
 
     fn load(&self, state: &mut State) -> Result<(), BlockError> {
@@ -307,28 +371,11 @@ impl Folder {
         }
         self.has_news.store(false, Ordering::Relaxed);
         label.generation = label.generation.saturating_add(1);
-        let text = label.to_text();
-        let copied =
-            RealDisk::unlocked(&self.data_dir).and_then(|data| data.replace_whole(COPY, text.as_bytes()));
+        let copied = copies::write(&self.shared.data_dir, &state.file, label, &self.path);
         copied.map_err(|error| self.copy_error(error))?;
-        disk.set_label(text.as_bytes())?;
+        disk.set_label(label.to_text().as_bytes())?;
         state.recorded = Some(Instant::now());
         Ok(())
-    }
-
-    fn read_copy(&self) -> io::Result<Option<Vec<u8>>> {
-        match RealDisk::unlocked(&self.data_dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            data => data?.read_whole(COPY),
-        }
-    }
-
-    fn forget(&self) -> io::Result<()> {
-        if self.read_copy()?.is_none() {
-            return Ok(());
-        }
-        let data = RealDisk::unlocked(&self.data_dir)?;
-        data.remove(COPY).and_then(|()| data.sync_dir())
     }
 
     /// Prepares for writing a block. Call it before each write.
@@ -370,7 +417,11 @@ impl Folder {
     /// fail and when it recovers.
     fn set_failure(&self, failure: Option<String>) {
         let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
+        self.shared.has_changed.fetch_or(before.is_some() != failure.is_some(), Ordering::Relaxed);
         match (before, failure) {
+            (None, Some(failure)) if self.shared.paths.len() > 1 => {
+                tracing::error!("a disk takes no blocks for now: {failure}");
+            }
             (None, Some(failure)) => tracing::error!("this member takes no blocks for now: {failure}"),
             (Some(_), None) => tracing::info!("{} takes blocks from now on", self.path.display()),
             _ => {}
@@ -387,23 +438,15 @@ impl Folder {
         self.is_gone.load(Ordering::Relaxed)
     }
 
-    pub fn bytes_by_volume(&self) -> std::collections::BTreeMap<u32, u64> {
-        self.blocks.bytes_by_prefix()
+    pub fn failure(&self) -> Option<String> {
+        self.failure.lock().clone()
     }
 
-    pub fn disk_state(&self) -> DiskState {
-        DiskState {
-            failure: self.failure.lock().clone(),
-            used_bytes: self.blocks.disk().used_bytes(),
-            has_unlisted: self.blocks.has_unlisted(),
-        }
-    }
-
-    fn refused(&self, refusal: Refusal) -> FolderError {
+    pub fn refused(&self, refusal: Refusal) -> FolderError {
         FolderError::Refused { path: self.path.clone(), refusal }
     }
 
     fn copy_error(&self, error: io::Error) -> BlockError {
-        BlockError::from_io(self.data_dir.join(COPY).display().to_string(), error)
+        BlockError::from_io(self.shared.data_dir.join(copies::FIRST).display().to_string(), error)
     }
 }

@@ -1,0 +1,315 @@
+//! The union of a member's folders.
+//!
+//! While some folder works, the blocks in a failed one count as missing, so repair fetches them into the
+//! others. They are not removed, and are still read where no other folder has them. If the folder comes
+//! back, a block may be there twice. One copy is then removed, but only after the other has been read whole.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_blocks::{BlockError, Capacity, Key, Usage};
+use quorate_config::FileSettings;
+use quorate_volumes::folder::{Consent, Refusal};
+use quorate_volumes::{DiskState, Error};
+
+use crate::copies;
+use crate::folder::{Folder, FolderError, Holder, Known, Shared};
+
+/// Free space is compared in this unit, so that folders with nearly the same space take turns.
+const SPACE_UNIT_BYTES: u64 = 64 << 20;
+
+/// A folder with this many writes in progress is chosen last, however empty it is. Its disk may hang.
+const BUSY_WRITES: u64 = 8;
+
+/// How long one call searches for duplicates, and how many blocks it examines at a time.
+const SEARCH_TIME: Duration = Duration::from_millis(200);
+const SEARCH_BLOCKS: usize = 32;
+
+struct Slot {
+    folder: Folder,
+    /// The free space at the last check, in units of `SPACE_UNIT_BYTES`.
+    spare_units: AtomicU64,
+    writes: AtomicU64,
+}
+
+/// What the metrics show of a folder.
+#[derive(Clone, Debug)]
+pub struct FolderState {
+    pub path: PathBuf,
+    pub used_bytes: u64,
+    pub failure: Option<String>,
+}
+
+/// A member's blocks in all its folders. Any number of threads may call the methods. Those that return a
+/// `Result` do blocking I/O.
+pub struct Folders {
+    shared: Arc<Shared>,
+    slots: Vec<Slot>,
+    has_duplicates: AtomicBool,
+    /// The key at which the search for duplicates goes on. Every removal holds this lock, so that the copy
+    /// which the search keeps is not removed meanwhile.
+    search: Mutex<Option<Key>>,
+}
+
+impl Folders {
+    /// Creates the union without touching a disk. `nonce` is a random number, for the ids of new folders.
+    pub fn new(settings: &FileSettings, data_dir: &Path, holder: Holder, nonce: u64) -> Folders {
+        let shared = Arc::new(Shared {
+            holder,
+            data_dir: data_dir.into(),
+            consent: Consent { replace_lost: settings.replace_lost, adopt: settings.adopt },
+            paths: settings.directories(data_dir),
+            accepted: Mutex::default(),
+            has_changed: AtomicBool::new(false),
+        });
+        let slot = |(path, number): (&PathBuf, u64)| Slot {
+            folder: Folder::new(&shared, path.clone(), nonce.wrapping_add(number)),
+            spare_units: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
+        };
+        let slots = shared.paths.iter().zip(0..).map(slot).collect();
+        Folders { shared, slots, has_duplicates: AtomicBool::new(true), search: Mutex::default() }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Folder> {
+        self.slots.iter().map(|slot| &slot.folder)
+    }
+
+    fn working(&self) -> impl Iterator<Item = &Folder> {
+        self.all().filter(|folder| !folder.has_failed())
+    }
+
+    /// Returns the folders whose blocks count as stored: those that work, or all if none does.
+    fn counted(&self) -> impl Iterator<Item = &Folder> {
+        let have_all_failed = self.working().next().is_none();
+        self.all().filter(move |folder| have_all_failed || !folder.has_failed())
+    }
+
+    /// Checks the folders of a member that has never run, without changing anything.
+    ///
+    /// # Errors
+    /// Fails if a folder would be refused.
+    pub fn preview(&self, known: &Known) -> Result<(), FolderError> {
+        self.all().try_for_each(|folder| folder.preview(known))
+    }
+
+    /// Runs the first [check](Self::check) of each folder.
+    ///
+    /// # Errors
+    /// Fails if a folder belongs to another member or is in use, or if all folders are missing.
+    pub fn open(&self, known: &Known) -> Result<(), FolderError> {
+        if self.all().all(|folder| folder.is_consent_needless(known)) {
+            return Err(self.slots[0].folder.refused(Refusal::NeedlessConsent));
+        }
+        // Known folders come first, because the verdict on any other depends on them.
+        let (old, new): (Vec<_>, Vec<_>) = self.all().partition(|folder| folder.is_remembered(known));
+        old.into_iter().chain(new).try_for_each(|folder| folder.open(known))?;
+        let Shared { data_dir, holder, paths, .. } = &*self.shared;
+        for copy in copies::read(data_dir, holder.member).unwrap_or_default() {
+            if !self.shared.accepted.lock().contains_key(&copy.label.folder)
+                && let Some(path) =
+                    copy.path.filter(|old| paths.iter().all(|it| copies::spelling(it) != *old))
+            {
+                tracing::warn!(
+                    "{path} is no longer in --files-dir, so this member keeps its blocks in the other folders. \
+                     If it is gone for good, remove {}",
+                    data_dir.join(copy.file).display()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of folders.
+    pub fn count(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Does the maintenance that is due in the folder with this number, and retries failed operations.
+    /// Returns true if the set of blocks that can be read or written has changed.
+    ///
+    /// # Errors
+    /// Fails if the folder turns out not to be this member's. The member must then stop.
+    pub fn check(&self, number: usize, known: &Known) -> Result<bool, FolderError> {
+        let Slot { folder, spare_units, .. } = &self.slots[number];
+        let has_changed = folder.check(known)? | self.shared.has_changed.swap(false, Relaxed);
+        if self.count() > 1 {
+            let spare_bytes = Capacity::of(&folder.path).and_then(|it| it.spare_bytes).unwrap_or(0);
+            spare_units.store(spare_bytes / SPACE_UNIT_BYTES, Relaxed);
+            self.has_duplicates.fetch_or(has_changed, Relaxed);
+            if number == 0 {
+                self.remove_duplicates();
+            }
+        }
+        Ok(has_changed)
+    }
+
+    fn remove_duplicates(&self) {
+        let Some(mut next) = self.search.try_lock() else { return };
+        if next.is_none() && self.has_duplicates.swap(false, Relaxed) {
+            *next = Some(Key::default());
+        }
+        let begun = Instant::now();
+        while let Some(from) = next.filter(|_| begun.elapsed() < SEARCH_TIME) {
+            let mut keys = self.keys(from, SEARCH_BLOCKS + 1);
+            *next = if keys.len() > SEARCH_BLOCKS { keys.pop() } else { None };
+            for key in keys {
+                let mut holders: Vec<&Folder> =
+                    self.working().filter(|folder| has_key(folder, key)).collect();
+                let is_sound = |it: &&Folder| {
+                    let is_read = matches!(it.blocks.read(key, 0, u32::MAX), Ok(Some(_)));
+                    // Repair must learn of a block whose copies all turn out to be damaged.
+                    self.shared.has_changed.fetch_or(!is_read, Relaxed);
+                    is_read
+                };
+                if holders.len() > 1
+                    && let Some(kept) = holders.iter().position(|it| it.blocks.contains(key) && is_sound(it))
+                {
+                    holders.remove(kept);
+                    holders.into_iter().for_each(|folder| _ = changed(folder, folder.blocks.remove(&[key])));
+                }
+            }
+        }
+    }
+
+    /// Returns true if the block is durable and not in doubt.
+    pub fn contains(&self, key: Key) -> bool {
+        self.counted().any(|folder| !folder.is_gone() && folder.blocks.contains(key))
+    }
+
+    /// Returns up to `limit` keys, starting at `from`, in ascending order.
+    pub fn keys(&self, from: Key, limit: usize) -> Vec<Key> {
+        let mut keys: Vec<Key> = self.counted().flat_map(|folder| folder.blocks.keys(from, limit)).collect();
+        keys.sort();
+        keys.dedup();
+        keys.truncate(limit);
+        keys
+    }
+
+    /// Reads a range of a block from any folder. Returns `None` if none has the block.
+    ///
+    /// # Errors
+    /// Fails if no copy can be read.
+    pub fn read(&self, key: Key, offset: u32, length: u32) -> Result<Option<Bytes>, BlockError> {
+        let mut folders: Vec<&Folder> = self.all().collect();
+        folders.sort_by_cached_key(|folder| (folder.has_failed(), !folder.blocks.contains(key)));
+        let mut result = Ok(None);
+        for folder in folders {
+            match folder.blocks.read(key, offset, length) {
+                Ok(Some(data)) => return Ok(Some(data)),
+                other => result = result.and(other),
+            }
+        }
+        result
+    }
+
+    /// Writes a block to the folder that has it already, or else to the one with the most free space for
+    /// each write in progress. `has_room` says whether a folder may take a new block.
+    ///
+    /// # Errors
+    /// Fails if every folder is full or fails.
+    pub fn write(&self, key: Key, data: &Bytes, has_room: impl Fn(&Path) -> bool) -> Result<(), Error> {
+        let mut slots: Vec<&Slot> = self.slots.iter().filter(|slot| !slot.folder.has_failed()).collect();
+        slots.sort_by_cached_key(|Slot { folder, spare_units, writes }| {
+            let writes = writes.load(Relaxed);
+            let space = std::cmp::Reverse(spare_units.load(Relaxed) / (writes + 1));
+            (!has_key(folder, key), writes >= BUSY_WRITES, space, folder.blocks.usage().bytes)
+        });
+        let mut result = Err(Error::Unavailable);
+        for Slot { folder, writes, .. } in slots {
+            writes.fetch_add(1, Relaxed);
+            let written = match folder.blocks.contains(key) || has_room(&folder.path) {
+                true => folder.begin_write().and_then(|()| folder.blocks.write_bytes(key, data.clone())),
+                false => Err(BlockError::Full),
+            };
+            writes.fetch_sub(1, Relaxed);
+            result = changed(folder, written);
+            if result.is_ok() {
+                self.has_duplicates
+                    .fetch_or(self.working().filter(|it| has_key(it, key)).count() > 1, Relaxed);
+                break;
+            }
+        }
+        result
+    }
+
+    /// Removes blocks from all folders that work.
+    ///
+    /// # Errors
+    /// Fails if no folder works, or if one fails now.
+    pub fn remove(&self, keys: &[Key]) -> Result<(), Error> {
+        let _search = self.search.lock();
+        let results = self.working().map(|folder| changed(folder, folder.blocks.remove(keys)));
+        results.reduce(Result::and).unwrap_or(Err(Error::Unavailable))
+    }
+
+    /// Updates the labels a last time. Call it after the last write.
+    pub fn close(&self) {
+        self.all().for_each(Folder::close);
+    }
+
+    /// Returns the paths of the folders that work, or of all if none does.
+    pub fn usable_paths(&self) -> impl Iterator<Item = &Path> {
+        self.counted().map(|folder| folder.path.as_path())
+    }
+
+    pub fn usage(&self) -> Usage {
+        let add = |a: Usage, b: Usage| Usage { blocks: a.blocks + b.blocks, bytes: a.bytes + b.bytes };
+        self.counted().map(|folder| folder.blocks.usage()).fold(Usage::default(), add)
+    }
+
+    pub fn bytes_by_volume(&self) -> BTreeMap<u32, u64> {
+        let mut sums = BTreeMap::new();
+        for (volume, bytes) in self.counted().flat_map(|folder| folder.blocks.bytes_by_prefix()) {
+            *sums.entry(volume).or_default() += bytes;
+        }
+        sums
+    }
+
+    /// Returns why some folders cannot be used. The text has their paths.
+    pub fn failures(&self) -> Option<String> {
+        self.all().filter_map(Folder::failure).reduce(|all, next| format!("{all}; {next}"))
+    }
+
+    pub fn disk_state(&self) -> DiskState {
+        DiskState {
+            failure: self.failures().filter(|_| self.working().next().is_none()),
+            used_bytes: self.counted().map(|folder| folder.blocks.disk().used_bytes()).sum(),
+            has_unlisted: self.all().any(|folder| folder.has_failed() || folder.blocks.has_unlisted()),
+        }
+    }
+
+    pub fn state_of(&self, number: usize) -> FolderState {
+        let folder = &self.slots[number].folder;
+        FolderState {
+            path: folder.path.clone(),
+            used_bytes: folder.blocks.disk().used_bytes(),
+            failure: folder.failure(),
+        }
+    }
+}
+
+/// Returns true if the folder has the block, even if it is in doubt.
+fn has_key(folder: &Folder, key: Key) -> bool {
+    folder.blocks.keys(key, 1) == [key]
+}
+
+/// Converts the result of a write or a removal, and records a failure of the disk. That does not stop the
+/// member: other members have the blocks, and this member's log may be on another disk.
+fn changed(folder: &Folder, result: Result<(), BlockError>) -> Result<(), Error> {
+    result.map_err(|error| {
+        match &error {
+            BlockError::Full => return Error::Full,
+            BlockError::Io { .. } | BlockError::Locked { .. } if !error.is_exhaustion() => {
+                folder.report(&error)
+            }
+            _ => tracing::error!("{error}"),
+        }
+        Error::Unavailable
+    })
+}

@@ -1,0 +1,117 @@
+//! Tests of folders that are added, left out, lost and exchanged.
+
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_config::FileSettings;
+use quorate_volumes::folder::Origin;
+
+use crate::{Folders, Holder, Known};
+
+fn known() -> Known {
+    Known { directory: Arc::default(), members: Arc::default(), is_confirmed: true }
+}
+
+/// Opens a folder for each letter of `names`. `home` is also the data directory.
+fn open_with(home: &Path, names: &str, replace_lost: bool) -> Result<Folders, String> {
+    let mut paths = names.chars().map(|name| home.join(name.to_string()));
+    let directory = paths.next();
+    let settings =
+        FileSettings { directory, further_directories: paths.collect(), replace_lost, ..Default::default() };
+    let holder = Holder { cluster: 1, member: 1, origin: Origin::Restarted { has_volumes: true } };
+    let folders = Folders::new(&settings, home, holder, RandomState::new().hash_one(0));
+    folders.open(&known()).map_err(|error| error.to_string())?;
+    Ok(folders)
+}
+
+fn open(home: &Path, names: &str) -> Folders {
+    open_with(home, names, false).unwrap()
+}
+
+/// Writes those of four blocks that are missing, as repair does, and returns their number.
+fn fill(folders: &Folders) -> usize {
+    let missing: Vec<_> = (0..4).map(|byte| [byte; 24]).filter(|key| !folders.contains(*key)).collect();
+    missing.iter().for_each(|key| folders.write(*key, &Bytes::from("intact"), |_| true).unwrap());
+    missing.len()
+}
+
+fn filled(names: &str) -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    assert_eq!(fill(&open(home.path(), names)), 4);
+    home
+}
+
+#[test]
+fn folders_can_be_added_moved_and_reordered() {
+    let home = filled("a");
+    let home = home.path();
+    // Release 0.4 wrote no path into the copy.
+    fs::copy(home.join("a/label"), home.join("files-label")).unwrap();
+    open(home, "ba").write([9; 24], &Bytes::from("new"), |_| true).unwrap();
+    fs::rename(home.join("b"), home.join("c")).unwrap();
+    let folders = open(home, "abc");
+    assert_eq!(folders.failures(), None);
+    assert_eq!(folders.keys([2; 24], 9), [[2; 24], [3; 24], [9; 24]]);
+    assert_eq!(folders.bytes_by_volume()[&0x0909_0909], 3);
+}
+
+#[test]
+fn a_folder_that_was_left_out_comes_back_and_the_sound_copies_stay() {
+    let home = filled("ab");
+    let home = home.path();
+    assert_eq!(fill(&open(home, "b")), 2);
+    let folders = open(home, "ab");
+    for file in fs::read_dir(home.join("a")).unwrap().flatten() {
+        let mut bytes = fs::read(file.path()).unwrap();
+        if let Some(at) = bytes.windows(6).rposition(|it| it == b"intact") {
+            bytes[at] = 0;
+            fs::write(file.path(), bytes).unwrap();
+        }
+    }
+    assert_eq!(folders.usage().blocks, 6);
+    folders.check(0, &known()).unwrap();
+    assert_eq!(folders.usage().blocks, 4);
+    (0..4).for_each(|byte| assert_eq!(folders.read([byte; 24], 0, 9).unwrap().unwrap(), "intact"));
+}
+
+#[test]
+fn a_lost_folder_is_named_and_is_not_created_again_without_consent() {
+    let home = filled("ab");
+    let home = home.path();
+    let folders = open(home, "ab");
+    fs::remove_dir_all(home.join("a")).unwrap();
+    assert!(folders.check(0, &known()).unwrap());
+    assert_eq!((fill(&folders), folders.disk_state().failure), (2, None));
+    drop(folders);
+    assert!(open(home, "ab").failures().unwrap().contains("/a (--files-dir) is missing"));
+    assert!(!home.join("a").exists());
+    open_with(home, "ab", true).unwrap().write([9; 24], &Bytes::from("new"), |_| true).unwrap();
+    assert!(open_with(home, "ab", true).err().unwrap().contains("is in order"));
+    assert_eq!(open(home, "ab").usage().blocks, 5);
+}
+
+#[test]
+fn a_full_folder_leaves_the_blocks_to_the_others() {
+    let home = filled("ab");
+    let folders = open(home.path(), "ab");
+    let data = Bytes::from("new");
+    assert_eq!(folders.write([9; 24], &data, |_| false), Err(quorate_volumes::Error::Full));
+    assert_eq!(folders.write([9; 24], &data, |path| path.ends_with("b")), Ok(()));
+}
+
+#[test]
+fn an_added_folder_must_be_empty_or_known() {
+    let home = filled("ab");
+    let home = home.path();
+    let refusal = |names| open_with(home, names, false).err().unwrap();
+    assert!(refusal("xy").contains("is missing or empty"));
+    fs::rename(filled("c").path().join("c"), home.join("c")).unwrap();
+    assert!(refusal("abc").contains("was written later"));
+    fs::remove_file(home.join("c/label")).unwrap();
+    assert!(refusal("abc").contains("not known to belong"));
+    fs::copy(home.join("a/label"), home.join("c/label")).unwrap();
+    assert!(refusal("abc").contains("have the same label"));
+}
