@@ -35,6 +35,9 @@ for protocol in two-phase three-phase; do step simulate 150 --protocol "$protoco
 step simulate 300 --protocol consensus --set keyspaces=3
 step simulate 100 --protocol consensus --set sickness=3
 step simulate 40 --protocol consensus --set operations=30,buckets=2
+# From eight nodes on, some are observers.
+step simulate 60 --protocol consensus --nodes 8 --set keyspaces=1
+step simulate 20 --protocol consensus --nodes 8 --set operations=30,keyspaces=1
 step simulate 1000 --protocol chord
 step simulate 800 --protocol files
 step simulate 100 --protocol topics

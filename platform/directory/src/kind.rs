@@ -124,7 +124,7 @@ impl GroupKind {
 }
 
 /// Returns true for a system group: a group that its service needs for every request, such as the bucket with
-/// S3's access keys. Such a group has a replica on every voting member of the cluster. Its name, without the
+/// S3's access keys. Such a group has a replica on every full member of the cluster. Its name, without the
 /// kind's prefix, begins with a dot. Users cannot choose such a name.
 pub fn is_system_group(name: &str) -> bool {
     name.starts_with('.')

@@ -161,7 +161,7 @@ impl Directory {
     }
 
     /// Returns the number of replicas that a group or volume should have, or `None` if it should have a
-    /// replica on every voting member of the cluster. `name` does not include the kind's prefix.
+    /// replica on every full member of the cluster. `name` does not include the kind's prefix.
     pub fn wanted_replicas(&self, name: &str, settings: &GroupSettings) -> Option<usize> {
         (!is_system_group(name)).then(|| self.replicas_for(settings))
     }

@@ -21,6 +21,7 @@ pub mod refusals;
 mod replicas;
 pub mod report;
 pub mod space;
+pub mod voters;
 
 pub use balancer::{Balancer, Cluster, Moves, Timing, election_priority};
 pub use replicas::{Action, DELETED, Origin, Replicas, Stored};

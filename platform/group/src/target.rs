@@ -5,10 +5,13 @@
 //! reasons. A core knows only ids and quorums, not names, URLs or the rules for refusing a change. And the
 //! steps of a change may have to wait, or be continued by the next leader. While target and membership
 //! differ, only the membership defines a quorum.
+//!
+//! The cluster's observers are learners in the first group and in the system groups. They need replicas of
+//! these, because requests read the directory, the users and the catalog of topics locally.
 
 use alloc::vec::Vec;
 
-use quorate_kv::{Members, Meta};
+use quorate_kv::{GroupKind, Members, Meta, is_system_group};
 use quorate_protocol::{Membership, NodeId, PeerStatus, Status};
 
 use crate::GroupId;
@@ -23,6 +26,10 @@ pub struct Target {
     /// Whether new voters join as learners until they have caught up. It is false in the first group, where
     /// the operator decides whether a member joins as a learner.
     learners_first: bool,
+    /// True if the cluster has observers. Its voters are then chosen automatically, and may fail meanwhile.
+    has_observers: bool,
+    /// The learners that are joining. A move settles only once they have the data.
+    joining: Vec<NodeId>,
     /// True if the directory records a move of this group. The directory must then be told when this target
     /// membership is reached.
     pub(crate) is_moving: bool,
@@ -34,8 +41,9 @@ pub struct Target {
 impl Target {
     /// Returns the desired membership of the first group, according to the members table.
     pub fn of_members(table: &Members) -> Self {
-        let members = Membership::new(table.voters().map(NodeId), table.learners().map(NodeId));
-        Target { members, ..Target::default() }
+        let learners = table.learners().chain(table.observers()).map(NodeId);
+        let members = Membership::new(table.quorum_voters().map(NodeId), learners);
+        Target { members, has_observers: table.has_observers(), ..Target::default() }
     }
 
     /// Returns the target (desired membership) of a group other than the first, or `None` if the group is
@@ -43,9 +51,18 @@ impl Target {
     /// linearizable read of the first group: a stale directory could name members that have removed their
     /// replicas.
     pub fn of_directory(first: &Meta, group: GroupId) -> Option<Self> {
-        let (_, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
+        let (name, listed) = first.directory.as_deref()?.iter().find(|(_, listed)| listed.id == group)?;
+        let table = &first.members;
+        let replicas = || listed.replicas.iter().copied().map(NodeId);
+        // A new system group may have few of the voters yet. Until it has most of them, all its replicas vote.
+        let has_observers = table.has_observers()
+            && name.strip_prefix(GroupKind::of(name).name("").as_str()).is_some_and(is_system_group)
+            && 2 * replicas().filter(|node| table.is_voter(node.0)).count() > table.quorum_voters().count();
+        let votes = |node: &NodeId| !has_observers || table.is_voter(node.0);
         Some(Target {
-            members: Membership::new(listed.replicas.iter().copied().map(NodeId), []),
+            members: Membership::new(replicas().filter(votes), replicas()),
+            has_observers,
+            joining: listed.joining.iter().copied().map(NodeId).filter(|node| !votes(node)).collect(),
             learners_first: true,
             is_moving: !listed.is_settled(),
             version: first.applied_index,
@@ -69,18 +86,22 @@ impl Target {
         let present = &status.membership;
         let is_new = |node: &NodeId| self.learners_first && !present.is_voter(*node);
         let new: Vec<NodeId> = self.members.voters().nodes().iter().copied().filter(is_new).collect();
-        let has_caught_up = |node: &NodeId| {
-            let enough = |peer: &PeerStatus| peer.active && peer.matched.0 + MAX_LAG >= status.last.index.0;
-            present.learners().contains(node)
-                && status.peers.iter().any(|peer| peer.node == *node && peer.matched.0 > 0 && enough(peer))
-        };
         let answers = |node| !status.peers.iter().any(|peer| peer.node == node && !peer.active);
-        let would_stall = self.learners_first && self.membership(present).tolerance(answers).is_none();
-        match new.iter().all(has_caught_up) {
+        let would_stall = (self.learners_first || self.has_observers)
+            && self.membership(present).tolerance(answers).is_none();
+        match new.iter().all(|node| has_caught_up(status, *node)) {
             true if would_stall => present.clone(),
             true => self.membership(present),
-            false => with_quorum_of(Membership::new(present.voters().nodes().iter().copied(), new), present),
+            false => {
+                let voters = present.voters().nodes().iter().copied();
+                with_quorum_of(Membership::new(voters, self.members.nodes()), present)
+            }
         }
+    }
+
+    /// Returns true if a joining member that is to stay a learner has not caught up yet.
+    pub(crate) fn has_lagging_learner(&self, status: &Status) -> bool {
+        !self.joining.iter().all(|node| has_caught_up(status, *node))
     }
 
     /// Chooses the peer that takes over from a departing leader. Among the active voters that stay in the
@@ -91,6 +112,12 @@ impl Target {
         };
         peers.iter().filter(stays).max_by_key(|peer| peer.matched).map(|peer| peer.node)
     }
+}
+
+fn has_caught_up(status: &Status, learner: NodeId) -> bool {
+    let enough = |peer: &PeerStatus| peer.active && peer.matched.0 + MAX_LAG >= status.last.index.0;
+    status.membership.learners().contains(&learner)
+        && status.peers.iter().any(|peer| peer.node == learner && peer.matched.0 > 0 && enough(peer))
 }
 
 fn with_quorum_of(membership: Membership, present: &Membership) -> Membership {
@@ -159,6 +186,28 @@ pub(crate) mod tests {
         status.peers[1].active = false;
         assert_eq!(target(&[1, 3]).next_membership(&status), status.membership);
         assert_eq!(target(&[1, 2]).next_membership(&status), members(&[1, 2], &[]));
+    }
+
+    #[test]
+    fn observers_stay_learners_while_a_successor_catches_up() {
+        let system =
+            Target { members: members(&[1, 2, 4], &[3, 5]), joining: [NodeId(5)].into(), ..target(&[]) };
+        let behind = leader(&[4, 5], &[500, 500, 7, 0]);
+        assert_eq!(system.next_membership(&behind), behind.membership);
+        assert!(system.has_lagging_learner(&behind));
+        let current = leader(&[4, 5], &[500; 4]);
+        assert_eq!(system.next_membership(&current), system.members);
+        assert!(!system.has_lagging_learner(&current));
+    }
+
+    #[test]
+    fn chosen_voters_that_have_failed_do_not_take_over() {
+        let first =
+            Target { members: members(&[1, 4, 5], &[2, 3]), has_observers: true, ..Target::default() };
+        let mut status = leader(&[4, 5], &[500; 4]);
+        assert_eq!(first.next_membership(&status), first.members);
+        status.peers[2..].iter_mut().for_each(|peer| peer.active = false);
+        assert_eq!(first.next_membership(&status), status.membership);
     }
 
     #[test]

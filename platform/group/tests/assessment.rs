@@ -5,6 +5,8 @@
 mod faults;
 #[path = "assessment/progress.rs"]
 mod progress;
+#[path = "assessment/voters.rs"]
+mod voters;
 #[path = "assessment/zones.rs"]
 mod zones;
 

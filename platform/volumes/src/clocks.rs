@@ -11,7 +11,8 @@
 //!
 //! Both are the median if the voters are odd in number and all answer. If two clocks differ and there is no
 //! third clock to break the tie, writes get the later time and expiry the earlier, so objects expire late. A
-//! lone member has only its own clock.
+//! lone member has only its own clock. Observers do not count: most members may be in one zone, and its
+//! loss must not stop the time.
 //!
 //! Each voter's clock is stored as a *base*: the voter's time when this member's monotonic clock was zero.
 //! The base plus the monotonic time is that voter's current time. So a timestamp can be computed without
@@ -129,9 +130,10 @@ impl Clocks {
         let mut findings = Vec::from_iter(self.jump_ms(now).map(|by_ms| Finding::Jumped { by_ms }));
         self.bases.extend(read);
         self.bases.retain(|member, _| voters.contains(member));
-        self.far_off.retain(|member| voters.contains(member));
+        self.far_off.retain(|member| voters.contains(member) || read.contains_key(member));
         self.voters = voters.len();
-        let has_majority = read.len() >= majority(voters.len());
+        let has_majority =
+            read.keys().filter(|member| voters.contains(member)).count() >= majority(voters.len());
         self.last = Some(Round { ended: now, has_majority });
         let Some(agreed) = self.not_passed().filter(|_| has_majority) else { return findings };
         for (&member, base) in read {
@@ -196,6 +198,19 @@ impl Clocks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clock_of_an_observer_is_judged_but_does_not_count() {
+        let now = Now { monotonic_ms: 0, wall_us: 900_000_000 };
+        let mut clocks = Clocks::default();
+        let mut record =
+            |read: &[(u64, i64)]| clocks.record(&[1, 2, 3], &read.iter().copied().collect(), now);
+        assert_eq!(record(&[(1, 0), (4, 900_000)]), []);
+        let all = [(1, 0), (2, 0), (4, 900_000)];
+        assert_eq!(record(&all), [Finding::FarOff { member: 4, ahead_ms: 900_000 }]);
+        assert_eq!(record(&all), []);
+        assert_eq!(clocks.stamp_ms(now), Some(0));
+    }
 
     #[test]
     fn a_clock_that_is_ahead_makes_nothing_expire() {

@@ -155,6 +155,10 @@ impl Plant {
         (Plant::GuardSeesDefaultOnly..=Plant::RecoveredFromStaleReplica).contains(&self)
     }
 
+    pub fn needs_observers(self) -> bool {
+        matches!(self, Plant::GuardCountsObservers | Plant::VoterDemotedEarly)
+    }
+
     /// Returns true if the bug shows only under a lasting fault.
     pub fn needs_sickness(self) -> bool {
         (Plant::SickLeaderStays..=Plant::NeededReplicaWithdraws).contains(&self)

@@ -39,6 +39,7 @@ pub mod replica;
 pub mod service;
 pub mod shard;
 mod transactions;
+mod voters;
 mod watches;
 
 use bytes::Bytes;

@@ -45,6 +45,7 @@ mod trash;
 mod txn;
 mod upgrade;
 mod user;
+mod voters;
 mod watch;
 
 pub use backup::backup_kinds;
@@ -76,6 +77,7 @@ pub enum Command {
     Trash(trash::Trash),
     Events(events::Events),
     Token(token::Token),
+    Voters(voters::Voters),
     Node(node::Nodes),
     Balance(balance::Balance),
     Replicas(cluster::Replicas),
@@ -144,6 +146,7 @@ impl Command {
             Command::Trash(trash) => trash.run(context).await,
             Command::Events(events) => events.run(context).await,
             Command::Token(token) => token.run(context).await,
+            Command::Voters(voters) => voters.run(context).await,
             Command::Node(node) => node.run(context).await,
             Command::Replicas(replicas) => replicas.run(context).await,
             Command::Recover(recover) => recover.run(context).await,

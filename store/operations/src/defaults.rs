@@ -6,7 +6,7 @@ use quorate_kv::{AuthChange, Command, DirectoryChange, ROOT, Secret, TrashChange
 use quorate_node::Cluster;
 use tonic::Status;
 
-/// From this number of voters on, groups have as many replicas, so that two members may fail.
+/// From this number of members on, groups have as many replicas, so that two members may fail.
 const LARGE_CLUSTER: u32 = 5;
 
 /// Turns authentication and the trash on, once in the life of a cluster. No client is served before.

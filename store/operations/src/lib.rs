@@ -6,6 +6,7 @@
 //! | `applications` | `quorate app` |
 //! | `trash` | `quorate trash` |
 //! | `balancing` | `quorate balance` |
+//! | `voters` | `quorate voters`, and the choice of the voters |
 //! | `events` | `quorate events` |
 //! | `activity` | the members' recent history, for the console |
 //! | `backup`, `transactions` | the two gRPC services whose methods belong to several services |
@@ -27,6 +28,7 @@ mod service;
 pub mod token;
 mod transactions;
 mod trash;
+mod voters;
 
 use quorate_admin::Registration;
 use quorate_kv::GroupKind;

@@ -13,6 +13,7 @@ use crate::enrollment::Enrollment;
 use crate::events::Events;
 use crate::transactions::Transactions;
 use crate::trash::Trash;
+use crate::voters::Voters;
 
 pub const APIS: &[Api] = &[
     Api {
@@ -51,6 +52,11 @@ pub const APIS: &[Api] = &[
         name: pb::trash_server::NAME,
         dispatch: Some(|service, call| pb::trash_server::dispatch(Arc::new(Trash(service)), call)),
         routes: TRASH,
+    },
+    Api {
+        name: pb::voters_server::NAME,
+        dispatch: Some(|service, call| pb::voters_server::dispatch(Arc::new(Voters(service)), call)),
+        routes: VOTERS,
     },
     Api {
         name: pb::applications_server::NAME,
@@ -110,6 +116,12 @@ const ENROLLMENT: &[Route] = &[
     Route::new("JoinTokenCreate", "cluster/token")
         .event("token", detail!(|it: pb::JoinTokenCreateRequest| format!("valid for {}s", it.ttl_seconds))),
     Route::new("Join", "").need(Need::Nothing),
+];
+
+const VOTERS: &[Route] = &[
+    Route::new("VotersGet", "voters/get").for_learners(),
+    Route::new("VotersSet", "voters/set")
+        .event("voters", detail!(|it: pb::VotersSetRequest| it.policy.clone())),
 ];
 
 const TRASH: &[Route] = &[

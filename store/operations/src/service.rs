@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::applications::upkeep;
 use crate::certificates::{self, Issuer};
-use crate::{defaults, events, trash};
+use crate::{defaults, events, trash, voters};
 
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(2);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -56,7 +56,12 @@ impl ServiceBuilder for Builder {
 
     fn build(self: Box<Self>, cluster: &Arc<Cluster>) -> Arc<dyn Service> {
         self.issuer.iter().for_each(|issuer| issuer.renew(cluster.member()));
-        Arc::new(Operations { cluster: Arc::clone(cluster), registry: self.registry, issuer: self.issuer })
+        Arc::new(Operations {
+            cluster: Arc::clone(cluster),
+            registry: self.registry,
+            issuer: self.issuer,
+            is_founder: voters::is_founder(cluster),
+        })
     }
 }
 
@@ -64,6 +69,7 @@ pub struct Operations {
     cluster: Arc<Cluster>,
     registry: &'static Registry,
     pub issuer: Option<Arc<Issuer>>,
+    is_founder: bool,
 }
 
 type Duty = for<'a> fn(&'a Arc<Cluster>, &'static Registry) -> Task<'a, Result<(), Status>>;
@@ -108,6 +114,8 @@ impl Service for Operations {
             ("events", Box::pin(events::replicate(Arc::clone(&self.cluster)))),
         );
         node.spawn_when_ready(&node.runtime, ("observation", Box::pin(Arc::clone(&self).observe())));
+        let selection = voters::select(Arc::clone(&self.cluster), self.is_founder);
+        node.spawn_when_ready(&node.runtime, ("voters", Box::pin(selection)));
         for (name, duty) in DUTIES {
             node.spawn_when_ready(&node.runtime, (name, Box::pin(Arc::clone(&self).repeat(name, duty))));
         }
@@ -136,6 +144,7 @@ impl Service for Operations {
     fn warnings(&self) -> Vec<String> {
         let auth = self.cluster.users().unwrap_or_default();
         let mut warnings = certificates::warnings(&self.cluster.node.config);
+        warnings.extend(voters::warnings(&self.cluster));
         warnings.extend(auth.applications().live().filter_map(|application| upkeep::warning(application)));
         if self.cluster.directory().balancing().is_off {
             warnings.push("Balancing is off: `quorate balance on` resumes it.".into());
@@ -163,6 +172,10 @@ impl Service for Operations {
             kind: Gauge,
             samples,
         });
-        [Some(backup), full, certificates::metric(&self.cluster.node.config)].into_iter().flatten().collect()
+        [Some(backup), full, certificates::metric(&self.cluster.node.config)]
+            .into_iter()
+            .flatten()
+            .chain(voters::metrics(&self.cluster))
+            .collect()
     }
 }

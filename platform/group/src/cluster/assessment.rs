@@ -107,7 +107,7 @@ impl Survey {
         let active = self.reports().filter(|(member, _)| self.is_active(*member));
         let left_out = active.flat_map(|(_, report)| report.blocks.left_out.iter().copied());
         let assessor = Assessor { survey: self, gone, links: self.links(), left_out: left_out.collect() };
-        let voters: Vec<u64> = self.members.full_members().collect();
+        let voters: Vec<u64> = self.members.quorum_voters().collect();
         let first = DirectoryEntry { id: FIRST_GROUP, replicas: voters.clone(), ..DirectoryEntry::default() };
         let mut all =
             Vec::from([assessor.entry(GroupKind::Keyspace, DEFAULT_KEYSPACE, &first, voters.len())]);
@@ -119,13 +119,13 @@ impl Survey {
     }
 
     /// Returns the number of replicas that a group or volume should have. The number is capped at the number
-    /// of voters in the cluster. Drained voters count, too: otherwise a group that has lost a replica through
-    /// a drain would look healthy. The exception is a group that is meant to be on every voter; for it,
-    /// drained voters do not count.
+    /// of full members. Drained ones count, too: otherwise a group that has lost a replica through a drain
+    /// would look healthy. The exception is a system group, for which only the voters count that are not
+    /// drained.
     fn wanted(&self, name: &str, entry: &DirectoryEntry) -> usize {
         match self.directory.wanted_replicas(name, &entry.settings) {
             Some(wanted) => wanted.min(self.members.full_members().count()),
-            None => self.members.full_members().filter(|member| !self.directory.is_drained(*member)).count(),
+            None => self.members.quorum_voters().filter(|member| !self.directory.is_drained(*member)).count(),
         }
     }
 

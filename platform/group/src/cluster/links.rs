@@ -56,7 +56,7 @@ impl Survey {
     pub fn is_in_minority(&self, member: u64) -> bool {
         let links = self.links();
         let is_reached = |voter: &u64| self.answers.contains_key(voter) && !links.is_broken(member, *voter);
-        2 * self.members.full_members().filter(is_reached).count() <= self.members.full_members().count()
+        2 * self.members.quorum_voters().filter(is_reached).count() <= self.members.quorum_voters().count()
     }
 
     /// Returns a member through which `asking` can get the report of `missing`.

@@ -97,7 +97,7 @@ impl Reconciler {
         if self.target.is_reached(present) {
             leadership.transfer_since = None;
             let is_committed = status.commit >= *leadership.reached.get_or_insert(status.last.index);
-            return (is_committed && needs_read).then(|| {
+            return (is_committed && needs_read && !self.target.has_lagging_learner(status)).then(|| {
                 self.confirming = Some((leadership.round, self.target.version));
                 Action::Confirm
             });

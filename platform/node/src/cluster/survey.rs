@@ -5,6 +5,7 @@
 //!
 //! The report of a member that this one does not reach is fetched through a member that does.
 
+mod leader;
 mod probe;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,6 +111,7 @@ struct States {
 impl Cluster {
     /// Begins to answer the other members' requests for this member's report.
     pub fn serve_reports(self: &Arc<Self>) {
+        self.serve_surveys();
         let cluster = Arc::clone(self);
         self.rpc.serve::<ReportCalls, _>(&self.node.runtime, move |ReportRequest {}| {
             let cluster = Arc::clone(&cluster);
@@ -138,8 +140,11 @@ impl Cluster {
             if let Some(recent) = cluster.last_survey(asked.elapsed() + max_age) {
                 return recent;
             }
-            let began = Instant::now();
-            let survey = Assessed::new(cluster.ask_all().await);
+            let (began, survey) = match cluster.fetch_survey(max_age).await {
+                Some(fetched) => fetched,
+                None => (Instant::now(), cluster.ask_all().await),
+            };
+            let survey = Assessed::new(survey);
             *cluster.surveys.last.lock() = Some((began, Arc::clone(&survey)));
             survey
         });

@@ -6,6 +6,9 @@
 //! read blocks, to peers and to monitoring connections. Of the rest, the groups take what they need, up to
 //! three quarters, and client connections get the remainder. Each service that listens gets an equal part of
 //! that remainder, so that one service's clients cannot shut out another's.
+//!
+//! The fixed shares suffice for a small cluster. Each further member takes its links and tunnels from the
+//! rest, before the groups and the clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,7 +22,22 @@ use quorate_config::Config;
 /// File descriptors reserved for the log, the state, snapshots, links to peers, listeners and the runtime.
 const RESERVED: usize = 64;
 
-/// The maximum number of connections from peers.
+/// The fixed shares cover this many members.
+const SMALL_CLUSTER: usize = 3;
+
+/// The descriptors of a link to a peer: its socket, a copy of that, and the two ends of its waker.
+const PER_LINK: usize = 4;
+
+/// The tunnels that are budgeted for each peer, in both directions together. They are opened on first use.
+const TUNNELS: usize = 16;
+
+/// The descriptors of a tunnel with TLS: its socket, a socket pair, and a copy of two of them.
+const PER_TLS_TUNNEL: usize = 5;
+
+/// The connections from each further member: its link, and a snapshot or the handshake of a tunnel.
+const SLOTS_PER_MEMBER: usize = 2;
+
+/// The maximum number of connections from peers in a small cluster.
 const MAX_PEERS: usize = 256;
 
 /// Descriptors for each peer connection: a copy of the socket is kept so that another thread can close it.
@@ -52,8 +70,10 @@ pub struct Descriptors {
     /// Connections for metrics and health on `--listen-metrics-urls`.
     pub monitors: Arc<Connections>,
     pub peers: Arc<Slots>,
-    /// The number of descriptors shared by the groups and the clients of all services.
-    pool: usize,
+    /// The number of descriptors shared by further members, the groups and the clients of all services.
+    shared: usize,
+    /// The number that the further members need. They get at most half of `shared`.
+    of_members: AtomicUsize,
     of_groups: AtomicUsize,
     /// The number of connections of one service for which the member has memory.
     max_connections: usize,
@@ -77,16 +97,38 @@ impl Descriptors {
             services: RwLock::default(),
             monitors: Connections::new("monitors", monitors, usize::MAX, Timeouts::default()),
             peers: Slots::new("peers", peers),
-            pool: limit.saturating_sub(RESERVED + disk_share(limit) + PER_PEER * peers + monitors),
+            of_members: 0.into(),
+            shared: limit.saturating_sub(RESERVED + disk_share(limit) + PER_PEER * peers + monitors),
             of_groups: 0.into(),
             max_connections: usize::MAX,
         }
     }
 
+    /// Returns the number of descriptors for the groups and the clients.
+    fn pool(&self) -> usize {
+        let Usage { used, limit, .. } = self.of_members();
+        self.shared - used.min(limit)
+    }
+
+    /// Returns the descriptors that the cluster's size calls for. They can exceed their limit.
+    pub fn of_members(&self) -> Usage {
+        Usage { used: self.of_members.load(Ordering::Relaxed), limit: self.shared / 2, ..Usage::default() }
+    }
+
+    /// Records the size of the cluster, and adjusts the limits of peers and clients.
+    pub fn set_members(&self, count: usize, has_tls: bool) {
+        let further = count.saturating_sub(SMALL_CLUSTER);
+        let tunnels = if has_tls { TUNNELS * PER_TLS_TUNNEL } else { TUNNELS };
+        self.of_members
+            .store(further * (PER_LINK + SLOTS_PER_MEMBER * PER_PEER + tunnels), Ordering::Relaxed);
+        self.peers.further.store(further * SLOTS_PER_MEMBER, Ordering::Relaxed);
+        self.update_limits();
+    }
+
     /// Registers a service's budget and recomputes the connection limits of all services.
     pub fn add(&self, budget: ConnectionBudget) {
         self.services.write().push(budget);
-        self.set_of_groups(self.of_groups.load(Ordering::Relaxed));
+        self.update_limits();
     }
 
     /// Returns the usage of each service's connections, by the name of their budget.
@@ -98,10 +140,17 @@ impl Descriptors {
     /// connection limits.
     pub fn set_of_groups(&self, count: usize) {
         self.of_groups.store(count, Ordering::Relaxed);
+        self.update_limits();
+    }
+
+    fn update_limits(&self) {
+        // The lock is exclusive, so that the last of several callers sets the limits from the latest counts.
+        let services = self.services.write();
+        let count = self.of_groups.load(Ordering::Relaxed);
         // Keep some descriptors free, so that a new group need not wait until connections have ended.
-        let spare = (self.pool / 32).max(8);
-        let mut left = self.pool.saturating_sub(count + spare);
-        let services = self.services.read();
+        let spare = (self.pool() / 32).max(8);
+        let mut left = self.pool().saturating_sub(count + spare);
+
         let listening = services.iter().filter(|budget| budget.is_listening);
         for (others, budget) in listening.collect::<Vec<_>>().into_iter().enumerate().rev() {
             let share = (left / (others + 1)).clamp(MIN_CONNECTIONS, self.max_connections);
@@ -111,14 +160,14 @@ impl Descriptors {
     }
 
     pub fn of_groups(&self) -> Usage {
-        Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool / 4 * 3, ..Usage::default() }
+        Usage { used: self.of_groups.load(Ordering::Relaxed), limit: self.pool() / 4 * 3, ..Usage::default() }
     }
 
     /// Returns true if `more` additional file descriptors are available to this member's replicas.
     pub fn has_room(&self, more: usize) -> bool {
         let Usage { used, limit, .. } = self.of_groups();
         let connections: usize = self.of_services().iter().map(|(_, usage)| usage.used).sum();
-        used + more <= limit && used + more + connections <= self.pool
+        used + more <= limit && used + more + connections <= self.pool()
     }
 }
 
@@ -149,6 +198,8 @@ pub fn raise_file_limit() -> usize {
 pub struct Slots {
     of: &'static str,
     max: usize,
+    /// The slots beyond `max`, for the members of a large cluster.
+    further: AtomicUsize,
     taken: AtomicUsize,
     has_warned: AtomicBool,
 }
@@ -159,7 +210,17 @@ pub struct Slot(Arc<Slots>);
 
 impl Slots {
     pub fn new(of: &'static str, max: usize) -> Arc<Self> {
-        Arc::new(Slots { of, max, taken: AtomicUsize::new(0), has_warned: AtomicBool::new(false) })
+        Arc::new(Slots {
+            of,
+            max,
+            further: AtomicUsize::new(0),
+            taken: AtomicUsize::new(0),
+            has_warned: AtomicBool::new(false),
+        })
+    }
+
+    fn limit(&self) -> usize {
+        self.max + self.further.load(Ordering::Relaxed)
     }
 
     /// Takes a slot (a permit for one connection). Returns `None` if all are taken; the caller must then
@@ -169,11 +230,11 @@ impl Slots {
         let slot = Slot(Arc::clone(self));
         // The connection is counted even if it is refused: dropping the slot undoes the count.
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
-        if taken < self.max {
+        if taken < self.limit() {
             return Some(slot);
         }
         if !self.has_warned.swap(true, Ordering::Relaxed) {
-            let (of, max) = (self.of, self.max);
+            let (of, max) = (self.of, self.limit());
             tracing::warn!(
                 max,
                 "too many connections of {of}: further ones are closed until others end; raise the limit of open files (ulimit -n)"
@@ -186,7 +247,7 @@ impl Slots {
 impl Drop for Slot {
     fn drop(&mut self) {
         let taken = self.0.taken.fetch_sub(1, Ordering::Relaxed) - 1;
-        if taken < self.0.max / 4 * 3 {
+        if taken < self.0.limit() / 4 * 3 {
             self.0.has_warned.store(false, Ordering::Relaxed);
         }
     }
@@ -220,6 +281,22 @@ mod tests {
         }
         assert_eq!(within(usize::MAX).peers.max, MAX_PEERS);
         assert_eq!(within(20).of_services()[0].1.limit, MIN_CONNECTIONS);
+    }
+
+    #[test]
+    fn a_large_cluster_takes_its_descriptors_from_the_clients() {
+        let all = within(32_768);
+        let clients = || all.of_services().iter().map(|(_, usage)| usage.limit).sum::<usize>();
+        let before = clients();
+        all.set_members(100, true);
+        assert!(before - clients() > 97 * TUNNELS * PER_TLS_TUNNEL);
+        all.set_members(3, true);
+        assert_eq!(clients(), before);
+
+        let small = within(1_024);
+        small.set_members(100, false);
+        assert!(Vec::from_iter((0..99).map(|_| small.peers.take())).iter().all(Option::is_some));
+        assert!(small.of_members().used > small.of_members().limit && small.has_room(100));
     }
 
     #[test]

@@ -128,6 +128,11 @@ impl ClusterView {
         followers.filter(|it| known.heard.contains(it) && !lagging.contains(it)).collect()
     }
 
+    /// Returns the match index of a follower, if this replica leads.
+    pub fn matched(&self, node: NodeId) -> Option<Index> {
+        self.known.read().progress.iter().find(|peer| peer.node == node).map(|peer| peer.matched)
+    }
+
     /// Returns true if `node` belongs to the membership that the consensus core currently uses.
     pub fn is_configured(&self, node: NodeId) -> bool {
         self.known.read().in_force.contains(node)

@@ -98,6 +98,8 @@ impl Replica {
             let (wanted, removed) = self.view.peers(linked);
             if self.is_first() {
                 peers.ban(removed);
+                let has_tls = self.node.config.initial_advertise_peer_urls.iter().any(|url| url.is_secure());
+                self.node.descriptors.set_members(wanted.len(), has_tls);
             }
             wanted
         });

@@ -233,6 +233,18 @@ proptest! {
 }
 
 #[test]
+fn observers_are_stored() {
+    let members = Members::founding([1, 2].map(|id| Member { id, ..Member::default() }));
+    let voting = Voting { policy: VoterPolicy::Five, observers: [2].into() };
+    let meta = Meta { members: members.with_voting(voting).expect("one votes").into(), ..Meta::default() };
+    let mut bytes = encode_meta(&meta).to_vec();
+    assert!(bytes.ends_with(&[40, 1, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]));
+    assert_eq!(decode_meta(bytes.clone().into()), Ok(meta));
+    *bytes.last_mut().expect("an id") = 1;
+    assert_eq!(decode_meta(bytes.into()), Err(Malformed("metadata: the observers do not fit")));
+}
+
+#[test]
 fn applications_the_trash_and_events_are_stored() {
     use application::{Application, ApplicationChange, Credential};
     let credentials = vec![Credential { login: "app.shop.1".into(), secret: Secret("secret".into()) }];

@@ -105,7 +105,7 @@ impl Volumes {
     /// members.
     async fn read_clocks(&self, wait: Wait) -> (Bases, usize) {
         let (own, began) = (self.host.member(), self.host.now());
-        let voters: Vec<u64> = self.host.members().full_members().collect();
+        let voters: Vec<u64> = self.host.members().quorum_voters().collect();
         let mut read = Bases::from_iter(voters.contains(&own).then(|| (own, clocks::own_base(began))));
         let others = voters.iter().copied().filter(|member| *member != own && self.is_up(*member));
         let mut calls: Vec<_> =
@@ -126,7 +126,10 @@ impl Volumes {
         if clocks::is_interrupted(began, ended, TIMEOUT_MS) {
             return (Bases::new(), voters.len());
         }
-        for finding in self.state(|state| state.clocks.record(&voters, &read, ended)) {
+        // No other member reads an observer's clock, so it must notice by itself if that is far off.
+        let mut judged = read.clone();
+        judged.extend(self.host.members().is_observer(own).then(|| (own, clocks::own_base(began))));
+        for finding in self.state(|state| state.clocks.record(&voters, &judged, ended)) {
             self.log_finding(finding);
         }
         if let Some(time) = self.state(|state| state.clocks.time(ended)) {

@@ -68,6 +68,7 @@ mod status;
 mod tls;
 mod topics;
 mod transactions;
+mod voters;
 mod watch_start;
 mod websocket;
 mod zones;

@@ -24,7 +24,7 @@ fn start(members: usize) -> Cluster {
 }
 
 /// Waits until `quorate status` says this at a member.
-fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
+pub fn await_finding(cluster: &Cluster, at: usize, finding: &str) {
     let findings = || said(&cluster.run(&[at], &["status"]));
     wait_until!(findings().contains(finding), TIMEOUT, "{}", findings());
 }
@@ -236,6 +236,16 @@ mod long {
 
     #[test]
     fn nine_members_serve_everything_without_any_one_of_three_zones() {
+        lose_each_zone([0, 1, 2, 0, 1, 2, 0, 1, 2]);
+    }
+
+    #[test]
+    fn nine_members_serve_everything_without_any_one_of_three_unequal_zones() {
+        lose_each_zone([0, 1, 2, 0, 1, 2, 0, 0, 0]);
+    }
+
+    /// Takes the zone of each member. Each of the first four must have another zone than the one before it.
+    fn lose_each_zone(zones: [usize; 9]) {
         let mut store = Store::of(Cluster::start(at_any_level(9).with_s3().with_kafka().with_caches()));
         let keyspaces = ["default", "k1", "k2", "k3", "k4"];
         keyspaces[1..].iter().for_each(|name| _ = json(&store.cluster, &format!("keyspace create {name}")));
@@ -244,15 +254,19 @@ mod long {
         Client::new(vec![store.cluster.kafka_port(0)]).create_topic("t", 12, &[]);
         let mut objects = small_blobs("old", 150);
         store.fill(BUCKET, &objects);
-        (0..9).for_each(|at| set_zone(&store.cluster, at));
+        (0..9).for_each(|at| _ = json(&store.cluster, &format!("node zone m{at} {}", ZONES[zones[at]])));
 
         for (lost, zone) in ZONES.into_iter().enumerate() {
             store.cluster.start_all();
-            await_three_zones(&store.cluster);
+            await_placement(&store.cluster, |all| {
+                BTreeSet::from_iter(all.iter().map(|at| zones[*at])).len() == 3
+            });
             await_finding(&store.cluster, 0, "`quorate replicas 5`");
             await_finding(&store.cluster, 0, "survives the loss of any one zone");
-            (lost..9).step_by(3).for_each(|at| store.cluster.kill(at));
+            (0..9).filter(|at| zones[*at] == lost).for_each(|at| store.cluster.kill(at));
             let at = lost + 1;
+            // A member that starts has neither the time nor cached access keys.
+            store.cluster.restart(at);
             for name in keyspaces {
                 store.cluster.retry(&[at], &["put", "k", zone, "--keyspace", name], TIMEOUT);
             }
@@ -261,6 +275,7 @@ mod long {
             objects.extend(new);
             store.verify(at, BUCKET, &objects);
             let mut kafka = Client::new(vec![store.cluster.kafka_port(at)]);
+            kafka.create_topic(zone, 1, &[]);
             for partition in 0..12 {
                 kafka.producer("t", partition).send(&mut kafka, &[zone]);
                 assert_eq!(kafka.values("t", partition), ZONES[..=lost]);

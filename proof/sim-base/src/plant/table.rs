@@ -292,6 +292,10 @@ bugs! {
     UnknownTakenForHealthy: "unknown-taken-for-healthy", ANY,
         "docs/operate/monitoring.md: the whole cluster",
         "the status is better than the truth";
+    GuardCountsObservers: "guard-counts-observers", ANY, "the property StaysAvailable",
+        "a guard takes observers for voters, and lets the majority stop";
+    VoterDemotedEarly: "voter-demoted-early", ANY, "the property SuccessorCurrent",
+        "a voter is replaced by an observer that has not caught up";
     /// A group that has lost its majority is rebuilt from its least advanced replica.
     RecoveredFromStaleReplica: "recovered-from-stale-replica", ANY,
         "docs/operate/recovery.md: the most advanced replica",

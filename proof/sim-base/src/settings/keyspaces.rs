@@ -18,6 +18,11 @@ const DAMAGE: [FaultClass; 6] = [
 ];
 
 impl Swarm {
+    /// Returns true if the first group's leader chooses the voters, as with `--nodes 8 --set keyspaces=1`.
+    pub fn has_observers(&self) -> bool {
+        self.keyspaces > 0 && self.nodes > quorate_kv::Voting::MAX_ALL_VOTING
+    }
+
     /// Draws the settings of a run with keyspaces. `nodes` overrides the number of nodes.
     pub fn with_keyspaces(mut random: Random, keyspaces: usize, nodes: Option<usize>) -> Self {
         let nodes = nodes.unwrap_or(random.between(4, 7) as usize);

@@ -76,7 +76,8 @@ impl Options {
             swarm.operations = 0;
             swarm.placement = 0;
         } else if swarm.operations > 0 {
-            swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, self.nodes);
+            let nodes = self.nodes.or(self.plant.is_some_and(Plant::needs_observers).then_some(8));
+            swarm = Swarm::with_operations(Random::new(!self.seed), swarm.operations, nodes);
             self.plan.apply(&mut swarm);
         } else if swarm.keyspaces > 0 || swarm.sickness > 0 {
             let keyspaces = if swarm.keyspaces > 0 { swarm.keyspaces } else { 3 };

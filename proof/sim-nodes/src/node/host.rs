@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use quorate_group::cluster::voters::Selector;
 use quorate_group::orderer::Input;
 use quorate_group::{FIRST_GROUP, GroupId, Target, membership};
 use quorate_keyspace::request::encode_request_by;
@@ -43,6 +44,7 @@ pub struct Host {
     pub(super) directory: Follower,
     pub(super) transactions: PendingTxns,
     incoming: Incoming,
+    pub(super) selector: Selector,
 }
 
 impl Host {
@@ -67,6 +69,7 @@ impl Host {
             replicas: [(FIRST_GROUP, first)].into(),
             transactions: PendingTxns::new(),
             incoming: Incoming::default(),
+            selector: Selector::default(),
         }
     }
 
@@ -163,6 +166,7 @@ impl Host {
             self.repeat_transactions(env);
         }
         self.raise_level(env);
+        self.select_voters(env);
     }
 
     /// Proposes to raise the cluster's level if this node leads; see
@@ -194,6 +198,7 @@ impl Host {
                     let meta = self.first().meta();
                     let (target, at) = (Target::of_members(&meta.members), Index(meta.applied_index));
                     self.step(group, Input::Target { target, at }, env);
+                    self.follow_voters(env);
                 }
                 Mail::NeedsTarget => self.request_target(group),
                 Mail::ClusterChanged => self.directory.has_changed |= group == FIRST_GROUP,

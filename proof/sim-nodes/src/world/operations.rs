@@ -10,9 +10,12 @@
 //! | StaysAvailable | a group that served at the last probe still serves, unless a member has failed since |
 //! | StatusTrue | every group that the status reports as serving does serve |
 //! | PlanComplete | after the final recovery, every group serves, unless a recovery plan has declared it lost |
+//! | SuccessorCurrent | an observer that becomes a voter has recently caught up |
+//! | VotersReplaced | in the end, the first group and the system groups have the chosen voters, and enough of them |
 //! | NothingLost | every acknowledged write is kept, unless its group was rebuilt and no surviving replica had the write. Only a group that has lost a disk needs a rebuild |
 
 mod commands;
+mod voters;
 mod writer;
 mod writes;
 
@@ -70,6 +73,7 @@ pub struct OperationsWorld {
     given_up: BTreeSet<GroupId>,
     /// The last report of each member, for [`Plant::UnknownTakenForHealthy`].
     reports: BTreeMap<u64, MemberReport>,
+    promotions: voters::Promotions,
     is_over: bool,
 }
 
@@ -91,12 +95,14 @@ impl OperationsWorld {
             harmed: BTreeSet::new(),
             given_up: BTreeSet::new(),
             reports: BTreeMap::new(),
+            promotions: voters::Promotions::default(),
             is_over: false,
         }
     }
 
     fn round(&mut self) {
         self.complete_cluster();
+        self.check_promotions();
         self.writer.round(&mut self.cluster);
         self.wait_rounds -= 1;
         if self.wait_rounds == 0 {
@@ -161,6 +167,7 @@ impl OperationsWorld {
             let directory = &self.cluster.base.env.directory;
             let all: BTreeSet<GroupId> = directory.iter().map(|(_, it)| it.id).chain([FIRST_GROUP]).collect();
             self.expect("PlanComplete", &(&all - &served) - &self.given_up, "do not serve in the end");
+            self.check_voters();
         }
         self.must_serve = served;
     }

@@ -89,6 +89,8 @@ const KEYSPACES: &str = "keyspaces=3";
 
 const OPERATIONS: &str = "operations=30";
 
+const OBSERVERS: &str = "operations=5,keyspaces=1";
+
 const PLACEMENT: &str = "placement=20";
 
 /// Settings with keyspaces but no clients, on a network that loses messages and keeps its connections.
@@ -100,7 +102,7 @@ fn find(protocol: Protocol, plant: Plant, properties: &[&str], set: &str) {
     assert!(plant.protocols().contains(&protocol), "{} is not a bug of {}", plant.name(), protocol.name());
     let mut plan = Plan::default();
     plan.set(set).expect("valid settings");
-    let nodes = (set == PROMISES).then_some(3);
+    let nodes = (set == PROMISES).then_some(3).or(plant.needs_observers().then_some(8));
     let options = Options { protocol, nodes, plant: Some(plant), plan, ..Options::default() };
     let failure = common::find(&options, SEEDS, properties);
     println!("| {} | {} | {} | {} |", protocol.name(), plant.name(), failure.seed, failure.property);
@@ -185,6 +187,8 @@ finds! {
     rests_through_campaign: Raft RestsThroughCampaign, &["Liveness"], IDLE;
     guard_sees_default_only: Raft GuardSeesDefaultOnly, &["StaysAvailable"], OPERATIONS;
     unknown_taken_for_healthy: Raft UnknownTakenForHealthy, &["StatusTrue"], OPERATIONS;
+    guard_counts_observers: Raft GuardCountsObservers, &["StaysAvailable"], OBSERVERS;
+    voter_demoted_early: Raft VoterDemotedEarly, &["SuccessorCurrent"], OBSERVERS;
     recovered_from_stale_replica: Raft RecoveredFromStaleReplica, &["NothingLost"], OPERATIONS;
     recall_drops_source: Raft RecallDropsSource, &["CopyKept"], PLACEMENT;
     late_report_settles_recall: Raft LateReportSettlesRecall, &["CopyKept"], PLACEMENT;

@@ -56,7 +56,7 @@ impl MemberHost {
         }
     }
 
-    /// Returns the catalog as this member's replica has it. Every voter has one.
+    /// Returns the catalog as this member's replica has it. Every full member has one.
     pub fn known_catalog(&self) -> Option<Arc<Catalog>> {
         let id = self.cluster.upgrade()?.directory().get(&GroupKind::Shard.name(CATALOG))?.id;
         match self.query_local(id, &Query::Catalog) {

@@ -3,7 +3,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | shard | a consensus group that holds many partitions and consumer groups. A cluster has at least [`SHARDS`] |
-//! | catalog | one more group of the same kind, with a replica on every voter. It lists topics and brokers |
+//! | catalog | one more group of the same kind, with a replica on every member. It lists topics and brokers |
 //! | tail | the newest batches of a partition, which are in the state of its shard |
 //! | segment | older batches of one partition, in one blob of the volumes |
 //! | offload | moving the oldest part of a tail into a segment |

@@ -104,7 +104,7 @@ pub(super) async fn show_groups(context: &Context) -> Result<(), ClientError> {
         let dropout = Some(&member.dropout).filter(|cause| !cause.is_empty());
         json!({
             "id": member.id, "name": member.name, "state": member_state(member), "dropout": dropout,
-            "memory": memory::to_json(member),
+            "memory": memory::to_json(member), "observer": member.is_observer,
         })
     };
     let json = json!({

@@ -166,8 +166,14 @@ fn show_status(
         }
         one
     };
-    let rows: Vec<Vec<String>> =
+    let mut rows: Vec<Vec<String>> =
         answers.iter().map(|(endpoint, status)| row(endpoint, status, names)).collect();
+    for (row, (_, status)) in rows.iter_mut().zip(&answers).filter(|(row, _)| row[4] == "follower") {
+        let id = status.header.as_ref().map_or(0, |header| header.member_id);
+        if whole.is_some_and(|whole| whole.members.iter().any(|it| it.id == id && it.is_observer)) {
+            row[4] = "observer".into();
+        }
+    }
     let fields: String = answers.iter().map(|(endpoint, answer)| fields::status(endpoint, answer)).collect();
     let answer = (answers.iter().map(one).collect::<Value>(), fields);
     let mut columns = STATUS;

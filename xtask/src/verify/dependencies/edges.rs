@@ -279,6 +279,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
             "api",
             "config",
             "etcd-host",
+            "group",
             "kafka-admin",
             "kafka-host",
             "kv",

@@ -33,7 +33,8 @@ impl Leaders {
                 let named = directory.of_kind(kind).filter(|(name, _)| is_system_group(name) == is_system);
                 let mut groups: Vec<&DirectoryEntry> = named.map(|(_, group)| group).collect();
                 groups.sort_unstable_by_key(|group| group.id);
-                let mut choice = Choice::default();
+                let observers = members.observers().filter(|_| is_system).collect();
+                let mut choice = Choice { observers, ..Choice::default() };
                 for (at, group) in groups.iter().enumerate() {
                     choice.choose(group, factor().capacity(at + 1, 1, sharing), |_| true);
                 }
@@ -59,11 +60,17 @@ fn sharing(members: &Members, directory: &Directory) -> u64 {
 
 #[derive(Default)]
 struct Choice {
+    /// The members whose replicas of these groups do not vote.
+    observers: Vec<u64>,
     leaders: BTreeMap<GroupId, NodeId>,
     loads: BTreeMap<u64, usize>,
 }
 
 impl Choice {
+    fn candidates(&self, group: &DirectoryEntry) -> impl Iterator<Item = u64> {
+        group.serving().filter(|member| !self.observers.contains(member))
+    }
+
     fn load(&self, member: u64) -> usize {
         self.loads.get(&member).copied().unwrap_or(0)
     }
@@ -71,7 +78,8 @@ impl Choice {
     /// Gives the group to its first replica that leads fewer than `bound` groups, or to the least loaded.
     fn choose(&mut self, group: &DirectoryEntry, bound: usize, can_lead: impl Fn(u64) -> bool) {
         let rank = |member: &u64| (bound.max(self.load(*member) + 1), mix(key(group.id).0 ^ mix(*member)));
-        if let Some(leader) = group.serving().filter(|member| can_lead(*member)).min_by_key(rank) {
+        let best = self.candidates(group).filter(|member| can_lead(*member)).min_by_key(rank);
+        if let Some(leader) = best {
             self.leaders.insert(group.id, NodeId(leader));
             *self.loads.entry(leader).or_default() += 1;
         }
@@ -80,7 +88,7 @@ impl Choice {
     /// Gives the group to a replica that leads at least two groups fewer. Returns false if there is none.
     fn improve(&mut self, group: &DirectoryEntry) -> bool {
         let Some(&NodeId(leader)) = self.leaders.get(&group.id) else { return false };
-        let can_improve = group.serving().any(|member| self.load(member) + 1 < self.load(leader));
+        let can_improve = self.candidates(group).any(|member| self.load(member) + 1 < self.load(leader));
         if can_improve {
             *self.loads.entry(leader).or_default() -= 1;
             self.choose(group, 0, |_| true);

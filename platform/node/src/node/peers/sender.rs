@@ -6,7 +6,7 @@ use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_protocol::NodeId;
 use quorate_wire::{Hello, HelloError};
@@ -17,8 +17,9 @@ use super::socket::{TIMEOUT, read_hello, write_all};
 use super::stream::{Seal, Stream, split};
 use crate::node::groups::GroupId;
 
-/// The interval between two attempts to reach a peer.
+/// The shortest and the longest interval between two attempts to reach a peer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The delay before redialling after the loss of a working connection.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(10);
@@ -111,8 +112,9 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
     let report_reset = || peers.groups.all().iter().for_each(|group| group.link_reset(to));
     let is_over = || peers.is_stopping() || link.is_closed();
     let mut last_error = String::new();
+    let mut absent_since = Instant::now();
     while !is_over() {
-        let mut pause = RETRY_INTERVAL;
+        let mut pause = retry_interval(absent_since.elapsed());
         let addresses = link.dial_addresses();
         let dialled = dial(peers, to, &addresses);
         let error = match dialled.and_then(non_blocking) {
@@ -131,6 +133,7 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
                 peers.report_on(link, |detector| detector.on_disconnected(to));
                 report_reset();
                 pause = RECONNECT_INTERVAL;
+                absent_since = Instant::now();
                 error
             }
             Err(error) => error,
@@ -140,8 +143,19 @@ fn keep_connected(peers: &Peers, to: NodeId, link: &Arc<Link>) {
             tracing::warn!(to = peers.name_of(to), ?addresses, "no connection to a peer: {error}");
             last_error = error;
         }
+        let paused = Instant::now();
         link.pause(pause);
+        if paused.elapsed() < pause {
+            // The peer has dialled this member, or has new addresses.
+            absent_since = Instant::now();
+        }
     }
+}
+
+/// Backs off in proportion to a peer's absence, so that an outage lasts at most 3 % longer. A peer that
+/// restarts need not wait at all, since its own dialling ends the pause.
+fn retry_interval(absence: Duration) -> Duration {
+    (absence / 32).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL)
 }
 
 fn non_blocking(stream: Stream) -> io::Result<(TcpStream, Seal)> {
@@ -241,6 +255,12 @@ mod tests {
 
     use super::*;
     use crate::node::peers::any_group::peers;
+
+    #[test]
+    fn dialling_backs_off_while_a_peer_is_away() {
+        let interval_ms = |seconds| retry_interval(Duration::from_secs(seconds)).as_millis();
+        assert_eq!([0, 3, 16, 3_600].map(interval_ms), [100, 100, 500, 2_000]);
+    }
 
     #[test]
     fn links_follow_what_was_known_last() {

@@ -25,7 +25,8 @@ use crate::story::trace::log;
 /// lose its majority and still have two replicas, between which the recovery must choose.
 const REPLICAS: [u32; 4] = [0, 4, 0, 2];
 
-/// The cluster grows up to this many members, and shrinks to no fewer than three.
+/// The cluster grows up to this many members, or by one if it has observers. It shrinks to no fewer than
+/// three.
 const MAX_MEMBERS: usize = 6;
 
 /// The downtime of a stopped member. It is longer than any run, so the member never restarts by itself.
@@ -57,6 +58,11 @@ impl OperationsWorld {
                 return self.change(DirectoryChange::CreateAll { kind, write_quorum: 0, groups });
             }
         }
+        let kind = GroupKind::Bucket;
+        if meta.members.has_observers() && directory.get(&kind.name(".system")).is_none() {
+            let groups = vec![(".system".into(), placement::choose_for(&meta.members, &directory, kind, 3))];
+            self.change(DirectoryChange::CreateAll { kind, write_quorum: 0, groups });
+        }
     }
 
     /// Takes the next step: a fault of a member, or an operator's command. Returns true if another step may
@@ -70,6 +76,9 @@ impl OperationsWorld {
         match self.random.below(20) {
             _ if self.steps == operations + 2 => self.recover(&survey),
             _ if self.steps > operations || !has_quorum => voters.iter().for_each(|id| self.start(*id)),
+            _ if self.cluster.base.env.swarm.has_observers() && self.random.percent(35) => {
+                self.disturb_voters(&survey)
+            }
             roll => {
                 let member = one_of(&mut self.random, &voters);
                 self.draw_step(roll, member, &survey);
@@ -83,13 +92,15 @@ impl OperationsWorld {
 
     fn draw_step(&mut self, roll: u64, member: u64, survey: &Survey) {
         let voters: Vec<u64> = survey.members.full_members().collect();
+        let swarm = &self.cluster.base.env.swarm;
+        let max_members = if swarm.has_observers() { swarm.nodes + 1 } else { MAX_MEMBERS };
         match roll {
             0..2 => self.stop(member, false),
             2..4 if self.passes(survey.against_stop(&[member])) => self.stop(member, true),
             4 | 5 => voters.iter().for_each(|id| self.start(*id)),
             6 => self.lose_disks(survey),
             7 | 8 => self.remove(member, survey),
-            9 | 10 if voters.len() < MAX_MEMBERS && survey.answers.len() == voters.len() => {
+            9 | 10 if voters.len() < max_members && survey.answers.len() == voters.len() => {
                 let id = self.cluster.add_node(0).0;
                 let peer_urls = vec![format!("node-{id}")];
                 let add =
@@ -126,13 +137,13 @@ impl OperationsWorld {
         &self.cluster.base.nodes[place_of(NodeId(member))]
     }
 
-    fn change(&mut self, change: DirectoryChange) {
+    pub(super) fn change(&mut self, change: DirectoryChange) {
         self.cluster.propose(0, FIRST_GROUP, &Command::Keyspace(change));
     }
 
     /// Returns true if an operator's command passes its guard (safety check). `against` lists the groups that
     /// the command would harm.
-    fn passes(&mut self, mut against: Vec<Health>) -> bool {
+    pub(super) fn passes(&mut self, mut against: Vec<Health>) -> bool {
         let env = &mut self.cluster.base.env;
         against.retain(|group| group.id == FIRST_GROUP || env.plant != Some(Plant::GuardSeesDefaultOnly));
         if let Some(group) = against.first() {
@@ -147,7 +158,7 @@ impl OperationsWorld {
     }
 
     /// Stops a member. `is_approved` means that `quorate node can-stop` has allowed it.
-    fn stop(&mut self, member: u64, is_approved: bool) {
+    pub(super) fn stop(&mut self, member: u64, is_approved: bool) {
         let base = &mut self.cluster.base;
         log!(base.env, "node {member} stops; approved: {is_approved}");
         if base.nodes[place_of(NodeId(member))].crash(false, STOPPED_US, &mut base.env) && !is_approved {
@@ -180,7 +191,7 @@ impl OperationsWorld {
     /// Removes a member if that is safe: by etcd's quorum check for the first group, and by the server's
     /// guard for all other groups.
     fn remove(&mut self, id: u64, survey: &Survey) {
-        let others = survey.members.full_members().filter(|voter| *voter != id);
+        let others = survey.members.quorum_voters().filter(|voter| *voter != id);
         let (all, up) =
             others.fold((0, 0), |(all, up), id| (all + 1, up + usize::from(self.node(id).is_up())));
         if all >= 3 && 2 * up > all && self.passes(survey.against_removal(id)) {

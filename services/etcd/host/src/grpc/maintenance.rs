@@ -66,7 +66,8 @@ impl Caller<'_> {
         if !self.leadership().is_leader() {
             return Err(ApiError::NotLeader);
         }
-        let is_voter = self.members().get(target).is_some_and(|member| !member.is_learner);
+        let is_voter = self.members().get(target).is_some_and(|member| !member.is_learner)
+            && !self.as_node().replica.view.membership().learners().contains(&NodeId(target));
         let peers = &self.as_node().node.peers;
         if !is_voter
             || peers.is_connected(NodeId(target)) && peers.detector().dropout_of(NodeId(target)).is_some()

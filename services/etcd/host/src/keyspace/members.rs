@@ -42,7 +42,7 @@ impl KeyspaceReplica {
             .replica
             .view
             .table()
-            .voters()
+            .quorum_voters()
             .filter_map(|voter| self.node.peers.connected_since(NodeId(voter)))
             .max();
         if let Some(since) = newest.filter(|_| self.node.config.strict_reconfig_check) {
@@ -60,7 +60,7 @@ impl KeyspaceReplica {
             id == self.replica.member()
                 || since(id).is_some_and(|since: Instant| since.elapsed() >= HEALTHY_AFTER)
         };
-        self.replica.view.table().full_members().filter(is_healthy).count()
+        self.replica.view.table().quorum_voters().filter(is_healthy).count()
     }
 
     /// Makes etcd's two checks before a member is added. First, enough voting members of the cluster must
@@ -76,13 +76,13 @@ impl KeyspaceReplica {
         }
         let table = self.replica.view.table();
         if !is_learner {
-            let voters: Vec<&Member> = table.iter().filter(|member| !member.is_learner).collect();
+            let voters: Vec<&Member> = table.iter().filter(|member| table.is_voter(member.id)).collect();
             let started = voters.iter().filter(|member| member.is_started()).count();
             if (voters.len(), started) != (1, 1) && started <= voters.len().div_ceil(2) {
                 return Err(ApiError::NotEnoughStarted);
             }
         }
-        match self.healthy_voters() == table.full_members().count() {
+        match self.healthy_voters() == table.quorum_voters().count() {
             true => Ok(()),
             false => Err(ApiError::UnhealthyCluster),
         }
@@ -98,16 +98,16 @@ impl KeyspaceReplica {
     pub fn check_remove(&self, id: u64) -> Result<(), ApiError> {
         let table = self.replica.view.table();
         let learner = table.get(id).is_some_and(|member| member.is_learner);
-        if !self.node.config.strict_reconfig_check || learner {
+        if !self.node.config.strict_reconfig_check || learner || table.is_observer(id) {
             return Ok(());
         }
         let remaining: Vec<&Member> =
-            table.iter().filter(|member| !member.is_learner && member.id != id).collect();
+            table.iter().filter(|member| table.is_voter(member.id) && member.id != id).collect();
         if remaining.iter().filter(|member| member.is_started()).count() < remaining.len() / 2 + 1 {
             return Err(ApiError::NotEnoughStarted);
         }
         let is_down = id != self.replica.member() && !self.node.peers.detector().is_alive(NodeId(id));
-        let voters = table.full_members().count();
+        let voters = table.quorum_voters().count();
         match is_down || self.healthy_voters() > 1 + (voters - 1) / 2 {
             true => Ok(()),
             false => Err(ApiError::UnhealthyCluster),

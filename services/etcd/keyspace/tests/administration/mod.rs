@@ -81,6 +81,10 @@ pub fn command() -> BoxedStrategy<Command> {
         vec(event, 1..3).prop_map(Command::Events),
         strategy!(MemberChange::Join { id, name: TEXT, peer_urls: vec(TEXT, 1..3) })
             .prop_map(Command::Member),
+        strategy!(MemberChange::Voters { before: vec(any::<u64>(), 1..3), after: vec(any::<u64>(), 1..3) })
+            .prop_map(Command::Member),
+        select(vec![VoterPolicy::Automatic, VoterPolicy::Five, VoterPolicy::All])
+            .prop_map(|policy| Command::Member(MemberChange::Policy(policy))),
         strategy!(AuthChange::UserAddVerifiers { name: TEXT, password: bytes().prop_map(Secret) })
             .prop_map(|change| Command::Auth(change.into())),
         application_change().prop_map(|change| Command::Auth(AuthChange::Application(change).into()))

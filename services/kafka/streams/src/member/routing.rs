@@ -131,8 +131,8 @@ impl Streams {
     /// dropped out.
     fn is_in_minority(&self) -> bool {
         let members = self.volumes.host().members();
-        members.full_members().filter(|member| self.volumes.is_up(*member)).count()
-            <= members.full_members().count() / 2
+        let up = members.quorum_voters().filter(|member| self.volumes.is_up(*member));
+        up.count() <= members.quorum_voters().count() / 2
     }
 
     /// Asks the shard with this number, linearizably. The caller checks the cluster's level.

@@ -123,6 +123,7 @@ impl<'a> Findings<'a> {
         sentences.extend(self.of_open_keyspaces());
         sentences.extend(placement::of_moves(&self.status.moves));
         sentences.extend(self.status.stalled_moves.iter().map(|it| placement::of_stalled(it, &self.names)));
+        sentences.extend(placement::of_observers(self.status));
         sentences.extend(self.of_tolerance());
         sentences
             .extend(placement::of_zones(self.status, &self.names).filter(|_| self.status.tolerance >= 0));

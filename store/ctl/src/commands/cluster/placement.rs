@@ -44,6 +44,14 @@ pub(super) fn of_stalled(moves: &pb::StalledMoves, names: &Names) -> String {
     format!("{} cannot finish: {cause}.", counted(moves.count.into(), "move"))
 }
 
+pub(super) fn of_observers(status: &pb::ClusterStatusResponse) -> Option<String> {
+    let count = status.members.iter().filter(|member| member.is_observer).count();
+    let advice = "Every member stores the default keyspace, so put heavy loads into named keyspaces.";
+    (count > 0).then(|| {
+        format!("The cluster has {}: see `quorate voters`. {advice}", counted(count as u64, "observer"))
+    })
+}
+
 pub(super) fn of_zones(status: &pb::ClusterStatusResponse, names: &Names) -> Option<String> {
     let zones = &status.zones;
     let mut without = Vec::from_iter(status.members.iter().map(|member| member.id));
