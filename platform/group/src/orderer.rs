@@ -17,6 +17,7 @@
 //!    could make it break that promise. Omitted ticks would prolong a leader's lease.
 
 mod contract;
+mod observer;
 mod quiescence;
 mod reads;
 mod rebuild;
@@ -81,6 +82,8 @@ pub struct Orderer<C: Consensus> {
     reconciler: Reconciler,
     reconcile_at: u64,
     quiescence: Quiescence,
+    /// The tick at which the last message arrived.
+    heard_at: u64,
     is_machine_active: bool,
     is_suspended: bool,
     is_priority_withdrawn: bool,
@@ -116,6 +119,7 @@ impl<C: Consensus> Orderer<C> {
             reconciler: Reconciler::default(),
             reconcile_at: 0,
             quiescence: Quiescence::new(limits.resting),
+            heard_at: 0,
             is_machine_active: false,
             is_suspended: false,
             is_priority_withdrawn: false,
@@ -211,6 +215,7 @@ impl<C: Consensus> Orderer<C> {
                 self.reconciler.set_target(target, at);
                 self.reconcile_at = self.now;
             }
+            Input::Rest { last: observer::WAKE, .. } => self.quiescence.wake(),
             Input::Rest { leader, round, last } if round == self.round => {
                 match !self.is_busy() && may_follow(&self.core.status(), leader, last) {
                     true => self.quiescence.rest(),
@@ -271,6 +276,9 @@ impl<C: Consensus> Orderer<C> {
     }
 
     fn on_event(&mut self, event: Event<C::Message>, out: &mut Outputs<C>) {
+        if matches!(event, Event::Receive { .. }) {
+            self.heard_at = self.now;
+        }
         match event {
             Event::Tick => return self.tick(out),
             Event::Propose(proposals) => return self.propose(proposals, Source::Client, out),
@@ -308,6 +316,7 @@ impl<C: Consensus> Orderer<C> {
             self.campaign_if_only_voter(out);
         }
         self.campaign_first(out);
+        self.wake_voters(out);
     }
 
     /// Campaigns at once if this replica is the only voter. See [`Limits::single_voter_ticks`].

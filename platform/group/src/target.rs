@@ -27,7 +27,7 @@ pub struct Target {
     /// the operator decides whether a member joins as a learner.
     learners_first: bool,
     /// True if the cluster has observers. Its voters are then chosen automatically, and may fail meanwhile.
-    has_observers: bool,
+    pub(crate) has_observers: bool,
     /// The learners that are joining. A move settles only once they have the data.
     joining: Vec<NodeId>,
     /// True if the directory records a move of this group. The directory must then be told when this target

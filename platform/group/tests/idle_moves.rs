@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use quorate_group::Target;
 use quorate_group::orderer::{Input, Limits, Orderer, Output, Resting};
-use quorate_kv::{Command, DirectoryChange, GroupSettings, Member, Members, MemoryStorage, State};
+use quorate_kv::{Command, DirectoryChange, GroupSettings, Member, Members, MemoryStorage, State, Voting};
 use quorate_paxos::Paxos;
 use quorate_protocol::{Config, Consensus, Effect, Event, Index, NodeId, Random, Recovered, Role};
 use quorate_raft::Raft;
@@ -30,7 +30,11 @@ impl<C: Consensus> Group<C> {
     }
 
     fn step(&mut self, input: Input<C::Message>) {
-        let mut inputs = VecDeque::from([(NodeId(1), input)]);
+        self.step_at(1, input);
+    }
+
+    fn step_at(&mut self, member: u64, input: Input<C::Message>) {
+        let mut inputs = VecDeque::from([(NodeId(member), input)]);
         while let Some((from, input)) = inputs.pop_front() {
             let replica = &mut self.0[from.0 as usize - 1];
             let mut out = Vec::new();
@@ -41,6 +45,7 @@ impl<C: Consensus> Group<C> {
                 Output::Core(Effect::Send { to, message, .. }) => {
                     Some((to, Event::Receive { from, message }.into()))
                 }
+                Output::Rest { to, round, last } => Some((to, Input::Rest { leader: from, round, last })),
                 _ => None,
             }));
         }
@@ -128,4 +133,29 @@ fn a_removed_leader_transfers_its_leadership_even_after_a_quorum_check() {
             assert!(leader(ticks_before).is_some_and(|id| id != NodeId(1)), "after {ticks_before} ticks");
         }
     }
+}
+
+fn wake_only_the_observer<C: Consensus>() {
+    let resting = Some(Resting { idle_ticks: 20, answer_ticks: 5 });
+    let mut group = Group::<C>::new(Limits { resting, ..Limits::default() });
+    let voting = Voting { observers: [3].into(), ..Voting::default() };
+    let target =
+        Target::of_members(&Members::founding(VOTERS.map(member)).with_voting(voting).expect("two vote"));
+    group.move_to(target.clone());
+    group.step_at(3, Input::Target { target, at: Index(0) });
+    group.run(100);
+    assert!(group.0[2].is_resting() && !group.0[2].core().status().membership.is_voter(NodeId(3)));
+    group.step_at(3, Event::LinkReset(NodeId(2)).into());
+    for _ in 0..100 {
+        group.step_at(3, Event::Tick.into());
+        group.run(1);
+    }
+    assert!(group.0[2].rests_under(NodeId(1)));
+}
+
+#[test]
+fn an_observer_that_wakes_alone_keeps_its_leader() {
+    wake_only_the_observer::<Raft>();
+    wake_only_the_observer::<Paxos>();
+    wake_only_the_observer::<Zab>();
 }

@@ -104,6 +104,7 @@ pub enum Output<M> {
     Apply(Vec<Entry>),
     /// These reads may be served once the state machine has applied up to `index`.
     ReadsConfirmed { ids: Vec<ReadId>, index: Index },
-    /// Tell follower `to` that the group quiesces, by delivering an [`Input::Rest`] to it.
+    /// Tell follower `to` that the group quiesces, by delivering an [`Input::Rest`] to it. With the index 0,
+    /// an observer asks `to` to wake instead.
     Rest { to: NodeId, round: u64, last: Index },
 }

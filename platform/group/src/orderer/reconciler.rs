@@ -58,6 +58,10 @@ impl Reconciler {
         }
     }
 
+    pub fn has_observers(&self) -> bool {
+        self.target.has_observers
+    }
+
     /// Returns the round in which this replica leads.
     pub fn round(&self) -> Option<u64> {
         self.leadership.as_ref().map(|leadership| leadership.round)
