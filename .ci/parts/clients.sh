@@ -15,7 +15,7 @@ build_programs() {
 }
 
 install_clients() {
-    .ci/debian iproute2 kcat openssl postgresql
+    .ci/debian iproute2 kcat libmemcached-tools memcached openssl php-memcached postgresql
     hash mvn javac 2>/dev/null || .ci/debian maven default-jdk-headless
     install_etcd
     install_s3_clients
@@ -179,11 +179,12 @@ step install_clients
 # The clusters are on the disk, where their fsyncs must not wait for what has been built and installed.
 step sync
 
-# These three bound the pause after a failure, so they run before the processors are busy.
+# These bound the pause after a failure or in a resharding, so they run before the processors are busy.
 beside queues redis_jobs
 step kafka acceptance --seconds 10
 finish queues
 step proof/clients/redis/sentinel.py --program "$quorate"
+step proof/clients/redis/resharding.py --program "$quorate"
 
 step from_nothing production
 step from_nothing containers
@@ -193,5 +194,6 @@ beside s3 all_of_s3
 beside kafka all_of_kafka
 step redis_clients
 step redis_differential
+step proof/clients/redis/memcached.py --program "$quorate"
 step mirror_clients
 for name in etcd s3 kafka space; do finish "$name"; done

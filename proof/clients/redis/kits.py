@@ -41,7 +41,7 @@ GO = {"go-redis": "client.go", "go": "."}
 NPM = ["redis@6.4.0", "bullmq@6.7.6", "ioredis@6.1.0"]
 PYPI = {
     "rq": ["rq"],
-    "python": [*KITS["python"], "valkey-glide-sync"],
+    "python": [*KITS["python"], "pymemcache", "valkey-glide-sync"],
     "fakeredis": ["fakeredis[lua]", "valkey", "pytest", "pytest-asyncio", "pytest-mock", "pytest-timeout"],
 }
 
