@@ -71,6 +71,7 @@ impl fmt::Debug for FileSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FileSettings")
             .field("directory", &self.directory)
+            .field("further_directories", &self.further_directories)
             .field("replace_lost", &self.replace_lost)
             .field("adopt", &self.adopt)
             .field("listen_s3_urls", &self.listen_s3_urls)

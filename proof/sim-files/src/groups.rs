@@ -327,8 +327,12 @@ impl Sim {
                 list.revision = self.world().buckets[&group].state.revision() - 1
             }
             (Some(Plant::GarbageKept), Query::Unlisted(blobs)) => blobs.clear(),
+            (Some(Plant::PositionKept), Query::BlobChanges(asked)) => {
+                asked.position.iter_mut().for_each(|it| it.rebuilds = 0)
+            }
             _ => {}
         }
+        let has_position = matches!(&query, Query::BlobChanges(asked) if asked.position.is_some());
         let (end, answer) = channel();
         self.with(|world| {
             let number = world.stamp();
@@ -342,6 +346,12 @@ impl Sim {
             Answer::Objects(page) if asked_revision != 0 => page.revision = asked_revision,
             Answer::Unlisted { epoch, .. } if self.has(Plant::SweptTooEarly) => *epoch = 2 * *epoch + 2,
             Answer::Unlisted { epoch, .. } => *epoch += hidden_sweeps,
+            Answer::BlobChanges(page) if has_position && self.has(Plant::GapSkipped) => {
+                _ = page.changes.get_or_insert_default()
+            }
+            Answer::BlobChanges(page) if self.settings.store.has_rebuilds => {
+                self.world().lose_revisions(&mut page.next)
+            }
             Answer::Info(info) => info.epoch += hidden_sweeps,
             _ => {}
         }
@@ -350,6 +360,16 @@ impl Sim {
 }
 
 impl World {
+    /// Models what a member sees of a recovery. Its position comes from a replica that is then lost, with
+    /// some revisions whose numbers the rebuilt bucket uses again. The bucket's group itself is not rebuilt,
+    /// because the checks of the history allow no write to be lost.
+    fn lose_revisions(&mut self, position: &mut quorate_volumes::Position) {
+        if self.is_faulty && self.random.percent(50) {
+            position.rebuilds = position.rebuilds.wrapping_sub(1);
+            position.revision += self.random.between(1, 8);
+        }
+    }
+
     /// Implements [`Plant::RenameInSteps`]. If `operation` renames a folder with several objects, returns a
     /// command that renames only the first of them.
     fn rename_one(&mut self, id: u32, operation: &Operation) -> Option<Command> {

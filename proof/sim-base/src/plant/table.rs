@@ -403,6 +403,10 @@ bugs! {
         "a slow upload does not keep its blob from being swept";
     GarbageKept: "garbage-kept", FILES, "the property NoGarbage",
         "a bucket reports no blob as unlisted";
+    GapSkipped: "gap-skipped", FILES, "the property StatusTrue",
+        "repair takes a gap in a bucket's changes for the absence of changes";
+    PositionKept: "position-kept", FILES, "the property StatusTrue",
+        "repair keeps its position in a bucket's changes through a recovery";
     RemovedTooSoon: "removed-too-soon", FILES, "the property CopiesKept",
         "an old replica removes its blocks without the new ones' confirmation";
     SettledEarly: "settled-early", FILES, "the property MoveComplete",

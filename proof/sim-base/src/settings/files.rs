@@ -65,6 +65,8 @@ pub struct Store {
     pub has_topics: bool,
     /// Whether an operator moves topics to the trash and restores them. No seed draws this.
     pub has_trash: bool,
+    /// Whether members get positions in revisions that a bucket then loses in a recovery. No seed draws this.
+    pub has_rebuilds: bool,
     /// Whether volumes and shards are added during the run. No seed draws this.
     pub has_growth: bool,
 }
@@ -92,6 +94,7 @@ impl Store {
             has_one_victim,
             has_topics: false,
             has_trash: false,
+            has_rebuilds: false,
             has_growth: false,
         }
     }

@@ -46,6 +46,8 @@ const PLANTED: &[(Plant, &str)] = &[
     (Plant::CommitWithoutFence, "Durable"),
     (Plant::ReservationIgnored, "Available"),
     (Plant::GarbageKept, "NoGarbage"),
+    (Plant::GapSkipped, "StatusTrue"),
+    (Plant::PositionKept, "StatusTrue"),
     (Plant::RemovedTooSoon, "CopiesKept"),
     (Plant::SettledEarly, "MoveComplete"),
     (Plant::ChecksumNotChecked, "ReadWhole"),
@@ -84,6 +86,9 @@ fn planted(seed: u64, plant: Plant) -> Options {
             "files.has_lifecycle=1,files.has_versions=1,files.expiry_ms=100,files.buckets=1,files.has_locks=0,\
              load.clients=10,chaos_us=2000000,timing.network_max_us=15000,retain_entries=1000"
         }
+        // In an attended run the background scrub is slow, so its comparisons do not hide the bug.
+        Plant::GapSkipped => "files.is_attended=1,files.sweep_ms=900,files.repair_ms=15000",
+        Plant::PositionKept => "files.is_attended=1,files.has_rebuilds=1",
         Plant::UnlockedByOwnClock => "files.has_lifecycle=1,files.has_versions=1,files.has_locks=1",
         _ => "",
     };

@@ -165,6 +165,21 @@ fn a_folder_that_goes_away_takes_no_blocks_until_it_is_back() {
 }
 
 #[test]
+fn the_blocks_of_a_failed_disk_are_fetched_to_a_disk_that_was_added() {
+    let (mut store, mut objects) = filled(2);
+    let added = folder(&store, 2);
+    store.cluster.kill(0);
+    restart(&mut store, 0, &[&format!("--files-dir={}", added.display())]);
+    fs::remove_dir_all(folder(&store, 0)).expect("removed");
+    objects.extend(small_blobs("later", 1));
+    store.fill(BUCKET, &small_blobs("later", 1));
+    wait_until!(packs::blocks(&added).len() >= 6, TIMEOUT, "the blocks are not fetched");
+    store.verify(0, BUCKET, &objects);
+    assert!(store.status(1).to_string().contains("blocks-0"), "{}", store.status(1));
+    store.cluster.shows(0, &format!("quorate_files_folder_failed{{folder={:?}}} 1", folder(&store, 0)));
+}
+
+#[test]
 fn a_member_starts_with_an_unusable_folder_and_loads_it_later() {
     let (mut store, objects) = filled(1);
     let (folder, away) = (folder(&store, 0), store.cluster.home().join("away"));

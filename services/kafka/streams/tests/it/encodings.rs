@@ -347,6 +347,16 @@ fn broker_settings_keep_their_encodings() {
 }
 
 #[test]
+fn the_changes_of_blobs_keep_their_encodings() {
+    let position = Some(quorate_volumes::Position::default());
+    let query = Query::BlobChanges(quorate_volumes::ChangesSince { position, volumes: vec![BLOB.id.volume] });
+    let answer = filled().0.state.query(&query);
+    assert!(matches!(&answer, Answer::BlobChanges(page) if page.changes.is_some()));
+    check_at(7, "repair-answers", [answer]);
+    check_at(7, "repair-queries", [query]);
+}
+
+#[test]
 fn stored_keys_and_values_keep_their_encodings() {
     let (shard, _) = filled();
     let pairs = stored(&shard);

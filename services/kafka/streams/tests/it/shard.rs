@@ -1,6 +1,6 @@
 //! Applies random commands to a shard and to its [model](crate::model), and compares them after each one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_group::Replicated;
 use quorate_kv::{self as kv, DeleteRange, KeyRange, Principal};
@@ -9,7 +9,7 @@ use quorate_streams::group::{GroupOffsets, Offset};
 use quorate_streams::limits::MAX_PRODUCERS;
 use quorate_streams::settings::{Edit, Settings};
 use quorate_streams::*;
-use quorate_volumes::{Blob, BlobId};
+use quorate_volumes::{Blob, BlobId, ChangesSince, Position};
 
 use crate::common::{Batch, DAY_MS, START_MS, Shard, partition};
 use crate::model::{Content, Model, Piece, next_sequence};
@@ -41,6 +41,8 @@ struct Run {
     most_segments: usize,
     most_producers: usize,
     errors: BTreeSet<String>,
+    /// The blobs as a member knows them that follows the changes.
+    followed: (Option<Position>, BTreeMap<BlobId, u32>),
 }
 
 impl Run {
@@ -323,6 +325,17 @@ impl Run {
         let asked = all.iter().map(|(id, _)| *id).chain([BlobId::default()]).collect();
         let unlisted = Answer::Unlisted { blobs: vec![BlobId::default()], epoch: self.model.epoch };
         assert_eq!(self.shard.state.query(&Query::Unlisted(asked)), unlisted, "the blobs differ");
+
+        let (position, blobs) = &mut self.followed;
+        let asked = Query::BlobChanges(ChangesSince { position: *position, volumes: VOLUMES.into() });
+        let Answer::BlobChanges(page) = self.shard.state.query(&asked) else { panic!("another answer") };
+        *position = Some(page.next);
+        match page.changes {
+            Some(changes) => blobs.extend(changes.iter().map(|change| (change.blob, change.blocks))),
+            None => *blobs = all.iter().copied().collect(),
+        }
+        blobs.retain(|_, blocks| *blocks > 0);
+        assert_eq!(Vec::from_iter(blobs.clone()), all, "the changes of the blobs differ");
     }
 
     fn check(&mut self) {
@@ -360,6 +373,7 @@ fn run(seed: u64, plant: Option<Plant>) -> Run {
         most_segments: 0,
         most_producers: 0,
         errors: BTreeSet::new(),
+        followed: Default::default(),
     };
     for step in 0..700 {
         if seed >= 2 && step == 300 {

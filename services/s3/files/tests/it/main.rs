@@ -3,6 +3,7 @@
 
 mod backup;
 mod catalog;
+mod changes;
 mod cluster;
 mod common;
 mod costs;

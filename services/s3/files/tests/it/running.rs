@@ -64,13 +64,14 @@ pub struct World {
     pub silent: BTreeSet<u32>,
     /// The number of queries that buckets have received. Each is linearizable, so it would wake a real group.
     pub queries: u64,
+    pub heartbeats: u64,
     /// If set, `Command::Close` removes the bucket from the directory and fails with `OutcomeUnknown`. This
     /// simulates another member that removes the closed bucket before the replica has answered.
     pub overtakes_close: bool,
     /// If set, the next command fails with `OutcomeUnknown`, and takes effect this many milliseconds later.
     pub late_ms: Option<u64>,
     first: State<MemoryStorage>,
-    buckets: BTreeMap<u32, State<MemoryStorage>>,
+    pub buckets: BTreeMap<u32, State<MemoryStorage>>,
     spawned: Tasks,
     nonces: u64,
 }
@@ -96,6 +97,7 @@ impl Cluster {
             machines,
             silent,
             queries: 0,
+            heartbeats: 0,
             overtakes_close: false,
             late_ms: None,
             first,
@@ -301,6 +303,7 @@ impl Host for Process {
         self.cluster.machine(member, |machine| machine.files.is_some())
     }
     fn call(&self, member: u64, request: Request) -> Call {
+        self.cluster.world().heartbeats += u64::from(matches!(request, Request::Heartbeat { .. }));
         let Some(files) = self.cluster.machine(member, |machine| machine.files.clone()) else {
             return Box::pin(ready(Err(Error::Unavailable)));
         };
