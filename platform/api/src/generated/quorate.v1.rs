@@ -337,6 +337,9 @@ pub struct CacheListResponse {
     /// The cluster supports `CacheOptions`. A member of an earlier release would ignore them.
     #[prost(bool, tag = "90")]
     pub has_options: bool,
+    /// Clients can be authenticated by certificates, so a cache with a password may have a Memcached port.
+    #[prost(bool, tag = "91")]
+    pub has_client_certificates: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheSetRequest {

@@ -9,28 +9,44 @@ use quorate_admin::{Caller, Service};
 use quorate_api::proto::quorate as pb;
 use quorate_group::cluster::assessment::Survey;
 use quorate_kv::{
-    CacheSettings, Command, Directory, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings,
+    CacheOptions, CacheSettings, CacheSpec, Command, Directory, DirectoryChange, DirectoryEntry, GroupKind,
+    GroupSettings, levels,
 };
 use tonic::{Request, Response, Status, async_trait};
 
 use crate::caches::{self, not_found, status_of};
 use crate::users::reconcile;
+use crate::{options, shards};
 
 pub struct CachesAdmin(pub Service);
 
-fn settings(message: Option<pb::CacheSettings>) -> Result<(GroupSettings, CacheSettings), Status> {
-    let pb::CacheSettings { port, memory_bytes, replicas, copies, volatile, complete } =
+fn port_of(number: u32) -> Result<u16, Status> {
+    u16::try_from(number).map_err(|_| Status::invalid_argument("quorate: there is no such port"))
+}
+
+/// A message without options, as from a client of release 0.4, keeps the `current` ones.
+fn spec_of(message: Option<pb::CacheSettings>, current: CacheOptions) -> Result<CacheSpec, Status> {
+    let pb::CacheSettings { port, memory_bytes, replicas, copies, volatile, complete, options } =
         message.unwrap_or_default();
-    let port = u16::try_from(port).map_err(|_| Status::invalid_argument("quorate: there is no such port"))?;
+    let port = port_of(port)?;
+    let options = match options {
+        Some(it) => CacheOptions {
+            shards: it.shards,
+            is_proxy: it.proxy,
+            memcached_port: port_of(it.memcached_port)?,
+        },
+        None => current,
+    };
     if copies != 0 && volatile {
         return Err(Status::invalid_argument(
             "quorate: copies must be 0 under the durability none: only the leader has data",
         ));
     }
-    Ok((
-        GroupSettings { port, quota_bytes: memory_bytes, replicas, writes_per_second: 0 },
-        CacheSettings { copies, is_volatile: volatile, is_complete: complete },
-    ))
+    Ok(CacheSpec {
+        settings: GroupSettings { port, quota_bytes: memory_bytes, replicas, writes_per_second: 0 },
+        cache: CacheSettings { copies, is_volatile: volatile, is_complete: complete },
+        options,
+    })
 }
 
 fn describe(caller: &Caller<'_>, directory: &Directory, name: &str) -> Option<pb::Cache> {
@@ -52,6 +68,9 @@ fn describe(caller: &Caller<'_>, directory: &Directory, name: &str) -> Option<pb
         joining,
         leaving,
         urls: urls.collect(),
+        shards: shards::describe(directory, id),
+        resharding: directory.shard_map(id).and_then(shards::resharding),
+        migrations: directory.shard_map(id).map_or(0, |map| map.generation),
     })
 }
 
@@ -65,6 +84,12 @@ fn leader(survey: &Survey, id: u32) -> Option<u64> {
 
 fn find(directory: &Directory, id: u32) -> Result<(&str, &DirectoryEntry), Status> {
     directory.live(GroupKind::Cache).find(|(_, entry)| entry.id == id).ok_or_else(not_found)
+}
+
+/// Finds a plain cache, or any shard of a sharded one.
+fn find_group(directory: &Directory, id: u32) -> Result<&DirectoryEntry, Status> {
+    let mut groups = directory.of_kind(GroupKind::Cache).map(|(_, entry)| entry);
+    groups.find(|entry| entry.id == id && !directory.is_trashed(id)).ok_or_else(not_found)
 }
 
 async fn current_directory(caller: &Caller<'_>) -> Result<Arc<Directory>, Status> {
@@ -90,13 +115,13 @@ impl pb::caches_server::Caches for CachesAdmin {
     ) -> Result<Response<pb::CacheCreateResponse>, Status> {
         let (caller, request) = self.0.admit(request)?;
         current_directory(&caller).await?;
-        let (settings, cache) = settings(request.settings)?;
-        if cache.is_complete {
+        let spec = spec_of(request.settings, CacheOptions::default())?;
+        if spec.cache.is_complete {
             return Err(Status::invalid_argument(
                 "quorate: a new cache is not complete: it has no password yet",
             ));
         }
-        let creation = caches::creation(caller.cluster(), &request.name, settings, cache).await?;
+        let creation = caches::creation(caller.cluster(), &request.name, spec).await?;
         Ok(Response::new(pb::CacheCreateResponse { cache: change(&caller, &request.name, creation).await? }))
     }
 
@@ -113,8 +138,15 @@ impl pb::caches_server::Caches for CachesAdmin {
         if request.leaders {
             let survey = &caller.cluster().survey(Duration::ZERO).await.survey;
             caches.iter_mut().for_each(|cache| cache.leader = leader(survey, cache.id).unwrap_or(0));
+            for shard in caches.iter_mut().flat_map(|cache| &mut cache.shards) {
+                shard.leader = leader(survey, shard.id).unwrap_or(0);
+            }
         }
-        Ok(Response::new(pb::CacheListResponse { caches }))
+        Ok(Response::new(pb::CacheListResponse {
+            caches,
+            has_options: caller.cluster().node.level.get() >= levels::SHARDED_CACHES,
+            has_client_certificates: options::has_client_certificates(caller.cluster()),
+        }))
     }
 
     async fn cache_set(
@@ -125,17 +157,21 @@ impl pb::caches_server::Caches for CachesAdmin {
         let (caller, request) = self.0.admit(request)?;
         let directory = current_directory(&caller).await?;
         let (name, entry) = find(&directory, request.id)?;
-        let (settings, cache) = settings(request.settings)?;
-        let before = directory.cache_settings(entry.id);
+        let current = directory.cache_spec(entry);
+        let spec @ CacheSpec { settings, cache, .. } = spec_of(request.settings, current.options)?;
+        let before = current.cache;
         if before.is_complete && (!cache.is_complete || cache.is_volatile != before.is_volatile) {
             return Err(Status::failed_precondition(
                 "quorate: `complete` and `volatile` of a complete cache are fixed",
             ));
         }
-        caches::check_change(caller.cluster(), entry, &settings).await?;
+        let alteration = caches::alteration(caller.cluster(), entry, spec).await?;
+        options::check_memcached(caller.cluster(), entry.id, &current, &spec).await?;
         let wanted = directory.replicas_for(&settings);
         if wanted < directory.replicas_for(&entry.settings) {
-            let is_this = |kind, other: &str| kind == GroupKind::Cache && other == name;
+            let groups = directory.cache_groups(entry.id);
+            let is_this =
+                |kind, other: &str| kind == GroupKind::Cache && groups.iter().any(|(own, _)| *own == other);
             caller
                 .guard(Guard::Shrinking, is_forced, |survey| survey.against_shrinking(wanted, is_this))
                 .await?;
@@ -145,9 +181,11 @@ impl pb::caches_server::Caches for CachesAdmin {
         let needs_users = cache.is_complete && !before.is_complete && directory.has_closed_keyspaces();
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
+        } else if cache.is_complete && !before.is_complete {
+            shards::prepare(caller.cluster(), entry.id).await?;
         }
-        let cache =
-            change(&caller, name, DirectoryChange::SetCache { id: entry.id, settings, cache }).await?;
+        options::prepare_resharding(caller.cluster(), entry.id, &current, &spec).await?;
+        let cache = change(&caller, name, alteration).await?;
         if needs_users {
             reconcile(caller.cluster(), entry.id, name).await?;
         }
@@ -172,10 +210,24 @@ impl pb::caches_server::Caches for CachesAdmin {
         &self,
         request: Request<pb::CacheExecuteRequest>,
     ) -> Result<Response<pb::CacheExecuteResponse>, Status> {
-        let (caller, pb::CacheExecuteRequest { id, requests }) = self.0.admit(request)?;
+        let (caller, pb::CacheExecuteRequest { id, requests, routed }) = self.0.admit(request)?;
         let directory = current_directory(&caller).await?;
-        find(&directory, id)?;
-        let replies = caller.patiently(caches::execute(caller.cluster(), id, requests)).await??;
+        find_group(&directory, id)?;
+        let cluster = caller.cluster();
+        let is_sharded = directory.shard_map(id).is_some();
+        let replies = if routed && is_sharded {
+            let service = caches::service(cluster)?;
+            caller.patiently(service.execute_routed(id, requests)).await?.map_err(caches::unavailable)?
+        } else {
+            let replies = caller.patiently(caches::execute(cluster, id, requests.clone())).await??;
+            if is_sharded
+                && directory.cache_settings(id).is_complete
+                && quorate_redis_host::administrative_commands(&requests).is_some()
+            {
+                shards::prepare_briefly(cluster, id).await;
+            }
+            replies
+        };
         Ok(Response::new(pb::CacheExecuteResponse { replies }))
     }
 
@@ -183,12 +235,40 @@ impl pb::caches_server::Caches for CachesAdmin {
         &self,
         request: Request<pb::CacheSaveRequest>,
     ) -> Result<Response<pb::CacheSaveResponse>, Status> {
-        let (caller, pb::CacheSaveRequest { id, from }) = self.0.admit(request)?;
+        let (caller, pb::CacheSaveRequest { id, from, shard }) = self.0.admit(request)?;
         let directory = current_directory(&caller).await?;
-        let (_, entry) = find(&directory, id)?;
+        let entry = find_group(&directory, id)?;
+        if !shard && directory.shard_map(directory.cache_of(id)).is_some() {
+            return Err(Status::failed_precondition(
+                "quorate: the cache is sharded now: repeat the command, with release 0.5 or later",
+            ));
+        }
         let replicas = [&entry.leaving[..], &entry.replicas].concat();
         let service = caches::service(caller.cluster())?;
         let (data, next) = service.export(id, replicas, from).await.map_err(caches::unavailable)?;
         Ok(Response::new(pb::CacheSaveResponse { data, next }))
+    }
+
+    async fn cache_reset_lost(
+        &self,
+        request: Request<pb::CacheResetLostRequest>,
+    ) -> Result<Response<pb::CacheResetLostResponse>, Status> {
+        let (caller, pb::CacheResetLostRequest { id }) = self.0.admit(request)?;
+        let directory = current_directory(&caller).await?;
+        let (name, first) = find(&directory, id)?;
+        if first.replicas.is_empty() && first.leaving.is_empty() {
+            return Err(Status::failed_precondition(
+                "quorate: the cache has lost its users and settings: delete it, and restore or create it",
+            ));
+        }
+        let mut shards = shards::describe(&directory, id);
+        shards.retain(|shard| shard.replicas.is_empty() && shard.leaving.is_empty());
+        for shard in &shards {
+            let replacement =
+                caches::replacement(caller.cluster(), find_group(&directory, shard.id)?).await?;
+            change(&caller, name, replacement).await?;
+        }
+        shards::prepare_briefly(caller.cluster(), id).await;
+        Ok(Response::new(pb::CacheResetLostResponse { shards }))
     }
 }

@@ -4,9 +4,11 @@
 mod caches;
 mod console;
 mod handlers;
+mod options;
 mod readiness;
 mod resources;
 mod routes;
+mod shards;
 mod users;
 
 use quorate_admin::Registration;

@@ -7,11 +7,11 @@ use quorate_admin::resources::{
 };
 use quorate_api::proto::quorate as pb;
 use quorate_kv::application::{Application, Resource};
-use quorate_kv::{CacheSettings, DirectoryChange, DirectoryEntry, GroupKind, GroupSettings, original_name};
+use quorate_kv::{CacheOptions, CacheSpec, DirectoryEntry, GroupKind, GroupSettings, original_name};
 use quorate_node::Cluster;
 use tonic::{Status, async_trait};
 
-use crate::caches::{creation, not_found, propose};
+use crate::caches::{creation, not_found, propose, setting};
 use crate::users::{command, reconcile};
 
 pub struct Caches;
@@ -28,7 +28,11 @@ impl Resources for Caches {
         application: &str,
     ) -> Result<Vec<pb::ResourceUsage>, Status> {
         let owned = owned_groups(cluster, Resource::Cache, application);
-        Ok(owned.iter().map(|cache| cache.usage(Some(cache.entry.settings.quota_bytes))).collect())
+        let directory = cluster.directory();
+        Ok(owned
+            .iter()
+            .map(|cache| cache.usage(Some(directory.cache_spec(&cache.entry).settings.quota_bytes)))
+            .collect())
     }
 
     async fn create(
@@ -44,12 +48,15 @@ impl Resources for Caches {
         if find().is_none() {
             let settings =
                 GroupSettings { port: free_port(cluster)?, quota_bytes, ..GroupSettings::default() };
-            propose(cluster, creation(cluster, &request.name, settings, CacheSettings::default()).await?)
-                .await?;
+            let shards = request.cache_shards;
+            // With the proxy, `REDIS_URL` serves every client.
+            let options = CacheOptions { shards, is_proxy: shards > 0, memcached_port: 0 };
+            let spec = CacheSpec { settings, options, ..CacheSpec::default() };
+            propose(cluster, creation(cluster, &request.name, spec).await?).await?;
         }
-        let DirectoryEntry { id, settings, .. } = find().ok_or_else(not_found)?;
-        let cache = cluster.directory().cache_settings(id);
-        if cache.is_complete {
+        let entry @ DirectoryEntry { id, .. } = find().ok_or_else(not_found)?;
+        let mut spec = cluster.directory().cache_spec(&entry);
+        if spec.cache.is_complete {
             return Ok(());
         }
         // Nobody learns the password of the user `default`. An interrupted creation may have set it already,
@@ -61,8 +68,8 @@ impl Resources for Caches {
                     && command(cluster, id, &["DBSIZE"]).await? == quorate_resp::Frame::Integer(0) => {}
             set => drop(set?),
         }
-        let cache = CacheSettings { is_complete: true, ..cache };
-        propose(cluster, DirectoryChange::SetCache { id, settings, cache }).await
+        spec.cache.is_complete = true;
+        propose(cluster, setting(cluster, &entry, spec, Vec::new())).await
     }
 
     /// Includes the caches that are in the trash alone, so that a restore brings no revoked login back. Those
@@ -75,7 +82,11 @@ impl Resources for Caches {
             let is_concerned = application.privilege(Resource::Cache, name).is_some()
                 || application.revoked.iter().any(|grant| grant.covers(Resource::Cache, name));
             let is_deferred = directory.trash().get(id).is_some_and(|it| it.deletion.application != 0);
-            if is_concerned && !is_deferred && directory.cache_settings(*id).is_complete {
+            if is_concerned
+                && !directory.is_further_shard(*id)
+                && !is_deferred
+                && directory.cache_settings(*id).is_complete
+            {
                 steps.push(reconcile(cluster, *id, name));
             }
         }

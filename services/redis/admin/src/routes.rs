@@ -30,6 +30,8 @@ const CACHES: &[Route] = &[
         .write()
         .event("cache command", detail!(|it: pb::CacheExecuteRequest, cluster| commands(cluster, it))),
     Route::new("CacheSave", "cache/save"),
+    Route::new("CacheResetLost", "cache/reset-lost")
+        .event("cache reset-lost", detail!(|it: pb::CacheResetLostRequest, cluster| name_of(cluster, it.id))),
 ];
 
 fn name_of(cluster: &Cluster, id: u32) -> String {
@@ -39,8 +41,12 @@ fn name_of(cluster: &Cluster, id: u32) -> String {
 }
 
 fn cache(name: &str, settings: Option<pb::CacheSettings>) -> String {
-    let pb::CacheSettings { port, memory_bytes, replicas, copies, .. } = settings.unwrap_or_default();
-    format!("{name} port={port} memory={memory_bytes} replicas={replicas} copies={copies}")
+    let pb::CacheSettings { port, memory_bytes, replicas, copies, options, .. } =
+        settings.unwrap_or_default();
+    let options = options.map_or_else(String::new, |pb::CacheOptions { shards, proxy, memcached_port }| {
+        format!(" shards={shards} proxy={proxy} memcached-port={memcached_port}")
+    });
+    format!("{name} port={port} memory={memory_bytes} replicas={replicas} copies={copies}{options}")
 }
 
 fn commands(cluster: &Cluster, request: &pb::CacheExecuteRequest) -> Option<String> {

@@ -63,7 +63,7 @@ pub async fn reconcile(cluster: &Cluster, id: u32, name: &str) -> Result<(), Sta
     loop {
         apply(cluster, id, &current).await?;
         if std::mem::replace(&mut current, wanted(cluster, name).await?) == current {
-            return Ok(());
+            return crate::shards::prepare(cluster, id).await;
         }
     }
 }

@@ -146,6 +146,17 @@ pub(crate) fn resolve(args: Args) -> Result<&'static Command> {
     }
 }
 
+/// Returns the keys of a request; none if it is not valid.
+pub fn keys_of<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let mut keys = Vec::new();
+    if !args.is_empty()
+        && let Ok(command) = resolve(args)
+    {
+        command.for_each_key(args, &mut |at| keys.push(args[at]));
+    }
+    keys
+}
+
 fn unknown_command(args: Args) -> Error {
     let mut words = Vec::new();
     for word in &args[1..] {

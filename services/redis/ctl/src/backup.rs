@@ -1,5 +1,6 @@
-//! Caches in backups. A cache's file is its journal.
+//! Caches in backups. A cache's file is its journal, or an archive of the journals of its shards.
 
+mod fetch;
 mod restore;
 mod save;
 
@@ -16,6 +17,12 @@ pub struct CacheBackup {
     /// Give the cache that is restored as NAME another port than it had; can be repeated
     #[arg(long, value_name = "NAME=PORT", value_parser = restore::parse_port)]
     cache_port: Vec<(String, u16)>,
+    /// Give it another Memcached port, or none with 0; can be repeated
+    #[arg(long, value_name = "NAME=PORT", value_parser = restore::parse_port)]
+    cache_memcached_port: Vec<(String, u16)>,
+    /// Give it another number of shards, or make it a plain cache with 0; can be repeated
+    #[arg(long, value_name = "NAME=NUMBER", value_parser = restore::parse_shards)]
+    cache_shards: Vec<(String, u16)>,
 }
 
 fn settings_of(group: Group<'_>) -> pb::CacheSettings {
@@ -52,16 +59,36 @@ impl Kind for CacheBackup {
     }
 
     fn check_restore(&self, _: &Session, names: &[&str]) -> Result<()> {
-        match self.cache_port.iter().find(|(name, _)| !names.contains(&name.as_str())) {
-            Some((name, _)) => {
-                Err(ClientError::Input(format!("--cache-port: no cache is restored as {name}")))
+        let flags = [
+            ("port", &self.cache_port),
+            ("memcached-port", &self.cache_memcached_port),
+            ("shards", &self.cache_shards),
+        ];
+        for (flag, values) in flags {
+            if let Some((name, _)) = values.iter().find(|(name, _)| !names.contains(&name.as_str())) {
+                return Err(ClientError::Input(format!("--cache-{flag}: no cache is restored as {name}")));
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
     fn restore(&self, task: &Task<'_>) -> Result<()> {
-        let chosen = self.cache_port.iter().rfind(|(name, _)| name == task.name);
-        restore::cache(task, settings_of(task.group), chosen.map(|(_, port)| u32::from(*port)))
+        let chosen = |values: &[(String, u16)]| {
+            values.iter().rfind(|(name, _)| name == task.name).map(|(_, value)| u32::from(*value))
+        };
+        let saved = settings_of(task.group);
+        let mut options = saved.options.unwrap_or_default();
+        options.memcached_port = chosen(&self.cache_memcached_port).unwrap_or(options.memcached_port);
+        if let Some(shards) = chosen(&self.cache_shards) {
+            // The clients of a plain cache follow no redirections.
+            options.proxy = shards > 0 && (options.proxy || options.shards == 0);
+            options.shards = shards;
+        }
+        if options != pb::CacheOptions::default()
+            && !task.session.call(&pb::CacheListRequest::default())?.has_options
+        {
+            return Err(ClientError::Input(crate::shards::NEEDS_LEVEL.into()));
+        }
+        restore::cache(task, pb::CacheSettings { options: Some(options), ..saved }, chosen(&self.cache_port))
     }
 }

@@ -7,29 +7,20 @@
 mod backup;
 mod list;
 mod moving;
-
-use std::io::Read;
+mod settings;
+mod shards;
 
 use quorate_api::ApiError;
 use quorate_api::proto::quorate as pb;
-use quorate_cli::{Context, Force, incomplete, parse_size};
+use quorate_cli::{Context, Force, incomplete};
 use quorate_client::{Client, ClientError};
 use quorate_resp::{Frame, encode_request};
 use serde_json::json;
 
 pub use backup::CacheBackup;
 use backup::save_cache;
-
-const EVICTIONS: [&str; 8] = [
-    "noeviction",
-    "allkeys-lru",
-    "allkeys-lfu",
-    "allkeys-random",
-    "volatile-lru",
-    "volatile-lfu",
-    "volatile-random",
-    "volatile-ttl",
-];
+use settings::{EVICTIONS, Password, Settings};
+pub use shards::{format_slots, lost_slots};
 
 /// The `CONFIG SET` parameter that sets a password only if the cache has never had one.
 const FIRST_PASSWORD: &str = "first-requirepass";
@@ -58,6 +49,10 @@ enum Action {
     Follow(moving::Follow),
     /// List all caches
     List,
+    /// List the shards of a cache, with their slots and leaders
+    Shards { name: String },
+    /// Replace the shards that have no replica left after `quorate recover` by empty ones
+    ResetLost { name: String },
     /// Change settings of a cache
     Set {
         name: String,
@@ -69,12 +64,15 @@ enum Action {
         /// Along with a password: enable the user `default`, and give it all rights
         #[arg(long)]
         unlock: bool,
+        /// Return once the resharding has begun
+        #[arg(long, requires = "shards")]
+        no_wait: bool,
         #[command(flatten)]
         force: Force,
     },
     /// Write the keys and functions of a cache to an RDB file, from which Redis and Valkey can start
     ///
-    /// The command needs about as much memory as the cache uses.
+    /// The command needs about as much memory as the cache, or its largest shard, uses.
     Save {
         name: String,
         file: std::path::PathBuf,
@@ -86,135 +84,9 @@ enum Action {
     Delete { name: String },
 }
 
-#[derive(Debug, Clone, Default, PartialEq, clap::Args)]
-struct Settings {
-    /// Memory of each replica, such as 256MB or 1GB; at least 8MB. As in Redis, 1GB is 1024MB
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    memory: Option<u64>,
-    /// Port on which every member serves this cache
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    port: Option<u16>,
-    /// What is lost when the leader fails: nothing (sync, the default), the last moment (async), or all
-    /// (none). Only `create` can choose none
-    #[arg(long, value_parser = ["sync", "async", "none"])]
-    durability: Option<String>,
-    /// How fresh a read must be: linearizable (the default), bounded=MS (at most MS milliseconds old), or any
-    /// (works even without a majority). With bounded or any, every replica answers reads
-    #[arg(long, value_name = "LEVEL", value_parser = parse_reads)]
-    reads: Option<String>,
-    /// Which clients are told that a follower is a replica: those that have asked Sentinel for the replicas
-    /// (auto, the default), all (actual), or none (master)
-    #[arg(long, value_parser = ["auto", "actual", "master"])]
-    roles: Option<String>,
-    /// Which keys a full cache removes. By default it removes none, and refuses writes
-    #[arg(long, value_name = "POLICY", value_parser = EVICTIONS)]
-    eviction: Option<String>,
-    /// Number of replicas; 0 uses the number that `quorate replicas` shows
-    #[arg(long, value_name = "NUMBER")]
-    replicas: Option<u32>,
-    /// How many replicas keep the data in memory; the others keep it only on disk. 0, the default, means all
-    #[arg(long, value_name = "NUMBER")]
-    copies: Option<u32>,
-    /// Let every client in that can reach the port
-    #[arg(long, conflicts_with = "password_stdin")]
-    no_password: bool,
-    /// Take the first line of standard input as the password
-    #[arg(long)]
-    password_stdin: bool,
-}
-
-fn parse_reads(text: &str) -> Result<String, &'static str> {
-    match text.strip_prefix("bounded=").map(str::parse::<u32>) {
-        Some(Ok(ms)) => Ok(format!("bounded={ms}")),
-        None if matches!(text, "linearizable" | "any") => Ok(text.into()),
-        _ => Err("write linearizable, bounded=MS or any"),
-    }
-}
-
-/// A new password. An empty text means that none is required.
-struct Password {
-    text: String,
-    is_random: bool,
-}
-
-impl Settings {
-    /// Returns `before` with the given settings applied. A setting that is not given stays as it is.
-    fn over(&self, before: pb::CacheSettings) -> pb::CacheSettings {
-        pb::CacheSettings {
-            port: self.port.map_or(before.port, u32::from),
-            memory_bytes: self.memory.unwrap_or(before.memory_bytes),
-            replicas: self.replicas.unwrap_or(before.replicas),
-            copies: self.copies.unwrap_or(before.copies),
-            volatile: self.durability.as_ref().map_or(before.volatile, |durability| durability == "none"),
-            ..before
-        }
-    }
-
-    fn check_reads(&self, cache: pb::CacheSettings) -> Result<(), ClientError> {
-        if cache.volatile && self.reads.as_ref().is_some_and(|reads| reads != "linearizable") {
-            return Err(ClientError::Input(
-                "under the durability none only the leader has data, so reads are always linearizable".into(),
-            ));
-        }
-        Ok(())
-    }
-
-    /// Returns the password that the flags ask for; without a flag, a random one if `is_needed`.
-    fn password(&self, is_needed: bool) -> Result<Option<Password>, ClientError> {
-        let failed = |what: &str, error| ClientError::Io { what: what.into(), error };
-        let mut text = String::new();
-        if self.password_stdin {
-            std::io::stdin().read_line(&mut text).map_err(|error| failed("reading the password", error))?;
-            text.truncate(text.trim_end_matches(['\r', '\n']).len());
-            if text.is_empty() {
-                return Err(ClientError::Input(
-                    "standard input has no password; for none, write --no-password".into(),
-                ));
-            }
-        }
-        if self.password_stdin || self.no_password {
-            return Ok(Some(Password { text, is_random: false }));
-        }
-        let mut random = [0; 16];
-        let read = std::fs::File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut random));
-        read.map_err(|error| failed("/dev/urandom", error))?;
-        Ok(is_needed
-            .then(|| Password { text: format!("{:032x}", u128::from_le_bytes(random)), is_random: true }))
-    }
-
-    /// Sets the password and the other settings that the cache itself stores, in one `CONFIG SET`.
-    async fn configure(
-        &self,
-        client: &Client,
-        id: u32,
-        password_parameter: &str,
-        password: Option<&Password>,
-    ) -> Result<(), ClientError> {
-        let mut command = self.command();
-        command.extend(password.iter().flat_map(|password| [password_parameter, &password.text]));
-        if command.len() > 2 {
-            reply(&client.write(&request(id, &command)).await?)?;
-        }
-        Ok(())
-    }
-
-    /// Returns the `CONFIG SET` command for these settings, without the password.
-    fn command(&self) -> Vec<&str> {
-        let values = [
-            ("durability", self.durability.as_deref()),
-            ("reads", self.reads.as_deref()),
-            ("roles", self.roles.as_deref()),
-            ("maxmemory-policy", self.eviction.as_deref()),
-            // Reset `maxmemory`: a lower limit that a client has set would override the new `--memory`.
-            ("maxmemory", self.memory.map(|_| "0")),
-        ];
-        let given = values.into_iter().filter_map(|(name, value)| Some([name, value?])).flatten();
-        ["CONFIG", "SET"].into_iter().chain(given).collect()
-    }
-}
-
 impl Caches {
     pub async fn run(self, context: &Context) -> Result<(), ClientError> {
+        let whole = context;
         let context = &context.without_end();
         match self.action {
             Action::Create { name, settings, rdb } => {
@@ -222,9 +94,17 @@ impl Caches {
             }
             Action::Follow(follow) => follow.run(context).await,
             Action::List => list::show(context, &all(context, true).await?).await,
-            Action::Set { name, settings, new_password, unlock, force } => {
-                set(context, &name, &settings, new_password, unlock, force).await
+            Action::Set { name, settings, new_password, unlock, no_wait, force } => {
+                set(context, &name, &settings, new_password, unlock, force).await?;
+                match settings.options.shards.filter(|_| !no_wait) {
+                    Some(count) => whole.until_moved(shards::await_resharding(context, &name, count)).await,
+                    None => Ok(()),
+                }
             }
+            Action::Shards { name } => {
+                list::show_shards(context, &named(all(context, true).await?, &name)?).await
+            }
+            Action::ResetLost { name } => shards::reset_lost(context, &name).await,
             Action::Save { name, file, for_redis } => {
                 save_cache(context, find(context, &name).await?, file, for_redis).await
             }
@@ -249,12 +129,17 @@ async fn create(
     settings.durability.get_or_insert_with(|| "sync".into());
     settings.reads.get_or_insert_with(|| "linearizable".into());
     settings.eviction.get_or_insert_with(|| EVICTIONS[0].into());
-    let wanted = settings.over(pb::CacheSettings::default());
+    let wanted = settings.over(pb::CacheSettings { options: Some(Default::default()), ..Default::default() });
     settings.check_reads(wanted)?;
+    shards::check(context, wanted, !settings.no_password).await?;
     let is_begun = |cache: &pb::Cache| cache.name == name && !cache.settings.unwrap_or_default().complete;
     let begun = match all(context, false).await?.into_iter().find(is_begun) {
         None => {
             client.write(&pb::CacheCreateRequest { name: name.clone(), settings: Some(wanted) }).await?.cache
+        }
+        Some(begun) if begun.shards.len() != settings.options.shards.unwrap_or(0) as usize => {
+            let why = format!("the cache {name} was begun with another number of shards: delete it first");
+            return Err(ClientError::Input(why));
         }
         begun => begun,
     };
@@ -324,21 +209,13 @@ async fn set(
     let id = cache.id;
     let before = cache.settings.unwrap_or_default();
     let wanted = settings.over(before);
-    if !before.complete {
-        return Err(ClientError::Input(unfinished(name)));
-    }
-    if wanted.volatile != before.volatile {
-        return Err(ClientError::Input(
-            "the durability cannot change to or from none: create another cache".into(),
-        ));
-    }
+    check_change(name, before, wanted)?;
     settings.check_reads(wanted)?;
+    shards::check(context, wanted, sets_password && !settings.no_password).await?;
     // The password is set last, so that no later failure can keep a new password from being printed.
     let cache = match wanted == before {
         true => Some(cache),
-        false => {
-            force.client(context).write(&pb::CacheSetRequest { id, settings: Some(wanted) }).await?.cache
-        }
+        false => change_directory(&force.client(context), id, wanted, settings.no_password).await?,
     };
     settings.configure(&context.client, id, "requirepass", password.as_ref()).await.map_err(|error| {
         match wanted == before {
@@ -358,6 +235,38 @@ async fn set(
     }
     if settings.port.is_some() {
         list::await_port(&context.client, id, name).await;
+    }
+    Ok(())
+}
+
+/// The cluster refuses a Memcached port while the cache has a password. That is removed only if it is the
+/// obstacle, so that a mistyped port does not leave the cache open.
+async fn change_directory(
+    client: &Client,
+    id: u32,
+    wanted: pb::CacheSettings,
+    removes_password: bool,
+) -> Result<Option<pb::Cache>, ClientError> {
+    let change = pb::CacheSetRequest { id, settings: Some(wanted) };
+    match client.write(&change).await {
+        Err(error) if removes_password && error.says("--no-password") => {
+            reply(&client.write(&request(id, &["CONFIG", "SET", "requirepass", ""])).await?)?;
+            let explain =
+                |error| ClientError::Explained(Box::new(error), "the password has been removed".into());
+            Ok(client.write(&change).await.map_err(explain)?.cache)
+        }
+        answer => Ok(answer?.cache),
+    }
+}
+
+fn check_change(name: &str, before: pb::CacheSettings, wanted: pb::CacheSettings) -> Result<(), ClientError> {
+    if !before.complete {
+        return Err(ClientError::Input(unfinished(name)));
+    }
+    if wanted.volatile != before.volatile {
+        return Err(ClientError::Input(
+            "the durability cannot change to or from none: create another cache".into(),
+        ));
     }
     Ok(())
 }
@@ -383,7 +292,11 @@ async fn all(context: &Context, leaders: bool) -> Result<Vec<pb::Cache>, ClientE
 }
 
 async fn find(context: &Context, name: &str) -> Result<pb::Cache, ClientError> {
-    let found = all(context, false).await?.into_iter().find(|cache| cache.name == name);
+    named(all(context, false).await?, name)
+}
+
+fn named(caches: Vec<pb::Cache>, name: &str) -> Result<pb::Cache, ClientError> {
+    let found = caches.into_iter().find(|cache| cache.name == name);
     found.ok_or_else(|| ClientError::Input(format!("there is no cache {name} (see `quorate cache list`)")))
 }
 

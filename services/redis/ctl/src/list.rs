@@ -1,5 +1,6 @@
 //! `quorate cache list`: the directory's entry of each cache, with the figures of its `INFO`.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_api::proto::quorate as pb;
@@ -11,6 +12,7 @@ use quorate_client::{Client, ClientError};
 use quorate_resp::Frame;
 use serde_json::{Value, json};
 
+use super::shards::{format_slots, progress};
 use super::{reply, request, unfinished};
 
 /// The number of caches whose `INFO` is requested concurrently.
@@ -20,20 +22,47 @@ const WINDOW: usize = 32;
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 const PORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A cache's reply to Redis's `INFO` command. It is empty if the cache has not answered.
+/// A cache's reply to Redis's `INFO` command, or the replies of its shards one after the other. It is empty
+/// if the cache has not answered.
 #[derive(Default)]
 pub(super) struct Info(String);
 
 impl Info {
+    /// Returns the reply of a plain cache, or those of all shards, or none if one of them is missing.
     async fn read(client: Client, cache: pb::Cache) -> Info {
-        let answer = match cache.leader {
-            0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
-            _ => Info::ask(&client, cache.id).await,
+        let info = if cache.shards.is_empty() {
+            Info::of_group(client, cache.name.clone(), cache.id, cache.leader).await
+        } else {
+            let all = Info::of_shards(&client, &cache).await;
+            let is_whole = all.iter().all(|info| !info.0.is_empty());
+            Info(all.into_iter().filter(|_| is_whole).map(|info| info.0).collect())
         };
-        if answer.as_ref().is_ok_and(Info::is_importing) {
+        if info.is_importing() {
             eprintln!("quorate: an import into the cache {} is unfinished, so it serves no data", cache.name);
         }
-        let warn = |error: &_| eprintln!("quorate: the cache {} does not answer: {error}", cache.name);
+        info
+    }
+
+    async fn of_shards(client: &Client, cache: &pb::Cache) -> Vec<Info> {
+        let mut all = Vec::new();
+        for window in cache.shards.chunks(WINDOW) {
+            let ask = |it: &pb::CacheShard| {
+                tokio::spawn(Info::of_group(client.clone(), it.name.clone(), it.id, it.leader))
+            };
+            let asked = Vec::from_iter(window.iter().map(ask));
+            for answer in asked {
+                all.push(answer.await.unwrap_or_default());
+            }
+        }
+        all
+    }
+
+    async fn of_group(client: Client, name: String, id: u32, leader: u64) -> Info {
+        let answer = match leader {
+            0 => Err(ClientError::Input("it has no leader (see `quorate status`)".into())),
+            _ => Info::ask(&client, id).await,
+        };
+        let warn = |error: &_| eprintln!("quorate: the cache {name} does not answer: {error}");
         answer.inspect_err(warn).unwrap_or_default()
     }
 
@@ -45,7 +74,7 @@ impl Info {
     }
 
     pub(super) fn is_importing(&self) -> bool {
-        self.field("loading") == Some("1")
+        self.values("loading").any(|value| value == "1")
     }
 
     fn not_listening(&self) -> Vec<&str> {
@@ -53,7 +82,9 @@ impl Info {
     }
 
     fn warn_of_members(&self, name: &str) {
-        if self.field("aof_enabled") == Some("1") && self.field("aof_last_write_status") == Some("err") {
+        if self.field("aof_enabled") == Some("1")
+            && self.values("aof_last_write_status").any(|it| it == "err")
+        {
             eprintln!(
                 "quorate: the cache {name} takes no new data, because a replica's disk is nearly full: free \
                  space there, or drain that member"
@@ -71,8 +102,12 @@ impl Info {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
+    fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.0.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
     fn used_bytes(&self) -> Option<u64> {
-        self.field("used_memory")?.parse().ok()
+        self.values("used_memory").filter_map(|value| value.parse().ok()).reduce(u64::saturating_add)
     }
 
     fn keys(&self) -> Option<u64> {
@@ -105,6 +140,9 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
                 eprintln!("quorate: {}", unfinished(&cache.name));
             }
             info.warn_of_members(&cache.name);
+            if let Some(line) = progress(context, cache).await {
+                eprintln!("{line}");
+            }
             rows.push(row(cache, &info, &names));
             let mut json = in_json(cache);
             json["leader"] = cache.leader.into();
@@ -118,7 +156,7 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
             objects.push(json);
         }
     }
-    let columns = [
+    let mut columns = vec![
         "NAME",
         "PORT",
         "USED",
@@ -131,7 +169,67 @@ pub(super) async fn show(context: &Context, caches: &[pb::Cache]) -> Result<(), 
         "LEADER",
         "REPLICAS",
     ];
+    if caches.iter().any(|cache| cache.settings.is_some_and(|it| it.options.is_some())) {
+        columns.extend(["SHARDS", "MEMCACHED"]);
+        rows.iter_mut().zip(caches).for_each(|(row, cache)| row.extend(option_cells(cache)));
+    }
     context.output.show_rows(&json!({ "caches": objects }), &columns, &rows, with_commas)
+}
+
+pub(super) async fn show_shards(context: &Context, cache: &pb::Cache) -> Result<(), ClientError> {
+    if cache.shards.is_empty() {
+        return Err(ClientError::Input(format!("the cache {} is not sharded", cache.name)));
+    }
+    let names = Names::for_table(context).await?;
+    let mut rows = Vec::new();
+    let mut objects = Vec::new();
+    for (shard, info) in cache.shards.iter().zip(Info::of_shards(&context.client, cache).await) {
+        rows.push(vec![
+            shard.name.clone(),
+            or_dash(info.used_bytes().map(format_memory)),
+            format_memory(shard.memory_bytes),
+            or_dash(info.keys().map(|keys| keys.to_string())),
+            or_dash((shard.leader != 0).then(|| names.of(shard.leader))),
+            names::replicas(&names, &shard.replicas, &shard.joining, &shard.leaving),
+            or_dash((!shard.slots.is_empty()).then(|| format_slots(&shard.slots))),
+        ]);
+        let mut json = shard_in_json(shard);
+        json["used_bytes"] = info.used_bytes().into();
+        json["keys"] = info.keys().into();
+        objects.push(json);
+    }
+    if let Some(line) = progress(context, cache).await {
+        eprintln!("{line}");
+    }
+    let columns = ["SHARD", "USED", "MEMORY", "KEYS", "LEADER", "REPLICAS", "SLOTS"];
+    context.output.show_rows(&json!({ "shards": objects }), &columns, &rows, with_commas)
+}
+
+fn or_dash(cell: Option<String>) -> String {
+    cell.unwrap_or_else(|| "-".into())
+}
+
+fn option_cells(cache: &pb::Cache) -> [String; 2] {
+    let options = cache.settings.and_then(|it| it.options).unwrap_or_default();
+    let proxy = if options.proxy { ",proxy" } else { "" };
+    let state = if cache.resharding.is_some() { ",resharding" } else { "" };
+    [
+        or_dash((options.shards != 0).then(|| format!("{}{proxy}{state}", options.shards))),
+        or_dash((options.memcached_port != 0).then(|| options.memcached_port.to_string())),
+    ]
+}
+
+fn shard_in_json(shard: &pb::CacheShard) -> Value {
+    json!({
+        "name": shard.name,
+        "id": shard.id,
+        "slots": format_slots(&shard.slots),
+        "memory_bytes": shard.memory_bytes,
+        "leader": shard.leader,
+        "replicas": shard.replicas,
+        "joining": shard.joining,
+        "leaving": shard.leaving,
+    })
 }
 
 fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
@@ -141,7 +239,10 @@ fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
         true if info.is_importing() => Some("(importing)"),
         true => info.field("durability"),
     };
-    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
+    let union = |first: &[u64], of: fn(&pb::CacheShard) -> &[u64]| {
+        Vec::from_iter(BTreeSet::from_iter(cache.shards.iter().flat_map(of).chain(first).copied()))
+    };
+    let leaders = union(&[cache.leader], |it| std::slice::from_ref(&it.leader));
     vec![
         cache.name.clone(),
         settings.port.to_string(),
@@ -156,13 +257,19 @@ fn row(cache: &pb::Cache, info: &Info, names: &Names) -> Vec<String> {
             0 => "all".into(),
             copies => copies.to_string(),
         },
-        or_dash((cache.leader != 0).then(|| names.of(cache.leader))),
-        names::replicas(names, &cache.replicas, &cache.joining, &cache.leaving),
+        or_dash((!leaders.contains(&0)).then(|| names::replicas(names, &leaders, &[], &[]))),
+        names::replicas(
+            names,
+            &union(&cache.replicas, |it| &it.replicas),
+            &union(&cache.joining, |it| &it.joining),
+            &union(&cache.leaving, |it| &it.leaving),
+        ),
     ]
 }
 
 pub(super) fn in_json(cache: &pb::Cache) -> Value {
     let settings = cache.settings.unwrap_or_default();
+    let options = settings.options.unwrap_or_default();
     json!({
         "name": cache.name,
         "id": cache.id,
@@ -174,5 +281,9 @@ pub(super) fn in_json(cache: &pb::Cache) -> Value {
         "replicas": cache.replicas,
         "joining": cache.joining,
         "leaving": cache.leaving,
+        "shards": Vec::from_iter(cache.shards.iter().map(shard_in_json)),
+        "slots_to_move": cache.resharding.map(|it| it.slots_to_move),
+        "proxy": options.proxy,
+        "memcached_port": options.memcached_port,
     })
 }

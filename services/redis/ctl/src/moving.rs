@@ -14,7 +14,7 @@ use super::{Context, Settings, find, unfinished};
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Follow {
     name: String,
-    /// The source, as `redis[s]://[user:password@]host:port`
+    /// The source, as `redis[s]://[user:password@]host:port`. Of a Redis Cluster, name any node
     #[arg(long, value_name = "URL", env = "QUORATE_CACHE_FROM", hide_env_values = true)]
     from: String,
     /// Verify the source's certificate with these authorities instead of the system's

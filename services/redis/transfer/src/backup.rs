@@ -1,8 +1,9 @@
 //! Saves a cache, and restores it. All of this blocks, and the caller makes the calls to the cluster.
 //!
-//! The saved form is the cache's journal. It is loaded into a table in this process, which is then written as
-//! an RDB file (`rdb`), or sent to a new cache (`restore`).
+//! The saved form is the cache's journal, or an [`archive`] of its shards' journals. Each is loaded into a table
+//! in this process, which is then written as an RDB file (`rdb`), or sent to a new cache (`restore`).
 
+pub mod archive;
 mod rdb;
 mod restore;
 
@@ -12,8 +13,8 @@ use quorate_table::{Malformed, Table};
 
 use crate::replies::{Info, failure, text};
 pub use quorate_rdb::Dialect;
-pub use rdb::{write_rdb, write_rdb_in};
-pub use restore::{Restore, seal_if_unused};
+pub use rdb::{RdbFile, has_expiring_fields, write_rdb, write_rdb_in};
+pub use restore::{CacheRestore, Restore, seal_if_unused};
 
 type Result<T> = std::result::Result<T, ClientError>;
 
@@ -24,9 +25,6 @@ pub type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
 /// Builds a table from a cache's journal. `read` must pass the journal's bytes to the sink that it is given.
 pub fn load_journal(read: &dyn Fn(Sink) -> Result<()>) -> Result<Table> {
-    let unreadable = |why: Malformed| {
-        ClientError::Input(format!("the cache's data are damaged, or of a later release: {why}"))
-    };
     let mut loader = quorate_cache::Loader::default();
     read(&mut |bytes| loader.push(bytes).map_err(unreadable))?;
     loader.finish().map_err(unreadable)
@@ -76,6 +74,10 @@ fn call(execute: Execute, requests: &[&[&[u8]]]) -> Result<Vec<Frame>> {
         }
     };
     requests.iter().map(next).collect()
+}
+
+fn unreadable(why: Malformed) -> ClientError {
+    ClientError::Input(format!("the cache's data are damaged, or of a later release: {why}"))
 }
 
 fn unexpected() -> ClientError {

@@ -3,14 +3,21 @@
 
 pub mod backup;
 mod follow;
+mod import;
 mod load;
 mod progress;
+mod quiet;
 mod replay;
+mod replica;
 mod replies;
 mod scan;
+mod slots;
 mod source;
 mod target;
+mod topology;
 
 pub use follow::follow;
 pub use load::Load;
+pub use slots::{Layout, Slots};
 pub use source::Source;
+pub use topology::{Primary, Topology};

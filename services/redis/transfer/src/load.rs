@@ -18,7 +18,7 @@ impl Load {
     /// # Errors
     /// Fails if the cache has ever had a password.
     pub async fn begin(client: &Client, id: u32) -> Result<Load> {
-        let target = Target::new(client, id);
+        let target = Target::new(client, id).await?;
         target.begin("new").await?;
         Ok(Load(target))
     }
@@ -87,7 +87,7 @@ pub(crate) async fn copy_items(target: &mut Target, rdb: &mut (dyn Read + Send))
                 target.db = db.into();
                 target.restore(&key, expires_ms, &payload).await?;
                 keys += 1;
-                progress.show(format_args!("Copied {keys} keys"));
+                progress.show(format_args!("{}Copied {keys} keys", target.label));
             }
         }
     }

@@ -6,8 +6,9 @@ use std::time::UNIX_EPOCH;
 
 use quorate_resp::parse_integer;
 
+use crate::import::name;
 use crate::replies::{Result, failure};
-use crate::target::{Target, name};
+use crate::target::Target;
 
 /// Applies a command whose name is in upper case.
 pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
@@ -33,7 +34,7 @@ pub(crate) async fn replay(target: &mut Target, args: &[&[u8]]) -> Result {
         [unit @ (b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT"), key, word, ..] => {
             target.push(&[b"PEXPIREAT", key, time(unit, word)?.to_string().as_bytes()]).await
         }
-        [b"RESTORE", key, word, payload, ref options @ ..] => {
+        [b"RESTORE" | b"RESTORE-ASKING", key, word, payload, ref options @ ..] => {
             let is_absolute = options.iter().any(|option| option.eq_ignore_ascii_case(b"ABSTTL"));
             let expires_ms = time(if is_absolute { b"PXAT" } else { b"PX" }, word)?;
             target.restore(key, (word != b"0").then_some(expires_ms), payload).await

@@ -8,6 +8,8 @@ pub(crate) type Result<T = ()> = std::result::Result<T, ClientError>;
 /// An error names at most this many keys.
 pub(crate) const MAX_NAMED: usize = 20;
 
+pub(crate) const NOT_READY: &str = "a shard of the cache has not received its slots (see `quorate status`)";
+
 pub(crate) fn failure(text: impl Into<String>) -> ClientError {
     ClientError::Input(text.into())
 }

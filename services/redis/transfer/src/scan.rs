@@ -17,7 +17,10 @@ pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
         return Err(failure("the source's INFO does not list its databases"));
     }
     copy_libraries(link, target).await?;
-    let has_absolute_times = matches!(link.attempt(&["PEXPIRETIME", ""])?, Frame::Integer(_));
+    let has_absolute_times = match link.attempt(&["PEXPIRETIME", ""])? {
+        Frame::Integer(_) => true,
+        other => text(&other).starts_with("MOVED"),
+    };
     let mut progress = Progress::start();
     let mut copied = 0;
     for (db, _) in before.databases() {
@@ -31,7 +34,7 @@ pub(crate) async fn copy_keys(link: &mut Link, target: &mut Target) -> Result {
             };
             copy_page(link, target, keys, has_absolute_times).await?;
             copied += keys.len();
-            progress.show(format_args!("Copied {copied} of {} keys", before.keys()));
+            progress.show(format_args!("{}Copied {copied} of {} keys", target.label, before.keys()));
             next = Some(text(cursor)).filter(|cursor| cursor != "0");
         }
     }

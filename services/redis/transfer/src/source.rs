@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -19,12 +20,13 @@ const BUFFER_BYTES: usize = 256 << 10;
 const MAX_LINE_BYTES: u64 = 4096;
 
 /// A server to copy from. It does not implement `Debug`, since it holds a password.
+#[derive(Clone)]
 pub struct Source {
     host: String,
     port: u16,
     /// The arguments of `AUTH`.
     credentials: Vec<Vec<u8>>,
-    tls: Option<quorate_tls::Client>,
+    tls: Option<Arc<quorate_tls::Client>>,
 }
 
 impl Source {
@@ -62,8 +64,17 @@ impl Source {
             host: host.trim_matches(['[', ']']).into(),
             port,
             credentials: words.map(|word| percent_decode_str(word).collect()).collect(),
-            tls: tls.transpose().map_err(|error| failure(error.to_string()))?,
+            tls: tls.transpose().map_err(|error| failure(error.to_string()))?.map(Arc::new),
         })
+    }
+
+    /// Returns another node of the same cluster, with the same login.
+    pub(crate) fn at(&self, (host, port): (String, u16)) -> Source {
+        Source { host, port, ..self.clone() }
+    }
+
+    pub(crate) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
     }
 
     pub(crate) fn connect(&self) -> Result<Link> {

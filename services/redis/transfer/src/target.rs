@@ -1,98 +1,189 @@
-//! The cache that is being filled, in its import mode.
+//! The cache that is being filled: routes a source's commands to the imports of its shards.
 //!
-//! Commands go in batches, as numbered steps of `TRANSFER`, which are repeated when an answer is lost.
-//! Only an import that succeeds ends the mode.
+//! Each primary of a source has its own copy of the `Target`. The streams of different primaries have no order
+//! among each other, which is harmless only while each keeps to its own slots. So a command that reaches
+//! beyond them ends the import.
 
-use std::hash::{BuildHasher, RandomState};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::join_all;
 use quorate_api::proto::quorate as pb;
-use quorate_client::{Client, ClientError};
-use quorate_resp::{Frame, encode_request, split_request};
-use quorate_table::DATABASES;
-use tonic::Code;
+use quorate_client::Client;
+use quorate_table::{DATABASES, key_slot};
+use tokio::sync::Mutex;
 
-use crate::replies::{Info, Result, failure, quoted, text};
+use crate::import::{Import, name};
+use crate::replies::{Result, failure, quoted};
+use crate::slots::{Layout, Slots};
 
-/// A batch is sent once it has this size. It exceeds `PIECE_BYTES` only if it contains a large command.
-const BATCH_BYTES: usize = 256 << 10;
-const PIECE_BYTES: usize = 512 << 10;
-
-/// How long a request to the cache is retried: longer than a failover, but shorter than a source waits for a
-/// silent replica.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-pub(crate) struct Target {
+struct Shared {
     client: Client,
-    id: u32,
-    attempt: String,
-    steps: u64,
-    batch: Vec<u8>,
-    /// The database that is selected at the end of `batch`.
-    selected: Option<u64>,
-    /// The result of [`Target::lacks_hsetex`], while it is valid.
-    lacks_hsetex: Option<bool>,
+    cache: pb::Cache,
+    layout: Layout,
+    imports: Vec<Mutex<Import>>,
+    is_cancelled: AtomicBool,
+}
+
+#[derive(Clone)]
+pub(crate) struct Target {
+    shared: Arc<Shared>,
     /// The database of the commands that follow.
     pub db: u64,
+    /// The slots of the source's primary, if there are several.
+    pub scope: Option<Slots>,
+    /// Precedes the lines of progress.
+    pub label: String,
+}
+
+/// Figures of all shards together.
+#[derive(Default)]
+pub(crate) struct Totals {
+    pub keys: u64,
+    pub limit_bytes: u64,
+}
+
+async fn find(client: &Client, id: u32) -> Result<pb::Cache> {
+    let caches = client.read(&pb::CacheListRequest::default()).await?.caches;
+    match caches.into_iter().find(|cache| cache.id == id) {
+        None => Err(failure("the cache has been deleted")),
+        Some(cache) if cache.resharding.is_some() => {
+            Err(failure("the cache is being resharded: wait for the end"))
+        }
+        Some(cache) => Ok(cache),
+    }
 }
 
 impl Target {
-    pub fn new(client: &Client, id: u32) -> Target {
-        let attempt = format!("{:016x}", RandomState::new().hash_one(id));
-        Target {
-            client: client.without_end(),
-            id,
-            attempt,
-            steps: 0,
-            batch: Vec::new(),
-            selected: None,
-            lacks_hsetex: None,
-            db: 0,
+    pub async fn new(client: &Client, id: u32) -> Result<Target> {
+        let client = client.without_end();
+        let cache = find(&client, id).await?;
+        let layout = Layout::of(&cache);
+        let mut imports = Vec::new();
+        for group in &layout.groups {
+            let import = Import::new(&client, *group);
+            if layout.is_sharded() {
+                import.await_slots().await?;
+            }
+            imports.push(Mutex::new(import));
         }
+        let shared = Arc::new(Shared { client, cache, layout, imports, is_cancelled: false.into() });
+        Ok(Target { shared, db: 0, scope: None, label: String::new() })
     }
 
     /// Stops any other import and deletes all keys, if the cache meets `condition`: `new`, `empty` or `any`.
     pub async fn begin(&self, condition: &str) -> Result {
-        self.execute(&["TRANSFER", "OPEN", &self.attempt, condition].map(str::as_bytes)).await.map(drop)
+        let Shared { client, cache, imports, .. } = &*self.shared;
+        for (index, import) in imports.iter().enumerate() {
+            // Only the first shard decides whether the cache has had a password.
+            let own = if index > 0 && condition == "new" { "any" } else { condition };
+            let begun = import.lock().await.begin(own).await;
+            if begun.is_err() && condition == "empty" {
+                // The shards before it have lost nothing, so they can serve again.
+                close(&imports[..index]).await?;
+            }
+            begun?;
+        }
+        // No migration begins during an import, but one may have begun just before.
+        match find(client, cache.id).await?.migrations == cache.migrations {
+            true => Ok(()),
+            false => Err(failure("the cache has just been resharded: begin again")),
+        }
     }
 
-    /// Ends the import mode together with the last batch, and returns the number of keys before that batch.
-    pub async fn finish(mut self) -> Result<u64> {
-        let keys = self.info().await?.keys();
-        self.send("CLOSE").await.and(Ok(keys))
+    /// Ends the import mode together with the last batches, and returns the number of keys before those.
+    pub async fn finish(self) -> Result<u64> {
+        let keys = self.totals().await?.keys;
+        close(&self.shared.imports).await.and(Ok(keys))
     }
 
-    pub async fn info(&self) -> Result<Info> {
-        self.execute(&[b"INFO"]).await.map(Info)
+    /// Makes all copies of this target fail from now on.
+    pub fn cancel(&self) {
+        self.shared.is_cancelled.store(true, Ordering::Relaxed);
+    }
+
+    pub async fn totals(&self) -> Result<Totals> {
+        let mut totals = Totals::default();
+        for import in &self.shared.imports {
+            let info = import.lock().await.info().await?;
+            totals.keys = totals.keys.saturating_add(info.keys());
+            totals.limit_bytes =
+                totals.limit_bytes.saturating_add(info.number("maxmemory").unwrap_or(u64::MAX));
+        }
+        Ok(totals)
     }
 
     /// Returns true if the cache's leader runs release 0.4. No field has a TTL then.
     pub async fn lacks_hsetex(&mut self) -> Result<bool> {
-        if let Some(known) = self.lacks_hsetex {
-            return Ok(known);
-        }
-        self.flush().await?;
-        // A cache that has the command refuses the number of arguments.
-        let is_unknown = match self.execute(&[b"HSETEX"]).await {
-            Err(ClientError::Input(why)) => why.starts_with("unknown command"),
-            outcome => outcome.map(|_| false)?,
-        };
-        self.lacks_hsetex = Some(is_unknown);
-        Ok(is_unknown)
+        self.shared.imports[0].lock().await.lacks_hsetex().await
     }
 
+    pub fn check_database(&self, db: u64) -> Result {
+        let why = match db {
+            1.. if self.shared.layout.is_sharded() => "a sharded cache has only database 0".to_owned(),
+            _ if db >= u64::from(DATABASES) => format!("a cache has only {DATABASES}"),
+            _ => return Ok(()),
+        };
+        Err(failure(format!("the source uses database {db}, but {why}")))
+    }
+
+    /// Takes a command whose name is in upper case.
     pub async fn push(&mut self, args: &[&[u8]]) -> Result {
-        check_database(self.db)?;
-        if self.lacks_hsetex == Some(true) && may_expire_fields(args) {
-            // The cluster may have been upgraded meanwhile.
-            self.lacks_hsetex = None;
+        self.check_database(self.db)?;
+        let layout = &self.shared.layout;
+        if !layout.is_sharded() && self.scope.is_none() {
+            return self.push_to(0, args).await;
         }
-        if self.selected.replace(self.db) != Some(self.db) {
-            encode_request(&["SELECT", &self.db.to_string()], &mut self.batch);
+        let keys = quorate_commands::keys_of(args);
+        if let Some(key) = keys.iter().find(|key| self.scope.as_ref().is_some_and(|it| !it.has_key(key))) {
+            return Err(failure(format!(
+                "the key {} is outside the slots of this primary: the source is migrating slots",
+                quoted(key)
+            )));
         }
-        encode_request(args, &mut self.batch);
-        if self.batch.len() > BATCH_BYTES { self.flush().await } else { Ok(()) }
+        let Some(first) = keys.first() else { return self.push_keyless(args).await };
+        if !layout.is_sharded() || keys[1..].iter().all(|key| key_slot(key) == key_slot(first)) {
+            return self.push_to(layout.index_of(first), args).await;
+        }
+        let width = match args[0] {
+            b"DEL" | b"UNLINK" => 1,
+            b"MSET" => 2,
+            _ => {
+                return Err(failure(format!(
+                    "a sharded cache cannot take {}, whose keys are in different slots: give them a common hash tag",
+                    name(args)
+                )));
+            }
+        };
+        for words in args[1..].chunks(width) {
+            self.push_to(layout.index_of(words[0]), &[&args[..1], words].concat()).await?;
+        }
+        Ok(())
+    }
+
+    async fn push_keyless(&self, args: &[&[u8]]) -> Result {
+        match *args {
+            // Every primary loads the same libraries.
+            [b"FUNCTION", action, .., code] if action.eq_ignore_ascii_case(b"LOAD") => {
+                self.push_to(0, &[b"FUNCTION", b"LOAD", b"REPLACE", code]).await
+            }
+            [b"FLUSHALL" | b"FLUSHDB" | b"SWAPDB" | b"FUNCTION", ..] if self.scope.is_some() => Err(failure(
+                format!("{} at one primary would also affect the data of the others", name(args)),
+            )),
+            [b"FLUSHALL" | b"FLUSHDB", ..] => {
+                for index in 0..self.shared.imports.len() {
+                    self.push_to(index, args).await?;
+                }
+                Ok(())
+            }
+            _ => self.push_to(0, args).await,
+        }
+    }
+
+    async fn push_to(&self, index: usize, args: &[&[u8]]) -> Result {
+        let mut import = self.shared.imports[index].lock().await;
+        self.check_cancelled()?;
+        import.push(self.db, args).await
     }
 
     /// Replaces a key by a payload of `DUMP`.
@@ -102,100 +193,27 @@ impl Target {
     }
 
     pub async fn flush(&mut self) -> Result {
-        if self.batch.is_empty() { Ok(()) } else { self.send("RUN").await }
+        self.check_cancelled()?;
+        let flushes = Vec::from_iter(self.shared.imports.iter().map(flush));
+        join_all(flushes).await.into_iter().collect()
     }
 
-    async fn send(&mut self, action: &str) -> Result {
-        let mut pieces = self.batch.chunks(PIECE_BYTES);
-        let last = pieces.next_back().unwrap_or_default();
-        let mut steps = Vec::from_iter(pieces.map(|piece| ("HOLD", piece)));
-        steps.push((action, last));
-        for (action, piece) in steps {
-            self.steps += 1;
-            let number = self.steps.to_string();
-            self.execute(&[
-                b"TRANSFER",
-                action.as_bytes(),
-                self.attempt.as_bytes(),
-                number.as_bytes(),
-                piece,
-            ])
-            .await?;
-        }
-        self.batch.clear();
-        self.selected = None;
-        Ok(())
-    }
-
-    /// Repeats a request until the cache has answered it.
-    async fn execute(&self, args: &[&[u8]]) -> Result<String> {
-        let mut requests = Vec::new();
-        encode_request(args, &mut requests);
-        let request = pb::CacheExecuteRequest { id: self.id, routed: false, requests: requests.into() };
-        let begun = Instant::now();
-        let replies = loop {
-            match self.client.read(&request).await.map(|answer| answer.replies) {
-                outcome if begun.elapsed() > RETRY_TIMEOUT => break outcome?,
-                Ok(replies) if replies.starts_with(b"-MASTERDOWN") || replies.starts_with(b"-LOADING") => {}
-                Err(error) if is_transient(&error) => {}
-                outcome => break outcome?,
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        };
-        match Frame::parse(&replies) {
-            Ok(Some((error @ Frame::Error(_), _))) => Err(failure(self.explain(&text(&error)))),
-            Ok(Some((reply, _))) => Ok(text(&reply)),
-            _ => Err(failure("the cache has not replied")),
-        }
-    }
-
-    fn explain(&self, error: &str) -> String {
-        match Vec::from_iter(error.split(' '))[..] {
-            ["OOM", ..] | ["REFUSED", _, "OOM", ..] => {
-                "the data does not fit into the cache: give it more with --memory".into()
-            }
-            ["REFUSED", offset, ref why @ ..] => {
-                let request = offset.parse().ok().and_then(|offset: usize| self.batch.get(offset..));
-                let mut args = Vec::new();
-                split_request(request.unwrap_or_default(), &mut args);
-                let why = why.join(" ");
-                format!(
-                    "the cache cannot take {}: {}",
-                    name(&args),
-                    why.split(", with args").next().unwrap_or(&why)
-                )
-            }
-            _ => error.trim_start_matches("ERR ").into(),
+    fn check_cancelled(&self) -> Result {
+        match self.shared.is_cancelled.load(Ordering::Relaxed) {
+            true => Err(failure("the import was cancelled")),
+            false => Ok(()),
         }
     }
 }
 
-fn may_expire_fields(args: &[&[u8]]) -> bool {
-    let prefixes = ["RESTORE", "HSETEX", "HGETEX", "HEXPIRE", "HPEXPIRE"];
-    args.first().is_some_and(|command| prefixes.iter().any(|it| command.starts_with(it.as_bytes())))
+async fn flush(import: &Mutex<Import>) -> Result {
+    import.lock().await.flush().await
 }
 
-pub(crate) fn check_database(db: u64) -> Result {
-    if db >= u64::from(DATABASES) {
-        return Err(failure(format!("the source uses database {db}, but a cache has only {DATABASES}")));
+/// The first shard is closed last, so it shows whether an import is unfinished.
+async fn close(imports: &[Mutex<Import>]) -> Result {
+    for import in imports.iter().rev() {
+        import.lock().await.close().await?;
     }
     Ok(())
-}
-
-/// Returns a command's name and key, without its values.
-pub(crate) fn name(args: &[&[u8]]) -> String {
-    match args {
-        [b"EVAL", ..] | [] => "a script".into(),
-        [command] => command.escape_ascii().to_string(),
-        [command, key, ..] => format!("{} {}", command.escape_ascii(), quoted(key)),
-    }
-}
-
-fn is_transient(error: &ClientError) -> bool {
-    use Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
-    matches!(
-        error,
-        ClientError::Unreachable(_)
-            | ClientError::Refused { code: Cancelled | DeadlineExceeded | Unavailable | Unknown, .. }
-    )
 }

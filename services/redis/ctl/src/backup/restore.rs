@@ -7,13 +7,18 @@ use quorate_api::proto::quorate as pb;
 use quorate_backup::{Result, Task, sealed};
 use quorate_cli::incomplete;
 use quorate_client::ClientError;
-use quorate_transfer::backup::{Execute, Restore, load_journal, seal_if_unused};
+use quorate_transfer::Layout;
+use quorate_transfer::backup::{CacheRestore, Execute, seal_if_unused};
 
-use super::save::{execute, find_cache};
+use super::fetch::{execute, find_cache};
 
 pub fn parse_port(text: &str) -> Result<(String, u16), &'static str> {
     let parsed = text.split_once('=').and_then(|(name, port)| Some((name.into(), port.parse().ok()?)));
     parsed.ok_or("write NAME=PORT")
+}
+
+pub fn parse_shards(text: &str) -> Result<(String, u16), &'static str> {
+    parse_port(text).map_err(|_| "write NAME=NUMBER")
 }
 
 /// `chosen` is the port from `--cache-port`.
@@ -32,8 +37,11 @@ pub(super) fn cache(task: &Task<'_>, saved: pb::CacheSettings, chosen: Option<u3
 /// Deletes the existing cache if it has no keys, functions, password or users. Returns the port that it had.
 fn delete_if_unused(task: &Task<'_>) -> Result<Option<u32>> {
     let session = task.session;
-    let Some(pb::Cache { id, settings, .. }) = find_cache(session, task.name)? else { return Ok(None) };
-    if !seal_if_unused(&|requests| execute(session, id, requests))? {
+    let Some(pb::Cache { id, settings, shards, .. }) = find_cache(session, task.name)? else {
+        return Ok(None);
+    };
+    // Several shards cannot be checked and sealed in one step.
+    if shards.len() > 1 || !seal_if_unused(&|requests| execute(session, id, requests))? {
         return Ok(None);
     }
     session.call(&pb::CacheDeleteRequest { id })?;
@@ -45,13 +53,15 @@ fn delete_if_unused(task: &Task<'_>) -> Result<Option<u32>> {
 fn fill(task: &Task<'_>, saved: pb::CacheSettings, port: u32) -> Result<()> {
     let session = task.session;
     let wanted = |complete| Some(pb::CacheSettings { port, complete, ..saved });
-    let pb::Cache { id, settings, .. } = find_or_create(task, wanted(false))?;
+    let cache @ pb::Cache { id, settings, .. } = find_or_create(task, wanted(false))?;
     let set = |complete| session.call(&pb::CacheSetRequest { id, settings: wanted(complete) }).map(drop);
-    let execute: Execute = &|requests| execute(session, id, requests);
-    match Restore::begin(execute, &task.entry.sha256)? {
+    let layout = Layout::of(&cache);
+    let closures = Vec::from_iter(layout.groups.iter().map(|&id| move |it: &[u8]| execute(session, id, it)));
+    let executors = Vec::from_iter(closures.iter().map(|closure| closure as Execute));
+    match CacheRestore::begin(&layout, &executors, &task.entry.sha256)? {
         Some(restore) => {
             set(false)?;
-            restore.send(&load_journal(&|sink| sealed::for_each_part(&task.file, sink))?)?;
+            restore.send(&|sink| sealed::for_each_part(&task.file, sink))?;
         }
         None if settings.unwrap_or_default().complete => return task.restored_before(),
         None => {}
@@ -67,7 +77,9 @@ fn find_or_create(task: &Task<'_>, settings: Option<pb::CacheSettings>) -> Resul
     });
     match found {
         Err(error) if error.says(" port") => {
-            Err(ClientError::Input(format!("{error} (see --cache-port {}=PORT)", task.name)))
+            let has_memcached = settings.and_then(|it| it.options).is_some_and(|it| it.memcached_port != 0);
+            let other = if has_memcached { " and --cache-memcached-port" } else { "" };
+            Err(ClientError::Input(format!("{error} (see --cache-port {}=PORT{other})", task.name)))
         }
         found => found?.ok_or_else(|| incomplete("cache")),
     }

@@ -1,69 +1,35 @@
-//! Fetches the journal of a cache, for a backup and for `quorate cache save`.
+//! Saves a cache, for a backup and for `quorate cache save`.
 
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use quorate_api::proto::quorate as pb;
 use quorate_backup::session::Session;
 use quorate_backup::{Location, Result, Run, create_private, failed, sealed, sync_dir};
 use quorate_cli::{Context, counted};
 use quorate_client::{ClientError, Connection};
-use quorate_transfer::backup::{Baseline, Dialect, Execute, Sink, await_commit, load_journal, write_rdb_in};
+use quorate_transfer::backup::{
+    Baseline, Dialect, Execute, RdbFile, archive, has_expiring_fields, load_journal, write_rdb_in,
+};
 use serde_json::json;
-use tonic::Status;
+
+use super::fetch::{execute, fetch, find_cache, refresh};
 
 const SCANNED: &str =
     "the durability is none, so the keys are read with SCAN and DUMP, and not at one moment";
 
-pub(super) fn find_cache(session: &Session, name: &str) -> Result<Option<pb::Cache>> {
-    Ok(session.call(&pb::CacheListRequest::default())?.caches.into_iter().find(|cache| cache.name == name))
-}
-
-/// Sends the RESP-encoded `requests` to the cache `id`, and returns the replies. The requests may be
-/// retried, so they must be idempotent.
-pub(super) fn execute(session: &Session, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
-    session.retry(|connection| execute_once(session, connection, id, requests))
-}
-
-fn execute_once(session: &Session, connection: &Connection, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
-    let request = pb::CacheExecuteRequest { id, routed: false, requests: Bytes::copy_from_slice(requests) };
-    let replies = session.wait(connection, connection.call(&request))?.replies;
-    if replies.starts_with(b"-MASTERDOWN") || replies.starts_with(b"-LOADING") {
-        return Err(connection.refused(&Status::unavailable("the cache has no leader that serves it")));
-    }
-    session.advance((requests.len() + replies.len()) as u64);
-    Ok(replies.into())
-}
-
-/// Streams a point-in-time copy of the journal of cache `id` to `sink`. It includes all acknowledged
-/// writes.
-pub(super) fn fetch_journal(session: &Session, connection: &Connection, id: u32, sink: Sink) -> Result<()> {
-    await_commit(&|requests| execute_once(session, connection, id, requests))?;
-    let mut request = pb::CacheSaveRequest { id, from: Bytes::new() };
-    loop {
-        let part = session.wait(connection, connection.call(&request))?;
-        sink(&part.data)?;
-        session.advance(part.data.len() as u64);
-        if part.next.is_empty() {
-            return Ok(());
-        }
-        request.from = part.next;
-    }
-}
-
-/// Saves the journal of the cache `name` to `path`, and returns its entry for the manifest. Returns
+/// Saves the cache `name` to `path`, and returns its entry for the manifest. Returns
 /// `None` if an import into the cache is unfinished.
 pub fn cache(run: &Run<'_>, name: &str, path: &Location) -> Result<Option<pb::BackupEntry>> {
     let cache = find_cache(run.session, name)?.filter(|it| it.settings.unwrap_or_default().complete);
-    let id = cache.ok_or_else(|| ClientError::Input("it was deleted during the run".into()))?.id;
-    let execute: Execute = &|requests| execute(run.session, id, requests);
+    let cache = cache.ok_or_else(|| ClientError::Input("it was deleted during the run".into()))?;
+    let execute: Execute = &|requests| execute(run.session, cache.id, requests);
     let Some(baseline) = Baseline::take(execute)? else { return Ok(None) };
     run.session.retry(|connection| {
         let mut file = sealed::Writer::create(path)?;
         let mut size = 0;
-        fetch_journal(run.session, connection, id, &mut |part| {
+        fetch(run.session, connection, &cache, &mut |part| {
             size += part.len() as u64;
             file.write(part)
         })?;
@@ -105,9 +71,15 @@ fn write_file(session: &Session, cache: &pb::Cache, path: &Path, dialect: Dialec
     let execute: Execute = &|requests| execute(session, cache.id, requests);
     let unfinished = || ClientError::Input(format!("an import into the cache {} is unfinished", cache.name));
     let baseline = Baseline::take(execute)?.ok_or_else(unfinished)?;
+    if !cache.shards.is_empty() {
+        let keys = session.retry(|connection| {
+            _ = fs::remove_file(path);
+            write_shards(session, connection, &refresh(session, cache)?, path, dialect)
+        })?;
+        return baseline.check(execute, false).map(|()| keys);
+    }
     let mut file = create_private(path)?;
-    let table = session
-        .retry(|connection| load_journal(&|sink| fetch_journal(session, connection, cache.id, sink)))?;
+    let table = session.retry(|connection| load_journal(&|sink| fetch(session, connection, cache, sink)))?;
     let volatile = cache.settings.unwrap_or_default().volatile.then_some(execute);
     volatile.inspect(|_| session.warn(SCANNED));
     let keys = write_rdb_in(dialect, &table, volatile, &mut |bytes| {
@@ -116,4 +88,59 @@ fn write_file(session: &Session, cache: &pb::Cache, path: &Path, dialect: Dialec
     baseline.check(execute, volatile.is_some())?;
     file.sync_all().map_err(failed(path.display()))?;
     Ok(keys)
+}
+
+/// Holds one shard in memory at a time.
+fn write_shards(
+    session: &Session,
+    connection: &Connection,
+    cache: &pb::Cache,
+    path: &Path,
+    dialect: Dialect,
+) -> Result<u64> {
+    let mut is_expiring = false;
+    for shard in cache.shards.iter().filter(|shard| !shard.slots.is_empty()) {
+        match has_expiring_fields(&|requests| execute(session, shard.id, requests)) {
+            // A resharding has just removed the shard.
+            Err(error) if error.says("cache not found") => {}
+            answer => is_expiring |= answer?,
+        }
+    }
+    let mut file = create_private(path)?;
+    let mut write = |bytes: &[u8]| file.write_all(bytes).map_err(failed(path.display()));
+    let mut rdb = RdbFile::begin(is_expiring.then_some(dialect), &mut write);
+    let is_volatile = cache.settings.unwrap_or_default().volatile;
+    let mut is_first = true;
+    archive::for_each_section(&|sink| fetch(session, connection, cache, sink), &mut |table, slots| {
+        if std::mem::take(&mut is_first) {
+            rdb.add_functions(table);
+        }
+        if is_volatile { Ok(()) } else { rdb.add_keys(table, slots) }
+    })?;
+    if is_volatile {
+        scan_shards(session, cache, &mut rdb)?;
+    }
+    let keys = rdb.finish()?;
+    file.sync_all().map_err(failed(path.display()))?;
+    Ok(keys)
+}
+
+fn scan_shards(session: &Session, cache: &pb::Cache, rdb: &mut RdbFile<'_>) -> Result<()> {
+    let check = || match cache.resharding.is_none() && refresh(session, cache)?.migrations == cache.migrations
+    {
+        true => Ok(()),
+        false => Err(ClientError::Input(
+            "under the durability none, a cache cannot be saved during a resharding".into(),
+        )),
+    };
+    check()?;
+    session.warn(SCANNED);
+    for shard in &cache.shards {
+        let execute: Execute = &|requests| execute(session, shard.id, requests);
+        let importing = || ClientError::Input("an import into the cache has begun while it was saved".into());
+        let baseline = Baseline::take(execute)?.ok_or_else(importing)?;
+        rdb.add_scanned(execute, true)?;
+        baseline.check(execute, true)?;
+    }
+    check()
 }

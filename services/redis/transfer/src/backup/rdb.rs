@@ -7,14 +7,18 @@ use quorate_table::{DATABASES, Db, SYSTEM, Table, Value};
 
 use super::{Execute, Result, Sink, call, unexpected};
 use crate::replies::{failure, text};
+use crate::slots::Slots;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-struct Output<'a> {
+const FIRST_EXPIRING_FIELD: &str = "the cache got its first expiring field while it was saved: try again";
+
+pub struct RdbFile<'a> {
     writer: Writer,
     buffer: Vec<u8>,
     sink: Sink<'a>,
     keys: u64,
+    takes_expiring_fields: bool,
 }
 
 /// Writes the functions and keys of a table, and returns the number of keys. The journal of a `volatile`
@@ -25,38 +29,69 @@ pub fn write_rdb(table: &Table, volatile: Option<Execute>, sink: Sink) -> Result
 
 /// Like [`write_rdb`]. The dialect matters only if there are expiring fields.
 pub fn write_rdb_in(dialect: Dialect, table: &Table, volatile: Option<Execute>, sink: Sink) -> Result<u64> {
-    let mut buffer = Vec::new();
-    let has_expiring_fields = match volatile {
-        Some(execute) => call(execute, &[&[b"INFO", b"keyspace"]])?
-            .iter()
-            .map(text)
-            .any(|info| info.split("keys_with_volatile_items=").skip(1).any(|count| !count.starts_with('0'))),
-        None => (0..DATABASES).any(|db| table.expiring_hashes(db) > 0),
-    };
-    let writer = if has_expiring_fields {
-        Writer::with_expiring_fields(dialect, &mut buffer)
-    } else {
-        Writer::new(&mut buffer)
-    };
-    let mut output = Output { writer, buffer, sink, keys: 0 };
-    if let Some(Value::Hash(libraries)) = table.get(SYSTEM, b"functions").map(|entry| entry.value) {
-        libraries.iter().for_each(|(_, source)| output.writer.function(source, &mut output.buffer));
+    let is_expiring = volatile.map_or_else(|| Ok(has_expiring_hashes(table)), has_expiring_fields)?;
+    let mut file = RdbFile::begin(is_expiring.then_some(dialect), sink);
+    file.add_functions(table);
+    match volatile {
+        Some(execute) => file.add_scanned(execute, false)?,
+        None => file.add_keys(table, &Slots::all())?,
     }
-    for db in 0..DATABASES {
-        match volatile {
-            Some(execute) => output.scan(execute, db)?,
-            None => table.iter(db).try_for_each(|entry| {
-                output.writer.entry(db, entry, &mut output.buffer);
-                output.end_key()
-            })?,
-        }
-    }
-    output.writer.finish(&mut output.buffer);
-    (output.sink)(&output.buffer)?;
-    Ok(output.keys)
+    file.finish()
 }
 
-impl Output<'_> {
+fn has_expiring_hashes(table: &Table) -> bool {
+    (0..DATABASES).any(|db| table.expiring_hashes(db) > 0)
+}
+
+/// Asks a running cache whether any field of a hash has a time of expiry.
+pub fn has_expiring_fields(execute: Execute) -> Result<bool> {
+    let info: String = call(execute, &[&[b"INFO", b"keyspace"]])?.iter().map(text).collect();
+    Ok(info.split("keys_with_volatile_items=").skip(1).any(|count| !count.starts_with('0')))
+}
+
+impl<'a> RdbFile<'a> {
+    /// The file can have expiring fields only if it has a dialect.
+    pub fn begin(dialect: Option<Dialect>, sink: Sink<'a>) -> Self {
+        let mut buffer = Vec::new();
+        let writer = match dialect {
+            Some(dialect) => Writer::with_expiring_fields(dialect, &mut buffer),
+            None => Writer::new(&mut buffer),
+        };
+        RdbFile { writer, buffer, sink, keys: 0, takes_expiring_fields: dialect.is_some() }
+    }
+
+    pub fn add_functions(&mut self, table: &Table) {
+        if let Some(Value::Hash(libraries)) = table.get(SYSTEM, b"functions").map(|entry| entry.value) {
+            libraries.iter().for_each(|(_, source)| self.writer.function(source, &mut self.buffer));
+        }
+    }
+
+    pub fn add_keys(&mut self, table: &Table, slots: &Slots) -> Result<()> {
+        if !self.takes_expiring_fields && has_expiring_hashes(table) {
+            return Err(failure(FIRST_EXPIRING_FIELD));
+        }
+        for db in 0..DATABASES {
+            for entry in table.iter(db).filter(|entry| slots.has_key(entry.key)) {
+                self.writer.entry(db, entry, &mut self.buffer);
+                self.end_key()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the keys of a running cache, or of one shard.
+    pub fn add_scanned(&mut self, execute: Execute, is_shard: bool) -> Result<()> {
+        let databases = if is_shard { 1 } else { DATABASES };
+        (0..databases).try_for_each(|db| self.scan(execute, db))
+    }
+
+    /// Returns the number of keys.
+    pub fn finish(mut self) -> Result<u64> {
+        self.writer.finish(&mut self.buffer);
+        (self.sink)(&self.buffer)?;
+        Ok(self.keys)
+    }
+
     fn end_key(&mut self) -> Result<()> {
         self.keys += 1;
         if self.buffer.len() >= BUFFER_BYTES {
@@ -120,9 +155,7 @@ impl Output<'_> {
 
 fn unwritable(error: RdbError) -> ClientError {
     match error {
-        RdbError::Version(_) => {
-            failure("the cache got its first expiring field while it was saved: try again")
-        }
+        RdbError::Version(_) => failure(FIRST_EXPIRING_FIELD),
         _ => unexpected(),
     }
 }

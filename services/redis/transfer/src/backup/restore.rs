@@ -1,17 +1,24 @@
 //! Sends a table to a new cache as batches of edits, with the command `TRANSFER`.
 
 use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant};
 
 use quorate_client::ClientError;
 use quorate_resp::Frame;
 use quorate_table::{BatchWriter, DATABASES, Db, Edit, Entry, Mutation, SYSTEM, Table, Value};
 
-use super::{Execute, Result, call};
-use crate::replies::text;
+use super::archive::for_each_section;
+use super::{Execute, Result, Sink, call};
+use crate::replies::{NOT_READY, failure, text};
+use crate::slots::Layout;
 
 /// A batch is sent once it has this size. It exceeds `PIECE_BYTES` only if it contains a large element.
 const BATCH_BYTES: usize = 192 << 10;
 const PIECE_BYTES: usize = 256 << 10;
+
+/// How long a new shard may take to receive its slots.
+const READY_TIMEOUT: Duration = Duration::from_secs(45);
+const READY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns true if a cache has no keys, functions, password or users. It then refuses its clients' writes, so
 /// that it can be deleted without losing one.
@@ -30,6 +37,72 @@ pub fn seal_if_unused(execute: Execute) -> Result<bool> {
     }
 }
 
+/// The restore of all groups of a cache. The saved cache may have had any other number of shards.
+pub struct CacheRestore<'a> {
+    layout: &'a Layout,
+    /// `None` for a shard that an earlier attempt has finished.
+    groups: Vec<Option<Restore<'a>>>,
+}
+
+impl<'a> CacheRestore<'a> {
+    /// Like [`Restore::begin`]. `executors` has one entry for each group of the layout.
+    pub fn begin(layout: &'a Layout, executors: &[Execute<'a>], origin: &[u8]) -> Result<Option<Self>> {
+        let mut groups = Vec::new();
+        for execute in executors.iter().copied() {
+            if layout.is_sharded() {
+                await_slots(execute)?;
+            }
+            match Restore::begin(execute, origin)? {
+                // The first shard finishes last.
+                None if groups.is_empty() => return Ok(None),
+                group => groups.push(group),
+            }
+        }
+        Ok(Some(CacheRestore { layout, groups }))
+    }
+
+    /// `read` must pass the saved bytes to the sink that it is given.
+    pub fn send(mut self, read: &dyn Fn(Sink) -> Result<()>) -> Result<()> {
+        let mut hidden: Option<Vec<u8>> = None;
+        for_each_section(read, &mut |table, slots| {
+            if let (None, Some(Some(first))) = (&hidden, self.groups.first_mut()) {
+                // The batch is still empty, and is never sent while it collects the hidden database.
+                table.iter(SYSTEM).try_for_each(|entry| first.add(SYSTEM, entry))?;
+                hidden = Some(first.batch.take().to_vec());
+            }
+            for db in 0..DATABASES {
+                table
+                    .iter(db)
+                    .filter(|entry| slots.has_key(entry.key))
+                    .try_for_each(|it| self.add(db, it))?;
+            }
+            Ok(())
+        })?;
+        let hidden = hidden.unwrap_or_default();
+        self.groups.iter_mut().flatten().try_for_each(|group| group.flush(b"APPLY"))?;
+        self.groups.iter_mut().rev().flatten().try_for_each(|group| group.send_batch(b"FINISH", &hidden))
+    }
+
+    fn add(&mut self, db: Db, entry: Entry) -> Result<()> {
+        if db != 0 && self.layout.is_sharded() {
+            return Err(failure(format!("it uses database {db}, but a sharded cache has only database 0")));
+        }
+        self.groups[self.layout.index_of(entry.key)].as_mut().map_or(Ok(()), |group| group.add(db, entry))
+    }
+}
+
+fn await_slots(execute: Execute) -> Result<()> {
+    let begun = Instant::now();
+    while call(execute, &[&[b"SHARD", b"READY"]])? != [Frame::Integer(1)] {
+        if begun.elapsed() > READY_TIMEOUT {
+            return Err(failure(NOT_READY));
+        }
+        std::thread::sleep(READY_INTERVAL);
+    }
+    Ok(())
+}
+
+/// The restore of one group.
 pub struct Restore<'a> {
     execute: Execute<'a>,
     attempt: [u8; 8],
@@ -89,6 +162,10 @@ impl<'a> Restore<'a> {
 
     fn flush(&mut self, action: &[u8]) -> Result<()> {
         let batch = self.batch.take();
+        self.send_batch(action, &batch)
+    }
+
+    fn send_batch(&mut self, action: &[u8], batch: &[u8]) -> Result<()> {
         let mut pieces = batch.chunks(PIECE_BYTES);
         let last = pieces.next_back().unwrap_or_default();
         pieces.try_for_each(|piece| self.step(b"PIECE", piece))?;

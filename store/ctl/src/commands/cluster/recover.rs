@@ -47,6 +47,9 @@ impl Recover {
         let groups = Vec::from_iter(plan.groups.iter().map(group));
         let mut json = json!({ "applied": self.apply, "lost": plan.lost, "groups": groups });
         let mut lines = sentences(&plan, &names);
+        if plan.groups.iter().any(|group| group.kind == "cache") {
+            lines.extend(of_cache_shards(context, &plan).await);
+        }
         if !self.apply && !plan.groups.is_empty() {
             let losses = lost_objects(context, &plan).await?;
             json["losses"] = losses.json();
@@ -139,12 +142,24 @@ fn sentences(plan: &pb::RecoverResponse, names: &Names) -> Vec<String> {
         lines.push("Every keyspace, bucket, cache, shard and volume has a majority".into());
     }
     lines.extend(of_topics(plan).into_iter().map(String::from));
-    if with_fate(plan, Fate::Lost).any(|group| group.kind == "cache") {
+    if with_fate(plan, Fate::Lost).any(|group| group.kind == "cache" && !group.name.contains('.')) {
         lines.push(
             "After the recovery, `quorate cache delete` frees the name and port of a lost cache".into(),
         );
     }
     lines
+}
+
+/// A failure is only reported, since the plan may have been applied.
+async fn of_cache_shards(context: &Context, plan: &pb::RecoverResponse) -> Vec<String> {
+    let is_lost = |name: &str| {
+        let group = plan.groups.iter().find(|group| group.kind == "cache" && group.name == name);
+        group.map(|group| group.fate() == Fate::Lost)
+    };
+    match context.client.read(&pb::CacheListRequest::default()).await {
+        Ok(listed) => quorate_redis_ctl::lost_slots(&listed.caches, &is_lost),
+        Err(error) => vec![format!("The slots of caches are unknown (see `quorate cache shards`): {error}")],
+    }
 }
 
 /// Returns sentences that explain how the recovery plan affects topics.

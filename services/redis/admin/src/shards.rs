@@ -1,0 +1,47 @@
+//! Describes the shards of a cache, and waits for them.
+
+use std::time::Duration;
+
+use quorate_api::proto::quorate as pb;
+use quorate_kv::{Directory, DirectoryEntry, ShardMap, SlotRange};
+use quorate_node::Cluster;
+use tonic::Status;
+
+use crate::caches::{service, unavailable};
+
+/// How long an operator's change waits to reach all shards. A shard that is down follows when it returns.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub fn describe(directory: &Directory, cache: u32) -> Vec<pb::CacheShard> {
+    let Some(map) = directory.shard_map(cache) else { return Vec::new() };
+    let range = |range: SlotRange| pb::SlotRange { first: range.first.into(), last: range.last.into() };
+    let shard = |(name, entry): (&str, &DirectoryEntry)| pb::CacheShard {
+        name: name.into(),
+        id: entry.id,
+        slots: map.slots_of(entry.id).map(range).collect(),
+        leader: 0,
+        replicas: entry.replicas.clone(),
+        joining: entry.joining.clone(),
+        leaving: entry.leaving.clone(),
+        memory_bytes: entry.settings.quota_bytes,
+    };
+    directory.cache_groups(cache).into_iter().map(shard).collect()
+}
+
+pub fn resharding(map: &ShardMap) -> Option<pb::CacheResharding> {
+    let (source, target) = map.migration.map_or((0, 0), |it| (it.source, it.target));
+    map.is_resharding().then(|| pb::CacheResharding { slots_to_move: map.slots_to_move(), source, target })
+}
+
+/// Waits until all shards serve their slots, and have the users and settings of the first.
+pub async fn prepare(cluster: &Cluster, cache: u32) -> Result<(), Status> {
+    if cluster.directory().shard_map(cache).is_none() {
+        return Ok(());
+    }
+    service(cluster)?.prepare_shards(cache).await.map_err(unavailable)
+}
+
+/// Like [`prepare`], after a change whose success must be reported in any case, such as a new password.
+pub async fn prepare_briefly(cluster: &Cluster, cache: u32) {
+    _ = tokio::time::timeout(SHARE_TIMEOUT, prepare(cluster, cache)).await;
+}

@@ -1,0 +1,145 @@
+//! Fetches the saved form of a cache: its journal, or those of its shards.
+//!
+//! A shard has all keys of a slot from before the directory routes the slot to it until after the directory
+//! routes it elsewhere. So a journal counts for the slots that its shard had both before and after its
+//! checkpoint was taken. Slots that moved in between are fetched from their new shard.
+
+use bytes::Bytes;
+use quorate_api::proto::quorate as pb;
+use quorate_backup::Result;
+use quorate_backup::session::Session;
+use quorate_client::{ClientError, Connection};
+use quorate_transfer::Slots;
+use quorate_transfer::backup::{Sink, archive, await_commit};
+use tonic::Status;
+
+pub(super) fn find_cache(session: &Session, name: &str) -> Result<Option<pb::Cache>> {
+    Ok(session.call(&pb::CacheListRequest::default())?.caches.into_iter().find(|cache| cache.name == name))
+}
+
+pub(super) fn refresh(session: &Session, cache: &pb::Cache) -> Result<pb::Cache> {
+    let found = find_cache(session, &cache.name)?.filter(|found| found.id == cache.id);
+    found.ok_or_else(|| ClientError::Input("the cache was deleted while it was saved".into()))
+}
+
+/// Sends the RESP-encoded `requests` to the group `id`, and returns the replies. The requests may be retried,
+/// so they must be idempotent.
+pub(super) fn execute(session: &Session, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
+    session.retry(|connection| execute_once(session, connection, id, requests))
+}
+
+fn execute_once(session: &Session, connection: &Connection, id: u32, requests: &[u8]) -> Result<Vec<u8>> {
+    let request = pb::CacheExecuteRequest { id, routed: false, requests: Bytes::copy_from_slice(requests) };
+    let replies = session.wait(connection, connection.call(&request))?.replies;
+    if ["-MASTERDOWN", "-LOADING", "-TRYAGAIN"].iter().any(|code| replies.starts_with(code.as_bytes())) {
+        return Err(connection.refused(&Status::unavailable("the cache has no leader that serves it")));
+    }
+    session.advance((requests.len() + replies.len()) as u64);
+    Ok(replies.into())
+}
+
+/// Streams a cache to `sink`, with all writes that were acknowledged before. Each journal is of one moment.
+pub(super) fn fetch(session: &Session, connection: &Connection, cache: &pb::Cache, sink: Sink) -> Result<()> {
+    if cache.shards.is_empty() {
+        return fetch_journal(session, connection, cache.id, false, sink);
+    }
+    sink(archive::MAGIC)?;
+    let mut missing = Slots::all();
+    while !missing.is_empty() {
+        let before = refresh(session, cache)?;
+        let id = next_shard(&before, &missing).ok_or_else(|| quorate_cli::incomplete("map of slots"))?;
+        let mut kept = None;
+        let fetched = fetch_journal(session, connection, id, true, &mut |part| {
+            if kept.is_none() {
+                kept = Some(kept_slots(&before, &refresh(session, cache)?, id));
+            }
+            archive::write_journal(part, sink)
+        });
+        if let Err(error) = fetched {
+            // The end of a resharding removes shards, whose keys are elsewhere by then.
+            let is_remote = matches!(error, ClientError::Refused { .. });
+            if !is_remote || refresh(session, cache)?.shards.iter().any(|shard| shard.id == id) {
+                return Err(error);
+            }
+            kept = None;
+        }
+        let slots = kept.map_or_else(Slots::none, |kept| kept.intersection(&missing));
+        archive::end_section(&slots, sink)?;
+        missing.remove(&slots);
+    }
+    Ok(())
+}
+
+fn wanted(cache: &pb::Cache) -> usize {
+    cache.settings.and_then(|it| it.options).map_or(0, |it| it.shards as usize)
+}
+
+/// Begins with the first shard. Then those that give slots away precede those that receive them, so that few
+/// are fetched twice.
+fn next_shard(cache: &pb::Cache, missing: &Slots) -> Option<u32> {
+    if *missing == Slots::all() {
+        return Some(cache.id);
+    }
+    let (kept, surplus) = cache.shards.split_at_checked(wanted(cache))?;
+    surplus
+        .iter()
+        .chain(kept)
+        .find(|it| !Slots::of(&it.slots).intersection(missing).is_empty())
+        .map(|it| it.id)
+}
+
+/// Returns the slots that a shard has had all the time between two listings.
+fn kept_slots(before: &pb::Cache, after: &pb::Cache, id: u32) -> Slots {
+    let slots = |cache: &pb::Cache| {
+        cache.shards.iter().find(|it| it.id == id).map_or_else(Slots::none, |it| Slots::of(&it.slots))
+    };
+    // If a resharding was reversed, a slot may have left and returned.
+    if wanted(before) == wanted(after) { slots(before).intersection(&slots(after)) } else { Slots::none() }
+}
+
+fn fetch_journal(session: &Session, connection: &Connection, id: u32, shard: bool, sink: Sink) -> Result<()> {
+    await_commit(&|requests| execute_once(session, connection, id, requests))?;
+    let mut request = pb::CacheSaveRequest { id, from: Bytes::new(), shard };
+    loop {
+        let part = session.wait(connection, connection.call(&request))?;
+        sink(&part.data)?;
+        session.advance(part.data.len() as u64);
+        if part.next.is_empty() {
+            return Ok(());
+        }
+        request.from = part.next;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(first: u32, last: u32) -> Vec<pb::SlotRange> {
+        vec![pb::SlotRange { first, last }]
+    }
+
+    /// Returns a cache whose shards 2 and 3 meet at `border`.
+    fn cache(wanted: u32, border: u32) -> pb::Cache {
+        let options = Some(pb::CacheOptions { shards: wanted, ..Default::default() });
+        let shard = |id, slots| pb::CacheShard { id, slots, ..Default::default() };
+        pb::Cache {
+            id: 2,
+            settings: Some(pb::CacheSettings { options, ..Default::default() }),
+            shards: vec![shard(2, slots(0, border - 1)), shard(3, slots(border, 16_383))],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn slots_that_move_during_a_checkpoint_are_fetched_from_their_new_shard() {
+        let mut missing = Slots::all();
+        for (id, before, after) in [(2, 100, 200), (3, 200, 300), (2, 300, 400)] {
+            assert_eq!(next_shard(&cache(1, before), &missing), Some(id));
+            missing.remove(&kept_slots(&cache(1, before), &cache(1, after), id));
+            assert!(id == 2 || missing == Slots::of(&slots(100, 299)));
+        }
+        assert!(missing.is_empty());
+        assert!(kept_slots(&cache(1, 100), &cache(2, 100), 3).is_empty());
+    }
+}

@@ -1,0 +1,119 @@
+//! The saved form of a sharded cache: the journals of its shards, each with the slots that count in it.
+//!
+//! After [`MAGIC`], a *section* is any number of chunks of one journal, each behind its length in four bytes,
+//! then a length of 0, and a bitmap of slots. Every slot is in exactly one section, although a journal may have
+//! more keys during a resharding. A section without slots is an abandoned attempt. The first one with slots is
+//! that of the first shard, and so has the users, settings and functions.
+
+use quorate_cache::Loader;
+use quorate_table::{Malformed, Table};
+
+use super::{Result, Sink, unreadable};
+use crate::slots::{BITMAP_BYTES, Slots};
+
+/// To release 0.4 this is a journal's entry of an unknown kind, so it refuses the file.
+pub const MAGIC: &[u8] = b"\x0e\0\0\0\xffsharded cache";
+
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Takes a table, of which only the keys in the given slots count.
+pub type Visit<'a> = &'a mut dyn FnMut(&Table, &Slots) -> Result<()>;
+
+pub fn write_journal(bytes: &[u8], sink: Sink) -> Result<()> {
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        sink(&(chunk.len() as u32).to_le_bytes())?;
+        sink(chunk)?;
+    }
+    Ok(())
+}
+
+pub fn end_section(slots: &Slots, sink: Sink) -> Result<()> {
+    sink(&[0; 4])?;
+    sink(&slots.0[..])
+}
+
+/// Loads the sections of a saved cache one at a time. The journal of a plain cache counts as one section.
+/// `read` must pass the saved bytes to the sink that it is given.
+pub fn for_each_section(read: &dyn Fn(Sink) -> Result<()>, visit: Visit) -> Result<()> {
+    let mut reader =
+        Reader { input: Vec::new(), is_sharded: None, loader: Loader::default(), missing: Slots::all() };
+    read(&mut |bytes| reader.push(bytes, visit))?;
+    match reader.is_sharded {
+        Some(false) => visit(&reader.loader.finish().map_err(unreadable)?, &reader.missing),
+        Some(true) if reader.input.is_empty() && reader.missing.is_empty() => Ok(()),
+        _ => Err(unreadable(Malformed("some slots are missing"))),
+    }
+}
+
+struct Reader {
+    input: Vec<u8>,
+    /// `None` until enough has been read.
+    is_sharded: Option<bool>,
+    loader: Loader,
+    missing: Slots,
+}
+
+impl Reader {
+    fn push(&mut self, bytes: &[u8], visit: Visit) -> Result<()> {
+        let mut input = std::mem::take(&mut self.input);
+        input.extend_from_slice(bytes);
+        let mut rest = &input[..];
+        while let Some(after) = self.step(rest, visit)? {
+            rest = after;
+        }
+        let consumed = input.len() - rest.len();
+        input.drain(..consumed);
+        self.input = input;
+        Ok(())
+    }
+
+    /// Returns the input after one item, or `None` if that is incomplete.
+    fn step<'a>(&mut self, input: &'a [u8], visit: Visit) -> Result<Option<&'a [u8]>> {
+        match self.is_sharded {
+            None if input.len() >= MAGIC.len() => {
+                self.is_sharded = Some(input.starts_with(MAGIC));
+                Ok(Some(input.strip_prefix(MAGIC).unwrap_or(input)))
+            }
+            Some(false) if !input.is_empty() => self.load(input, input.len()),
+            Some(true) => match input.split_first_chunk().map(|(len, rest)| (u32::from_le_bytes(*len), rest))
+            {
+                None => Ok(None),
+                Some((0, rest)) => self.finish_section(rest, visit),
+                Some((len, rest)) if len as usize <= CHUNK_BYTES => self.load(rest, len as usize),
+                Some(_) => Err(unreadable(Malformed("a chunk is too long"))),
+            },
+            _ => Ok(None),
+        }
+    }
+
+    fn load<'a>(&mut self, input: &'a [u8], len: usize) -> Result<Option<&'a [u8]>> {
+        let Some((chunk, rest)) = input.split_at_checked(len) else { return Ok(None) };
+        self.loader.push(chunk).map_err(unreadable)?;
+        Ok(Some(rest))
+    }
+
+    fn finish_section<'a>(&mut self, input: &'a [u8], visit: Visit) -> Result<Option<&'a [u8]>> {
+        let Some((bitmap, rest)) = input.split_first_chunk::<BITMAP_BYTES>() else { return Ok(None) };
+        let slots = Slots(Box::new(*bitmap));
+        let loader = std::mem::take(&mut self.loader);
+        if !self.missing.remove(&slots) {
+            return Err(unreadable(Malformed("a slot was saved twice")));
+        }
+        if !slots.is_empty() {
+            let table = loader.finish().map_err(unreadable)?;
+            warn_of_foreign_slots(&table, &slots);
+            visit(&table, &slots)?;
+        }
+        Ok(Some(rest))
+    }
+}
+
+/// The directory can disagree with the shards just after a recovery. The other slots are still worth having.
+fn warn_of_foreign_slots(table: &Table, slots: &Slots) {
+    let Some(own) = table.ownership() else { return };
+    let foreign =
+        slots.iter().filter(|slot| !own.served.contains(*slot) && !own.frozen.contains(*slot)).count();
+    if foreign > 0 {
+        eprintln!("quorate: the keys of {foreign} slots may be missing: the saved shard did not serve them");
+    }
+}
