@@ -388,7 +388,7 @@ impl Directory {
             replicas,
             ..DirectoryEntry::default()
         };
-        self.volumes.extend((kind == GroupKind::Volume).then(|| (keyspace.id, name.clone())));
+        self.volumes.extend((GroupKind::of(&name) == GroupKind::Volume).then(|| (keyspace.id, name.clone())));
         self.keyspaces.insert(name, keyspace);
         Ok(())
     }
