@@ -50,6 +50,9 @@ const MAX_MONITORS: usize = 64;
 /// The maximum number of concurrent block reads. Each read opens a file.
 const MAX_FOR_DISK: usize = 64;
 
+/// Descriptors for each further folder of blocks: its lock, its open pack, and its periodic check.
+const PER_FOLDER: usize = 4;
+
 /// The minimum number of client connections, whatever the limit: a member that no client can reach is
 /// useless.
 const MIN_CONNECTIONS: usize = 8;
@@ -87,7 +90,9 @@ impl Descriptors {
             0 => config.memory_limit().connections(),
             max => max.max(MIN_CONNECTIONS),
         };
-        Descriptors { max_connections, ..Descriptors::within(limit_of_node(config.nodes_in_process)) }
+        let for_folders = PER_FOLDER * config.files.further_directories.len();
+        let limit = limit_of_node(config.nodes_in_process).saturating_sub(for_folders);
+        Descriptors { max_connections, ..Descriptors::within(limit) }
     }
 
     fn within(limit: usize) -> Self {
