@@ -120,7 +120,8 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
         if left == 0 {
             return Ok(node);
         }
-        let state = format!("{left} replicas are left on {}{}", node.name, blocks_left(context, id).await);
+        let replicas = format!("{left} replicas are left on {}", node.name);
+        let state = format!("{replicas}{}", blocks_left(context, id).await);
         if drain.measure(context, id).await || state != last {
             (last, changed) = (state.clone(), Instant::now());
         } else if changed.elapsed() > MOVE_TIMEOUT && context.client.whole_timeout().is_none() {
@@ -128,7 +129,7 @@ async fn wait_until_empty(context: &Context, id: u64) -> Result<pb::Node, Client
                 "nothing has moved for {MOVE_TIMEOUT:?}: see `quorate node list` and `quorate files status`"
             )));
         }
-        progress.show(state + &drain.clause());
+        progress.show(drain.text().map_or(state, |copied| format!("{replicas}; {copied}")));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

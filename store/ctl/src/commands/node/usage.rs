@@ -62,11 +62,9 @@ impl Drain {
         is_least
     }
 
-    /// Returns a clause for the line of progress. It is empty if no sizes are known.
-    pub fn clause(&self) -> String {
-        match self.total_bytes {
-            0 => String::new(),
-            total => format!("; {} of {} copied", bytes(total - self.left_bytes), bytes(total)),
-        }
+    /// Returns `None` if the sizes are unknown.
+    pub fn text(&self) -> Option<String> {
+        let total = self.total_bytes;
+        (total > 0).then(|| format!("{} of {} copied", bytes(total - self.left_bytes), bytes(total)))
     }
 }
