@@ -11,8 +11,10 @@
 
 pub mod assessment;
 mod balancer;
+pub mod decision;
 pub mod guards;
 pub mod links;
+mod loads;
 pub mod placement;
 pub mod placement_status;
 pub mod progress;

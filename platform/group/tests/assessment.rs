@@ -455,9 +455,9 @@ fn caches_are_placed_by_memory_and_a_volatile_one_keeps_its_leader() {
     let choose = |Cluster(survey): &Cluster| {
         placement::choose_for_cache(&survey.members, &survey.directory, &settings, &[])
     };
-    for (name, is_volatile) in [("a", true), ("b", false)] {
+    for (name, is_volatile, expected) in [("a", true, [1, 2, 3]), ("b", false, [1, 2, 4])] {
         let replicas = choose(&cluster).expect("there is room");
-        assert_eq!(replicas, [1, 2, 3]);
+        assert_eq!(replicas, expected);
         let cache = quorate_kv::CacheSettings { is_volatile, ..Default::default() };
         cluster.change(&DirectoryChange::CreateCache {
             name: name.into(),
@@ -469,13 +469,13 @@ fn caches_are_placed_by_memory_and_a_volatile_one_keeps_its_leader() {
     }
     assert_eq!(choose(&cluster), None);
     // Member 4 has room for only one of the two caches.
-    assert_eq!(names(cluster.0.against_drain(1)), ["b"]);
+    assert_eq!(names(cluster.0.against_drain(1)), ["a"]);
     let Survey { members, directory, .. } = &cluster.0;
     let planned = placement::plan(members, directory, GroupKind::Cache, |member| member == 1);
-    assert_eq!(planned, [Placement { id: 2, replicas: vec![2, 3, 4] }]);
+    assert_eq!(planned, [Placement { id: 3, replicas: vec![2, 3, 4] }]);
 
     let view = quorate_group::cluster::Cluster {
-        own: NodeId(4),
+        own: NodeId(5),
         members,
         directory,
         is_connected: &|_| true,

@@ -237,8 +237,8 @@ fn a_member_that_a_move_has_filled_is_avoided_for_a_while() {
 }
 
 #[test]
-fn disks_are_measured_only_if_something_should_move() {
-    let mut cluster = Cluster::new(4, 7);
+fn below_level_7_disks_are_measured_only_if_something_should_move() {
+    let mut cluster = Cluster::new(4, 6);
     cluster.balancer = Balancer::measuring(Timing::default());
     cluster.create(GroupKind::Keyspace, 1, &[1, 2, 3]);
     assert_eq!(cluster.balance().to_measure, []);

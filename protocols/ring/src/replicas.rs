@@ -70,6 +70,16 @@ pub trait Constraints {
         true
     }
 
+    /// Among nodes that are equally suitable and give the same spread, the lowest cost decides before loads.
+    fn cost(&self, _group: usize, _node: NodeId) -> i64 {
+        0
+    }
+
+    /// Returns false if no replica is to move only for more even loads.
+    fn can_relieve(&self) -> bool {
+        true
+    }
+
     /// Called for each new replica, before the next one is chosen.
     fn on_placed(&mut self, _group: usize, _node: NodeId) {}
 }
@@ -118,6 +128,9 @@ pub fn place_replicas(
     }
     for (at, group) in groups.iter_mut().enumerate() {
         while balance.spread(at, group) {}
+    }
+    if !balance.constraints.can_relieve() {
+        return;
     }
     // The spread can force a zone to hold more or less than its share of the cluster. Then all its nodes are
     // on the same side of the cluster's bound, so the zone needs a bound of its own.
@@ -199,7 +212,8 @@ impl Balance<'_> {
             let room =
                 if self.evenness == Evenness::Equal { self.room(node) } else { self.room(node).min(1) };
             let neighbours = self.neighbours(node, group, from);
-            let rank = (suitability != Suitability::Preferred, neighbours, suitability, Reverse(room));
+            let cost = self.constraints.cost(at, node);
+            let rank = (suitability != Suitability::Preferred, neighbours, suitability, cost, Reverse(room));
             (from.is_none() || suitability != Suitability::LastResort).then_some((rank, node))
         };
         let mut ranked: Vec<_> =

@@ -15,6 +15,7 @@
 mod assembly;
 mod bootstrap;
 pub mod data_dir;
+mod decisions;
 pub mod error;
 mod files_dir;
 mod force_new;

@@ -1,13 +1,18 @@
 //! Moves replicas and leaderships to the members that [`placement`] chooses, a few at a time.
 
+mod history;
+mod limits;
 mod scheduler;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Move, Placement, levels};
+use quorate_kv::{
+    BalancingChange, Directory, DirectoryChange, DirectoryEntry, GroupKind, Members, Move, Placement, levels,
+};
 use quorate_protocol::NodeId;
 
+use super::decision::Decision;
 use super::placement::{self, Leaders};
 use super::space::Space;
 use crate::{FIRST_GROUP, GroupId};
@@ -56,6 +61,16 @@ impl Timing {
         self.idle_ticks.saturating_mul(12)
     }
 
+    /// The interval between two samples of the groups' loads. Half a minute by default.
+    fn sample_ticks(self) -> u64 {
+        self.idle_ticks.saturating_mul(6)
+    }
+
+    /// The least time between two moves of a group for its load. Ten minutes by default.
+    fn cooling_ticks(self) -> u64 {
+        self.dead_ticks.saturating_mul(2)
+    }
+
     /// How long a move counts against the limits, and how long a member that a move has filled gets no
     /// optional moves. An hour by default.
     fn overdue_ticks(self) -> u64 {
@@ -88,7 +103,8 @@ impl Cluster<'_> {
     /// another member is chosen, so that the group need not wait for an election timeout.
     pub fn first_leaders(&self, is_unfit: impl Fn(NodeId) -> bool) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = self.leaders();
-        let unfit: BTreeSet<u64> = self.members.voters().filter(|member| is_unfit(NodeId(*member))).collect();
+        let unfit: BTreeSet<u64> =
+            self.members.full_members().filter(|member| is_unfit(NodeId(*member))).collect();
         if leaders.values().any(|leader| unfit.contains(&leader.0)) {
             leaders.retain(|_, leader| !unfit.contains(&leader.0));
             let is_fit = |member| self.is_up(member) && !unfit.contains(&member);
@@ -106,6 +122,10 @@ pub struct Moves {
     pub replicas: Vec<Placement>,
     /// The pinned entries that must move, because one of their members must be replaced.
     pub unpins: Vec<Move>,
+    /// All chosen leaders, if they are to change.
+    pub leaders: Option<BTreeMap<GroupId, u64>>,
+    /// The earlier decisions that have now taken effect, for the host's log.
+    pub confirmed: Vec<Decision>,
     /// The members whose disks the host should measure now, for [`Balancer::set_space`].
     pub to_measure: Vec<u64>,
     /// Leadership transfers for groups that this member leads.
@@ -118,9 +138,11 @@ pub struct Moves {
 impl Moves {
     /// Returns the change to propose to the first group.
     pub fn change(&self) -> Option<DirectoryChange> {
-        match self.unpins.is_empty() {
-            true => (!self.replicas.is_empty()).then(|| DirectoryChange::Place(self.replicas.clone())),
-            false => Some(DirectoryChange::Unpin(self.unpins.clone())),
+        let placed = self.replicas.clone();
+        match self.leaders.clone() {
+            _ if !self.unpins.is_empty() => Some(DirectoryChange::Unpin(self.unpins.clone())),
+            Some(leaders) => Some(DirectoryChange::Balancing(BalancingChange::Leaders { leaders, placed })),
+            None => (!placed.is_empty()).then_some(DirectoryChange::Place(placed)),
         }
     }
 }
@@ -142,8 +164,8 @@ impl Balancer {
         Balancer { timing, ..Balancer::default() }
     }
 
-    /// Returns a balancer that moves replicas only to disks with room. Its host must answer
-    /// [`Moves::to_measure`].
+    /// Returns a balancer that moves replicas only to disks with room, and from level 7 on weighs sizes and
+    /// loads. Its host must answer [`Moves::to_measure`].
     pub fn measuring(timing: Timing) -> Self {
         Balancer { is_measuring: true, ..Balancer::new(timing) }
     }
@@ -179,7 +201,7 @@ impl Balancer {
             return cluster.first_leaders(is_unfit);
         }
         let fit = BTreeSet::from_iter(
-            cluster.members.voters().filter(|id| cluster.is_up(*id) && !is_unfit(NodeId(*id))),
+            cluster.members.full_members().filter(|id| cluster.is_up(*id) && !is_unfit(NodeId(*id))),
         );
         Leaders::new(cluster.members, cluster.directory, |member| fit.contains(&member)).intended
     }
@@ -232,7 +254,7 @@ impl Balancer {
             return cluster.leaders();
         }
         let Cluster { own, members, directory, .. } = *cluster;
-        let up = BTreeSet::from_iter(members.voters().filter(|member| cluster.is_up(*member)));
+        let up = BTreeSet::from_iter(members.full_members().filter(|member| cluster.is_up(*member)));
         let Leaders { preferred, mut intended } = Leaders::new(members, directory, |id| up.contains(&id));
         self.preferred_at.retain(|_, at| now < at.saturating_add(self.timing.hysteresis_ticks()));
         self.preferred_at
@@ -240,6 +262,7 @@ impl Balancer {
         for kind in GroupKind::ALL {
             let is_kept = |group: &&DirectoryEntry| {
                 self.preferred_at.contains_key(&group.id)
+                    && !directory.balancing().leaders.contains_key(&group.id)
                     && group.serving().any(|id| id == own.0)
                     && (cluster.leads)(group.id)
             };

@@ -137,7 +137,7 @@ impl Survey {
         }
         let moved = |space, withdrawals: &Withdrawals| {
             let is_up = &|id| self.is_active(id);
-            let planner = Planner::new(Situation {
+            let mut planner = Planner::new(Situation {
                 members: &self.members,
                 directory: &directory,
                 is_up,

@@ -1,24 +1,29 @@
-//! Chooses the members that hold the replicas of each keyspace, and the member that leads it. The choice is
-//! made by consistent hashing with bounded loads (`quorate-ring`). Each kind of group is balanced separately.
-//! So a member with more than its share of idle keyspaces can still be given volumes.
+//! Chooses the members that hold the replicas of each group, and the member that leads it.
+//!
+//! New and missing replicas are placed by consistent hashing with bounded loads (`quorate-ring`). From level
+//! 7 on, a model with sizes and loads then balances the cluster. Below that level, the ring evens out the
+//! counts. Each kind is counted separately, so a member with many idle keyspaces can still be given volumes.
 
 mod caches;
+mod disks;
 mod leaders;
+mod model;
 mod planner;
 mod situation;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, Placement};
+use quorate_kv::{Directory, DirectoryEntry, GroupKind, Member, Members, Placement, is_system_group};
 use quorate_protocol::NodeId;
 use quorate_ring::{
     self as ring, Constraints, Evenness, Factor, Key, Node, Placement as _, Ring, Suitability,
 };
 
 pub(crate) use caches::stranded_caches;
-pub use caches::{choose_for_cache, choose_for_cache_among};
+pub use caches::{choose_for_cache, choose_for_cache_among, choose_for_cache_shards};
 pub(super) use leaders::Leaders;
+pub(super) use model::Limits;
 pub(super) use planner::Planner;
 pub use situation::Obstacle;
 pub(super) use situation::{Situation, Withdrawals};
@@ -61,14 +66,14 @@ fn evenness(kind: GroupKind) -> Evenness {
     }
 }
 
-/// Converts the directory entries of one kind into input for the consistent-hashing ring.
-fn groups_of(members: &Members, directory: &Directory, kind: GroupKind) -> Vec<ring::Group> {
-    let group = |(name, entry): (&str, &DirectoryEntry)| ring::Group {
+/// Converts the directory entries of one kind, except its system groups, into input for the ring.
+fn groups_of(directory: &Directory, kind: GroupKind) -> Vec<ring::Group> {
+    let group = |(_, entry): (&str, &DirectoryEntry)| ring::Group {
         key: key(entry.id),
-        wanted: directory.wanted_replicas(name, &entry.settings).unwrap_or(members.len()),
+        wanted: directory.replicas_for(&entry.settings),
         replicas: entry.replicas.iter().map(|id| NodeId(*id)).collect(),
     };
-    directory.of_kind(kind).map(group).collect()
+    directory.of_kind(kind).filter(|(name, _)| !is_system_group(name)).map(group).collect()
 }
 
 /// Returns the consistent-hashing ring of the cluster's voting members that may hold replicas.
@@ -154,14 +159,19 @@ pub fn choose_all_among(
     count: usize,
     fitness: &dyn Fn(u64) -> Fitness,
 ) -> Vec<Vec<u64>> {
-    let mut groups = groups_of(members, directory, kind);
+    let mut groups = groups_of(directory, kind);
     let (old, ids) = (groups.len(), (1..).map(|at| directory.last_id().wrapping_add(at)).take(count));
     groups.extend(ids.map(|id| ring::Group { key: key(id), wanted, replicas: Vec::new() }));
     let ring = ring_of(members, directory, |_| false);
     // Each member is judged once, since the answers may change meanwhile.
     let fitness = &BTreeMap::from_iter(ring.nodes().iter().map(|node| (node.id, fitness(node.id.0))));
     for worst in BTreeSet::from_iter(fitness.values().copied()) {
-        ring::place_replicas(&ring, evenness(kind), &mut groups, &mut OnlyNew { fitness, worst, first: old });
+        ring::place_replicas(
+            &ring,
+            Evenness::Equal,
+            &mut groups,
+            &mut OnlyNew { fitness, worst, first: old },
+        );
     }
     groups[old..].iter().map(|group| group.replicas.iter().map(|node| node.0).collect()).collect()
 }
@@ -193,7 +203,7 @@ pub fn leaders(
     directory: &Directory,
     is_up: impl Fn(u64) -> bool,
 ) -> BTreeMap<u32, NodeId> {
-    let nodes: Vec<Node> = members.voters().filter(|id| is_up(*id)).map(Node::new).collect();
+    let nodes: Vec<Node> = members.full_members().filter(|id| is_up(*id)).map(Node::new).collect();
     let ring = Ring::of(RING_POINTS, &nodes).expect("the members are distinct");
     let replicas = |keyspace: &DirectoryEntry| keyspace.serving().map(NodeId).collect();
     let groups: Vec<ring::Group> = directory

@@ -9,7 +9,8 @@ use alloc::sync::Arc;
 use quorate_kv::{Directory, DirectoryEntry, GroupKind};
 
 use super::assessment::Survey;
-use super::report::{BlocksReport, DiskSpace};
+use super::report::{BlocksReport, DiskSpace, MemberReport, Usage};
+use crate::GroupId;
 
 /// The space that a member keeps free for the growth of each shard, even on a disk that is full of blocks.
 const SHARD_BYTES: u64 = 12 << 20;
@@ -41,6 +42,14 @@ impl Room {
     }
 }
 
+/// What one member has reported about its disks and its replicas.
+#[derive(Clone, Debug, Default)]
+pub struct Measured {
+    pub data_disk: DiskSpace,
+    pub files_disk: DiskSpace,
+    pub usage: Usage,
+}
+
 /// One measurement of all members' disks.
 #[derive(Clone, Debug, Default)]
 pub struct Space {
@@ -56,6 +65,8 @@ pub struct Space {
     pub block_bytes: BTreeMap<u64, u64>,
     /// Members with the id of a replica that has recently not fit there. The balancer fills this in.
     pub misfits: BTreeSet<(u64, u32)>,
+    /// The members that have reported the sizes of all their replicas. There are none below level 7.
+    pub usage: BTreeMap<u64, Measured>,
 }
 
 impl Space {
@@ -72,6 +83,7 @@ impl Space {
             total_bytes => Room::new(disk.free_bytes, reserve_bytes(total_bytes)),
         };
         let mut space = Space { directory: Arc::clone(&survey.directory), ..Space::default() };
+        let volumes = BTreeSet::from_iter(survey.directory.of_kind(GroupKind::Volume).map(|(_, it)| it.id));
         for member in members {
             let [for_groups, mut for_volumes] = match survey.answers.get(&member) {
                 // The member has not inspected its blocks, so their disk only seems unusable.
@@ -92,8 +104,41 @@ impl Space {
             }
             space.for_groups.insert(member, for_groups);
             space.for_volumes.insert(member, for_volumes);
+            survey.report(member).inspect(|report| space.add_usage(member, report, &volumes));
         }
         space
+    }
+
+    fn add_usage(&mut self, member: u64, report: &MemberReport, volumes: &BTreeSet<GroupId>) {
+        let MemberReport { data_disk, files_disk, ref usage, .. } = *report;
+        let knows_blocks = volumes.is_empty() || report.blocks != BlocksReport::default();
+        if knows_blocks && !usage.bytes.is_empty() {
+            let sizes = usage.bytes.iter().filter(|(id, _)| volumes.contains(id)).map(|(_, bytes)| *bytes);
+            self.block_bytes.insert(member, sizes.fold(0, u64::saturating_add));
+            self.usage.insert(member, Measured { data_disk, files_disk, usage: usage.clone() });
+        }
+    }
+
+    /// Returns the size of each entry according to `usage`. A volume has that of its largest replica, since
+    /// others may lack blocks. A group has that of its smallest, since a new replica has no unused pages.
+    pub(super) fn sizes(&self) -> BTreeMap<GroupId, u64> {
+        let mean_bytes = self.replica_bytes(GroupKind::Volume);
+        let size = |(name, entry): (&str, &DirectoryEntry)| {
+            let reports = entry.sources().filter_map(|member| self.usage.get(&member));
+            let sizes = reports.map(|it| it.usage.bytes.get(&entry.id).copied());
+            match GroupKind::of(name).has_consensus() {
+                true => (entry.id, sizes.flatten().min().unwrap_or(0)),
+                false => (entry.id, sizes.max().map_or(mean_bytes, Option::unwrap_or_default)),
+            }
+        };
+        self.directory.iter().map(size).collect()
+    }
+
+    /// Returns a member's room at the time of the measurement.
+    pub(super) fn room(&self, kind: GroupKind, member: u64) -> Option<Room> {
+        let mut room = *self.measured(kind).get(&member)?;
+        room.take(self.withheld_bytes.get(&member).copied().filter(|_| kind.has_disk_reserve()).unwrap_or(0));
+        Some(room)
     }
 
     fn measured(&self, kind: GroupKind) -> &BTreeMap<u64, Room> {
@@ -104,8 +149,9 @@ impl Space {
         self.measured(kind).get(&member).is_some_and(|room| room.required_bytes == 0)
     }
 
-    /// Estimates the size of a replica. Uploads are spread evenly over the volumes, so a volume has the mean
-    /// size. Members do not report the sizes of groups, which therefore fit on any disk that is not full.
+    /// Estimates the size of a replica that no member has reported. A volume has the mean size, and a group
+    /// fits on any disk that is not full.
+    ///
     /// Only a shard needs room to grow, or its new member would withdraw all its shards.
     pub(super) fn replica_bytes(&self, kind: GroupKind) -> u64 {
         if kind.has_consensus() {
@@ -132,10 +178,8 @@ impl Space {
 
     /// Returns the room that each member has left once the moves in `directory` have ended.
     pub(super) fn left(&self, kind: GroupKind, directory: &Directory) -> BTreeMap<u64, Room> {
-        let mut left = self.measured(kind).clone();
-        for (member, bytes) in self.withheld_bytes.iter().filter(|_| kind.has_disk_reserve()) {
-            left.entry(*member).or_default().take(*bytes);
-        }
+        let members = self.measured(kind).keys();
+        let mut left = BTreeMap::from_iter(members.filter_map(|id| Some((*id, self.room(kind, *id)?))));
         self.subtract_arrivals(kind, directory, &mut left, |_| true);
         // A member withholds space only if its shards and its blocks share a disk.
         let is_shared = |member| self.withheld_bytes.contains_key(&member);
@@ -157,24 +201,21 @@ impl Space {
         let bytes = self.replica_bytes(kind);
         let earlier = BTreeMap::from_iter(self.directory.of_kind(kind).map(|(_, entry)| (entry.id, entry)));
         for (_, entry) in directory.of_kind(kind) {
-            let was_complete = |member: &u64| {
-                earlier
-                    .get(&entry.id)
-                    .is_some_and(|it| it.replicas.contains(member) && !it.joining.contains(member))
-            };
-            let was_leaving =
-                |member: &u64| earlier.get(&entry.id).is_some_and(|it| it.leaving.contains(member));
-            let leaving = entry.leaving.iter().filter(|member| !was_leaving(member));
-            for member in entry
-                .replicas
-                .iter()
-                .chain(leaving)
-                .filter(|member| !was_complete(member) && counts(**member))
-            {
-                left.entry(*member).or_default().take(bytes);
+            for member in arrivals(earlier.get(&entry.id).copied(), entry).filter(|member| counts(*member)) {
+                left.entry(member).or_default().take(bytes);
             }
         }
     }
+}
+
+/// Returns the members whose replicas a measurement may lack. `earlier` is the entry as it was then.
+pub(super) fn arrivals(
+    earlier: Option<&DirectoryEntry>,
+    entry: &DirectoryEntry,
+) -> impl Iterator<Item = u64> {
+    let was_complete = move |member: &u64| earlier.is_some_and(|it| it.complete().any(|id| id == *member));
+    let leaving = entry.leaving.iter().filter(move |id| !earlier.is_some_and(|it| it.leaving.contains(id)));
+    entry.replicas.iter().chain(leaving).copied().filter(move |member| !was_complete(member))
 }
 
 /// Returns the members from which a new replica may get the entry's data.

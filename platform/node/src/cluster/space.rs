@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_group::cluster::space::Space;
-use quorate_kv::GroupKind;
+use quorate_kv::{GroupKind, levels};
 use quorate_protocol::NodeId;
 
 use super::Cluster;
@@ -59,11 +59,14 @@ impl Cluster {
         let directory = self.directory();
         let has_volumes = directory.of_kind(GroupKind::Volume).next().is_some();
         let mut reports = Vec::new();
-        if let Some(access) = self.volumes().filter(|_| has_volumes) {
+        if let Some(access) =
+            self.volumes().filter(|_| has_volumes && self.node.level.get() < levels::BALANCING)
+        {
             reports = access.volumes.reports_within(REPORT_TIMEOUT_MS).await;
         }
-        let block_bytes = reports.into_iter().filter_map(|(id, report)| Some((id, report?.bytes))).collect();
         let assessed = self.survey(Duration::ZERO).await;
-        (Space { directory, block_bytes, ..Space::of(&assessed.survey, members, reserve_bytes) }, assessed)
+        let mut space = Space { directory, ..Space::of(&assessed.survey, members, reserve_bytes) };
+        space.block_bytes.extend(reports.into_iter().filter_map(|(id, report)| Some((id, report?.bytes))));
+        (space, assessed)
     }
 }

@@ -1,16 +1,22 @@
-//! Measures what this member's replicas and volumes use. It takes none of their locks, and wakes none.
+//! Measures what this member's replicas and volumes use. It neither locks nor wakes a replica.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use quorate_group::cluster::report::Usage;
+use quorate_kv::levels;
 
 use super::Cluster;
 
 impl Cluster {
     pub(super) fn measure_usage(&self) -> Usage {
+        if self.node.level.get() < levels::BALANCING {
+            return Usage::default();
+        }
         let config = &self.node.config;
+        let files_disks = BTreeSet::from_iter(config.files_directories().iter().filter_map(|it| disk_id(it)));
         let mut usage = Usage {
             data_disk_id: disk_id(&config.data_dir).unwrap_or(0),
             files_disk_id: self.files_disks().iter().filter_map(|it| disk_id(it)).fold(0, u64::wrapping_add),

@@ -18,6 +18,7 @@ use rustix::io::Errno;
 use tokio::task::JoinHandle;
 
 use super::data_dir::{self, OpenedGroup};
+use super::decisions::Decisions;
 use super::error::StartError;
 use super::groups::{RunningGroup, RunningGroups, StartGroup, quarantine_failed};
 use super::leaders::{is_unfit_to_lead, substitutes};
@@ -52,6 +53,7 @@ pub struct ReplicaManager {
     replicas: Replicas,
     balancer: Balancer,
     measurement: Measurement,
+    decisions: Decisions,
     /// The caches that this member leads, each with the consensus round of that leadership and the time at
     /// which the manager noticed it.
     led_caches: BTreeMap<GroupId, (u64, Instant)>,
@@ -93,6 +95,7 @@ impl ReplicaManager {
             ),
             balancer: Balancer::measuring(placement::Timing::default()),
             measurement: Measurement::default(),
+            decisions: Decisions::default(),
             led_caches: BTreeMap::new(),
             directory: Arc::default(),
             found,
@@ -434,15 +437,15 @@ impl ReplicaManager {
             balancer.balance_among(&placement::Cluster { leads: &leads, ..*cluster }, now, can_lead)
         });
         self.measurement.begin(&self.cluster, &moves.to_measure);
+        self.decisions.report(&self.cluster, &self.directory, &moves.confirmed);
         let settled = self.replicas.settled(|id| self.cluster.first.other(id)?.view.settled());
         let led = |id| Some(here.first.other(id)?.report().filter(|it| it.is_leader)?.membership);
         if let Some(report) = settled.or_else(|| self.replicas.corrected_sources(led)) {
             self.propose(report);
         } else if let Some(change) = moves.change() {
-            tracing::info!(
-                keyspaces = moves.replicas.len() + moves.unpins.len(),
-                "replicas of keyspaces are moved"
-            );
+            if let keyspaces @ 1.. = moves.replicas.len() + moves.unpins.len() {
+                tracing::info!(keyspaces, "replicas of keyspaces are moved");
+            }
             self.propose(change);
         }
         for (id, to) in moves.leaderships {

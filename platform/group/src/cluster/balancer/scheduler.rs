@@ -8,14 +8,13 @@ use alloc::vec::Vec;
 
 use quorate_kv::{DirectoryEntry, GroupKind, Placement, levels};
 
+use super::history::History;
+use super::limits::{Allowance, Slot, Slots};
 use super::{Cluster, Moves, Timing};
 use crate::GroupId;
+use crate::cluster::decision::{Decision, Reason};
 use crate::cluster::placement::{Planner, Situation, Withdrawals};
 use crate::cluster::space::Space;
-
-/// The most replicas of one kind that a member receives at a time for repair. It takes part in at most as
-/// many other moves of that kind.
-const MAX_MOVING: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Scheduler {
@@ -32,6 +31,9 @@ pub(super) struct Scheduler {
     /// Each member that was full while it received a replica, or has lastingly withdrawn one, with the
     /// replica's id, and the tick at which that was last seen.
     overfilled: BTreeMap<(u64, GroupId), u64>,
+    history: History,
+    /// True if the last plan has balanced anything, or would have without the limits.
+    is_balancing: bool,
 }
 
 impl Scheduler {
@@ -49,6 +51,7 @@ impl Scheduler {
             }
         }
         space.misfits = self.overfilled.keys().copied().collect();
+        self.history.sample(&space, timing, now);
         self.space = Some((space, now));
     }
 
@@ -79,7 +82,7 @@ impl Scheduler {
     }
 
     fn observe(&mut self, cluster: &Cluster<'_>, now: u64) {
-        let down = cluster.members.voters().filter(|member| !cluster.is_up(*member));
+        let down = cluster.members.full_members().filter(|member| !cluster.is_up(*member));
         self.silent = down.map(|member| (member, *self.silent.get(&member).unwrap_or(&now))).collect();
         let unsettled = cluster.directory.iter().filter(|(_, entry)| !entry.is_settled());
         let moves = unsettled.map(|(_, entry)| (entry.id, entry.generation));
@@ -97,61 +100,152 @@ impl Scheduler {
     ) -> Moves {
         self.observe(cluster, now);
         let withdrawals = self.observe_withdrawals(cluster, timing, now);
-        self.space.take_if(|(_, at)| now > *at + 2 * timing.idle_ticks);
+        let recent = self.space.as_ref().filter(|(_, at)| now <= at + 2 * timing.idle_ticks);
         let situation = Situation {
             members: cluster.members,
             directory: cluster.directory,
             is_up: &|member| !self.silent.contains_key(&member),
             is_dead: &|member| self.silent.get(&member).is_some_and(|since| now - since >= timing.dead_ticks),
-            space: self.space.as_ref().map(|(space, _)| space),
+            space: recent.map(|(space, _)| space),
             withdrawals: &withdrawals,
         };
-        let mut moves = Moves::default();
+        let weighs = is_measuring && level >= levels::BALANCING;
+        let mut moves =
+            Moves { confirmed: self.history.confirm(cluster.directory, timing, now), ..Moves::default() };
         if is_measuring {
-            moves.to_measure = self.members_to_measure(situation, timing, now);
+            moves.to_measure = self.members_to_measure(situation, weighs, timing, now);
             if situation.space.is_none() {
                 return moves;
             }
         }
-        let planner = Planner::new(situation);
-        for kind in GroupKind::ALL {
-            let entries = BTreeMap::from_iter(cluster.directory.of_kind(kind).map(|(_, it)| (it.id, it)));
-            let mut slots = Slots::default();
-            for entry in entries.values() {
-                let begun = self.begun.get(&(entry.id, entry.generation));
-                if begun.is_some_and(|at| now - at < timing.overdue_ticks())
-                    && situation.obstacle(kind, entry).is_none()
-                {
-                    slots.take(Slots::of_move(situation, entry));
-                }
+        let mut leaders = self.history.kept_leaders(cluster.directory, timing, now);
+        let mut planner = self.planner(situation, weighs);
+        let mut decisions = Vec::new();
+        let slots = GroupKind::ALL.map(|kind| {
+            let mut slots = self.taken_slots(situation, kind, timing, now);
+            decisions.extend(admit(situation, level, kind, planner.plan(kind), &mut slots, &mut moves));
+            slots
+        });
+        self.is_balancing = false;
+        if weighs && !cluster.directory.balancing().is_off {
+            let History { debts, cooling, .. } = &self.history;
+            let mut allowance = Allowance { slots, debts: debts.clone(), cooling, has_refused: false };
+            let found = planner.improve(&mut allowance);
+            self.is_balancing = allowance.has_refused || !found.decisions.is_empty();
+            decisions.extend(found.decisions);
+            leaders.extend(found.leaders);
+        }
+        moves.leaders = (leaders != cluster.directory.balancing().leaders).then_some(leaders);
+        for decision in decisions {
+            if !decision.joining.is_empty() || !decision.leaving.is_empty() {
+                moves.replicas.push(decision.placement.clone());
             }
-            for placement in planner.plan(kind) {
-                let needed = Slots::of_plan(situation, entries[&placement.id], &placement);
-                if !slots.has_free(&needed) || !can_record(level, entries[&placement.id], &placement) {
-                    continue;
-                }
-                slots.take(needed);
-                match cluster.directory.is_pinned(placement.id) {
-                    true => moves.unpins.push(entries[&placement.id].last_move()),
-                    false => moves.replicas.push(placement),
-                }
+            if weighs {
+                self.history.propose(decision, now);
             }
         }
         moves
     }
 
-    /// Disks are measured only while something moves or should move, so an idle cluster sends nothing.
-    fn members_to_measure(&self, situation: Situation<'_>, timing: Timing, now: u64) -> Vec<u64> {
-        let started = situation.members.iter().filter(|member| !member.is_learner && member.is_started());
+    fn planner<'a>(&self, situation: Situation<'a>, weighs: bool) -> Planner<'a> {
+        let planner = Planner::new(situation);
+        if weighs { planner.weighing(&self.history.loads) } else { planner }
+    }
+
+    fn taken_slots(&self, situation: Situation<'_>, kind: GroupKind, timing: Timing, now: u64) -> Slots {
+        let mut slots = Slots::default();
+        for (_, entry) in situation.directory.of_kind(kind) {
+            let begun = self.begun.get(&(entry.id, entry.generation));
+            if begun.is_some_and(|at| now - at < timing.overdue_ticks())
+                && situation.obstacle(kind, entry).is_none()
+            {
+                let is_repair = situation.live_copies(entry) < entry.replicas.len();
+                slots.take(&Slot::all_of(is_repair, &entry.joining, &entry.leaving));
+            }
+        }
+        slots
+    }
+
+    /// Members are measured while something moves or should move. A balancer that `weighs` sizes and loads
+    /// also measures them after each change of the cluster, and for each sample.
+    fn members_to_measure(
+        &self,
+        situation: Situation<'_>,
+        weighs: bool,
+        timing: Timing,
+        now: u64,
+    ) -> Vec<u64> {
+        let Situation { members, directory, .. } = situation;
+        let started = members.iter().filter(|member| !member.is_learner && member.is_started());
         let up: Vec<u64> = started.map(|member| member.id).filter(|id| (situation.is_up)(*id)).collect();
         let is_current = self.space.as_ref().is_some_and(|(space, at)| {
             now < at + timing.idle_ticks / 2 && up.iter().all(|member| space.for_groups.contains_key(member))
         });
+        let can_balance = weighs && up.len() > 1 && !directory.is_empty() && !directory.balancing().is_off;
+        let is_outdated = |(space, _): &(Space, u64)| {
+            self.is_balancing
+                || self.history.is_sample_due(now)
+                || *space.directory != *directory
+                || !up.iter().all(|member| space.usage.contains_key(member))
+        };
+        let is_due =
+            || !self.begun.is_empty() || (can_balance && self.space.as_ref().is_none_or(is_outdated));
         let has_plan = || {
-            let planner = Planner::new(Situation { space: None, ..situation });
+            let mut planner = self.planner(Situation { space: None, ..situation }, weighs);
             GroupKind::ALL.into_iter().any(|kind| !planner.plan(kind).is_empty())
         };
-        if !is_current && (!self.begun.is_empty() || has_plan()) { up } else { Vec::new() }
+        if !is_current && (is_due() || has_plan()) { up } else { Vec::new() }
+    }
+}
+
+/// Returns the moves of `plan` for which there are slots. Adds those of pinned entries to the unpins instead.
+fn admit(
+    situation: Situation<'_>,
+    level: u32,
+    kind: GroupKind,
+    plan: Vec<Placement>,
+    slots: &mut Slots,
+    moves: &mut Moves,
+) -> Vec<Decision> {
+    let entries = BTreeMap::from_iter(situation.directory.of_kind(kind).map(|(_, it)| (it.id, it)));
+    let mut decisions = Vec::new();
+    slots.has_urgent |= !plan.is_empty();
+    for placement in plan.into_iter().filter(|it| can_record(level, entries[&it.id], it)) {
+        let entry = entries[&placement.id];
+        let reason = reason(situation, entry, &placement);
+        let decision = Decision::new(kind, entry, placement, reason);
+        let is_repair = matches!(reason, Reason::Repair | Reason::Recall);
+        let needed = Slot::all_of(is_repair, &decision.joining, &decision.leaving);
+        if slots.has_free(&needed) {
+            slots.take(&needed);
+            match situation.directory.is_pinned(entry.id) {
+                true => moves.unpins.push(entry.last_move()),
+                false => decisions.push(decision),
+            }
+        }
+    }
+    decisions
+}
+
+/// Returns the reason for a move that does not only balance.
+fn reason(situation: Situation<'_>, entry: &DirectoryEntry, placement: &Placement) -> Reason {
+    let directory = situation.directory;
+    let leaving = || entry.replicas.iter().copied().filter(|member| !placement.replicas.contains(member));
+    let is_crowded = |member: u64| {
+        let zone = directory.zone_of(member);
+        zone.is_some()
+            && entry.replicas.iter().any(|other| *other != member && directory.zone_of(*other) == zone)
+    };
+    if !entry.is_settled() {
+        Reason::Recall
+    } else if situation.live_copies(entry) < placement.replicas.len() {
+        Reason::Repair
+    } else if leaving().any(|member| directory.is_drained(member)) {
+        Reason::Drain
+    } else if placement.replicas.len() == entry.replicas.len() && leaving().any(is_crowded) {
+        Reason::Zones
+    } else {
+        Reason::Settings
     }
 }
 
@@ -161,44 +255,4 @@ fn can_record(level: u32, entry: &DirectoryEntry, placement: &Placement) -> bool
     level >= levels::RECALLS
         || entry.is_settled()
         || entry.complete().any(|member| placement.replicas.contains(&member))
-}
-
-/// A member's part in one move.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Slot {
-    Repair(u64),
-    Other(u64),
-}
-
-/// Counts the moves of one kind in which each member takes part.
-#[derive(Default)]
-struct Slots(BTreeMap<Slot, usize>);
-
-impl Slots {
-    fn of(is_repair: bool, joining: &[u64], leaving: &[u64]) -> Vec<Slot> {
-        match is_repair {
-            true => joining.iter().copied().map(Slot::Repair).collect(),
-            false => joining.iter().chain(leaving).copied().map(Slot::Other).collect(),
-        }
-    }
-
-    fn of_move(situation: Situation<'_>, entry: &DirectoryEntry) -> Vec<Slot> {
-        Slots::of(situation.live_copies(entry) < entry.replicas.len(), &entry.joining, &entry.leaving)
-    }
-
-    fn of_plan(situation: Situation<'_>, entry: &DirectoryEntry, placement: &Placement) -> Vec<Slot> {
-        let without =
-            |all: &[u64], these: &[u64]| Vec::from_iter(all.iter().copied().filter(|id| !these.contains(id)));
-        let is_repair = !entry.is_settled() || situation.live_copies(entry) < placement.replicas.len();
-        let joining = without(&placement.replicas, &entry.replicas);
-        Slots::of(is_repair, &joining, &without(&entry.replicas, &placement.replicas))
-    }
-
-    fn has_free(&self, slots: &[Slot]) -> bool {
-        slots.iter().all(|slot| self.0.get(slot).is_none_or(|taken| *taken < MAX_MOVING))
-    }
-
-    fn take(&mut self, slots: Vec<Slot>) {
-        slots.into_iter().for_each(|slot| *self.0.entry(slot).or_default() += 1);
-    }
 }

@@ -1,15 +1,15 @@
-//! Places the replicas of caches according to the members' free memory, not their number of replicas.
+//! Places the replicas of caches according to the members' memory, not their number of replicas.
 //!
-//! A new replica goes to the member with the most free memory, in another zone if that is possible. A replica
-//! moves only if it must, or for a better spread over the zones: a move copies the whole cache. It can also
-//! empty a cache whose data is held only by its leader, so such a cache never moves for its spread.
+//! A new replica goes to another zone if that is possible, then to a member with the fewest shards of its
+//! cache, and then to the one whose memory is least used. A move can empty a cache whose data is held only by
+//! its leader, so such a cache moves only if it must.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use quorate_kv::{Directory, DirectoryEntry, GroupKind, GroupSettings, Members, Placement};
-use quorate_ring::{Node, Placement as _, Ring};
+use quorate_ring::{Node, Placement as _, Ring, mix};
 
 use super::{Fitness, Situation, ring_of};
 
@@ -18,6 +18,14 @@ struct Planner<'a> {
     nodes: BTreeMap<u64, Node>,
     /// The free memory of each member that may get further replicas.
     free: BTreeMap<u64, u64>,
+    /// The number of each sharded cache's replicas on each member.
+    shards: BTreeMap<(u32, u64), u64>,
+    /// The sharded cache that the group being placed belongs to.
+    cache: Option<u32>,
+    /// The memory of that group.
+    quota_bytes: u64,
+    /// True if the most free memory decides, which lets the most replicas fit.
+    is_packing: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -28,15 +36,68 @@ impl<'a> Planner<'a> {
             (given > 0).then(|| (node.id.0, given.saturating_sub(directory.cache_memory_taken(node.id.0))))
         });
         let nodes = ring.nodes().iter().map(|node| (node.id.0, *node)).collect();
-        Planner { directory, nodes, free: free.collect() }
+        let mut shards = BTreeMap::new();
+        for (_, entry) in directory.of_kind(GroupKind::Cache) {
+            let Some(cache) = sharded_cache(directory, entry) else { continue };
+            entry.replicas.iter().for_each(|member| *shards.entry((cache, *member)).or_default() += 1);
+        }
+        Planner {
+            directory,
+            nodes,
+            free: free.collect(),
+            shards,
+            cache: None,
+            quota_bytes: 0,
+            is_packing: false,
+        }
     }
 
-    /// Returns a sort key that is lower the better `member` is suited for a replica. Members with the fewest
-    /// of `replicas` in their zone come first, and among them the member with the most free memory.
-    fn rank(&self, member: u64, replicas: &[u64]) -> (usize, Reverse<Option<u64>>) {
+    fn select(&mut self, entry: &DirectoryEntry) {
+        self.cache = sharded_cache(self.directory, entry);
+        self.quota_bytes = entry.settings.quota_bytes;
+    }
+
+    fn charge(&mut self, member: u64) {
+        self.free.entry(member).and_modify(|free| *free -= self.quota_bytes);
+        if let Some(cache) = self.cache {
+            *self.shards.entry((cache, member)).or_default() += 1;
+        }
+    }
+
+    /// Returns a sort key that is lower the better `member` is suited for a replica. It begins with the
+    /// number of `replicas` in the member's zone.
+    fn rank(&self, member: u64, replicas: &[u64]) -> (usize, u64, u128, u64) {
         let zone = |member: &u64| self.nodes.get(member).map(|node| node.zone);
         let neighbours = replicas.iter().filter(|other| zone(other) == zone(&member)).count();
-        (neighbours, Reverse(self.free.get(&member).copied()))
+        let Some(&free) = self.free.get(&member) else { return (neighbours, u64::MAX, 0, 0) };
+        if self.is_packing {
+            return (neighbours, u64::MAX - free, 0, 0);
+        }
+        let given = self.directory.caches().memory.get(&member).copied().unwrap_or(u64::MAX);
+        // With half of the new replica, this orders the members as the balancer's cost does.
+        let taken = (given - free).saturating_add(self.quota_bytes / 2);
+        let shards = self.cache.and_then(|cache| self.shards.get(&(cache, member))).copied().unwrap_or(0);
+        // Shards get different sets of members, so that many members share the work of one that fails.
+        let lot = self.cache.map_or(0, |_| mix(member ^ mix(shards)));
+        (neighbours, shards, (u128::from(taken) << 64) / u128::from(given), lot)
+    }
+
+    /// Like [`place`](Self::place), but takes a less fit member only if there are too few fitter ones.
+    /// Returns `None` if a lack of memory leaves too few replicas.
+    fn place_among(
+        &mut self,
+        settings: &GroupSettings,
+        current: &[u64],
+        fitness: &dyn Fn(u64) -> Fitness,
+    ) -> Option<Vec<u64>> {
+        let ready = self.nodes.values().filter(|node| node.weight > 0).count();
+        let mut others = core::mem::take(&mut self.free);
+        let mut replicas = current.to_vec();
+        for worst in Fitness::ALL {
+            self.free.extend(others.extract_if(.., |member, _| fitness(*member) <= worst));
+            replicas = self.place(settings, &replicas);
+        }
+        (replicas.len() >= self.directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
     }
 
     /// Returns the members that should hold the replicas of a cache. Subtracts the memory of each new replica
@@ -52,6 +113,7 @@ impl<'a> Planner<'a> {
         current: &[u64],
         is_withdrawn: impl Fn(u64) -> bool,
     ) -> Vec<u64> {
+        self.quota_bytes = settings.quota_bytes;
         let directory = self.directory;
         let wanted = directory.replicas_for(settings);
         let may_stay = |member: &u64| {
@@ -69,7 +131,7 @@ impl<'a> Planner<'a> {
             let with_room = self.free.iter().filter(|(_, free)| **free >= settings.quota_bytes);
             let others = with_room.map(|(member, _)| *member).filter(|member| !replicas.contains(member));
             let Some(best) = others.min_by_key(|member| self.rank(*member, &replicas)) else { break };
-            self.free.entry(best).and_modify(|free| *free -= settings.quota_bytes);
+            self.charge(best);
             replicas.push(best);
         }
         // If too few live members have room, leave replicas on the dead members, which may return.
@@ -95,6 +157,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the members of a cache after one replica has moved to a zone that has fewer of them.
     fn spread(&mut self, situation: Situation<'_>, cache: &DirectoryEntry) -> Option<Vec<u64>> {
+        self.select(cache);
         let movable = cache.replicas.iter().filter(|id| situation.can_improve(GroupKind::Cache, cache, **id));
         let from = *movable.max_by_key(|member| self.rank(**member, &cache.replicas))?;
         let mut replicas = Vec::from_iter(cache.replicas.iter().copied().filter(|member| *member != from));
@@ -105,7 +168,7 @@ impl<'a> Planner<'a> {
         if self.rank(to, &replicas).0 >= self.rank(from, &replicas).0 {
             return None;
         }
-        self.free.entry(to).and_modify(|free| *free -= cache.settings.quota_bytes);
+        self.charge(to);
         replicas.push(to);
         replicas.sort_unstable();
         Some(replicas)
@@ -131,15 +194,30 @@ pub fn choose_for_cache_among(
     current: &[u64],
     fitness: &dyn Fn(u64) -> Fitness,
 ) -> Option<Vec<u64>> {
-    let mut planner = Planner::new(&ring_of(members, directory, |_| false), directory);
-    let ready = planner.nodes.values().filter(|node| node.weight > 0).count();
-    let mut others = core::mem::take(&mut planner.free);
-    let mut replicas = current.to_vec();
-    for worst in Fitness::ALL {
-        planner.free.extend(others.extract_if(.., |member, _| fitness(*member) <= worst));
-        replicas = planner.place(settings, &replicas);
-    }
-    (replicas.len() >= directory.replicas_for(settings).min(ready).max(1)).then_some(replicas)
+    Planner::new(&ring_of(members, directory, |_| false), directory).place_among(settings, current, fitness)
+}
+
+/// Returns the members of `count` new shards, each with these settings, or `None` if they do not fit. `cache`
+/// is the id of the first shard, if the cache exists.
+pub fn choose_for_cache_shards(
+    members: &Members,
+    directory: &Directory,
+    settings: &GroupSettings,
+    cache: Option<u32>,
+    count: usize,
+    fitness: &dyn Fn(u64) -> Fitness,
+) -> Option<Vec<Vec<u64>>> {
+    let ring = ring_of(members, directory, |_| false);
+    let cache = cache.or(Some(directory.last_id().wrapping_add(1)));
+    [false, true].into_iter().find_map(|is_packing| {
+        let mut planner = Planner { cache, is_packing, ..Planner::new(&ring, directory) };
+        (0..count).map(|_| planner.place_among(settings, &[], fitness)).collect()
+    })
+}
+
+/// Returns the id of the sharded cache of which a cache's group is a shard.
+pub(super) fn sharded_cache(directory: &Directory, entry: &DirectoryEntry) -> Option<u32> {
+    Some(directory.cache_of(entry.id)).filter(|id| directory.shard_map(*id).is_some())
 }
 
 pub(super) fn plan(situation: Situation<'_>, ring: &Ring) -> Vec<Placement> {
@@ -155,6 +233,7 @@ pub(super) fn plan(situation: Situation<'_>, ring: &Ring) -> Vec<Placement> {
     let mut moves = Vec::new();
     let mut unchanged = Vec::new();
     for cache in caches {
+        planner.select(cache);
         let is_withdrawn = |member| situation.is_lastingly_withdrawn(cache, member);
         let misfits = Vec::from_iter(planner.free.extract_if(.., |id, _| situation.is_misfit(cache, *id)));
         let has_absent = has_absent || !misfits.is_empty();
@@ -189,6 +268,7 @@ pub(crate) fn stranded_caches(
     planner.free.retain(|other, _| *other != member && places.contains(other));
     let held = directory.of_kind(GroupKind::Cache).filter(|(_, cache)| cache.replicas.contains(&member));
     let stranded = held.filter(|(_, cache)| {
+        planner.select(cache);
         let others: Vec<u64> = cache.replicas.iter().copied().filter(|other| *other != member).collect();
         let needed = directory.replicas_for(&cache.settings).min(cache.replicas.len());
         planner.place(&cache.settings, &others).len() < needed

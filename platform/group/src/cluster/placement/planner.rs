@@ -3,7 +3,7 @@
 //! 1. Lost replicas and recalled moves, beginning with the entries that have the fewest live copies.
 //! 2. Replicas on drained members, and surplus ones.
 //! 3. A better spread over the zones.
-//! 4. More even loads.
+//! 4. More even counts, unless they are left to [`Planner::improve`].
 //!
 //! The last two are *optional*. They replace one replica of an entry at a time, so it can take several plans
 //! to reach the best placement.
@@ -20,12 +20,16 @@ use quorate_kv::{DirectoryEntry, GroupKind, Placement};
 use quorate_protocol::NodeId;
 use quorate_ring::{self as ring, Constraints, Placement as _, Ring, Suitability};
 
+use super::model::{Improvement, Limits, Model};
 use super::{Situation, caches, evenness, key, ring_of};
+use crate::cluster::loads::Loads;
 use crate::cluster::space::Room;
 
 pub struct Planner<'a> {
     situation: Situation<'a>,
     ring: Ring,
+    model: Option<Model<'a>>,
+    can_relieve: bool,
 }
 
 /// An entry while it is planned.
@@ -43,10 +47,30 @@ struct Item<'a> {
 
 impl<'a> Planner<'a> {
     pub fn new(situation: Situation<'a>) -> Self {
-        Planner { situation, ring: ring_of(situation.members, situation.directory, situation.is_dead) }
+        let ring = ring_of(situation.members, situation.directory, situation.is_dead);
+        Planner { situation, model: Model::new(situation, &ring), ring, can_relieve: true }
     }
 
-    pub fn plan(&self, kind: GroupKind) -> Vec<Placement> {
+    /// Leaves all balancing to [`improve`](Self::improve).
+    pub fn weighing(mut self, loads: &Loads) -> Self {
+        self.model.iter_mut().for_each(|model| model.add_loads(loads));
+        Planner { can_relieve: false, ..self }
+    }
+
+    /// Returns the steps that balance the cluster after the moves of all plans so far.
+    pub fn improve(&mut self, limits: &mut dyn Limits) -> Improvement {
+        self.model.as_mut().map(|model| model.improve(limits)).unwrap_or_default()
+    }
+
+    pub fn plan(&mut self, kind: GroupKind) -> Vec<Placement> {
+        let moves = self.choose(kind);
+        if let Some(model) = &mut self.model {
+            moves.iter().for_each(|placement| model.place(placement));
+        }
+        moves
+    }
+
+    fn choose(&mut self, kind: GroupKind) -> Vec<Placement> {
         let situation = self.situation;
         let eligible = self.ring.nodes().iter().filter(|node| node.weight > 0).count();
         if eligible == 0 || situation.directory.of_kind(kind).next().is_none() {
@@ -67,10 +91,16 @@ impl<'a> Planner<'a> {
             kind,
             next_position: items.len(),
             items,
-            room: situation.space.map(|space| space.left(kind, situation.directory)),
+            room: situation
+                .space
+                .filter(|_| self.model.is_none())
+                .map(|space| space.left(kind, situation.directory)),
             replica_bytes: situation.space.map_or(0, |space| space.replica_bytes(kind)),
+            model: self.model.take(),
+            can_relieve: self.can_relieve,
         };
         ring::place_replicas(&self.ring, evenness(kind), &mut groups, &mut plan);
+        self.model = plan.model;
         let planned = plan.items.iter().zip(groups).filter(|(item, _)| item.can_plan);
         let moves = planned.filter_map(|(item, group)| Some((item.position?, self.placement(item, &group)?)));
         BTreeMap::from_iter(moves).into_values().collect()
@@ -130,9 +160,21 @@ struct Plan<'a> {
     /// The room that each member has left after the moves so far; `None` if disks are not measured.
     room: Option<BTreeMap<u64, Room>>,
     replica_bytes: u64,
+    /// If there is one, it replaces `room` and `replica_bytes`.
+    model: Option<Model<'a>>,
+    can_relieve: bool,
 }
 
 impl Plan<'_> {
+    /// Returns a member's room, and how much of it a replica of the entry takes.
+    fn room_for(&self, entry: &DirectoryEntry, member: u64) -> Option<(Room, u64)> {
+        Some(match (&self.model, &self.room) {
+            (Some(model), _) => (model.room(self.kind, member)?, model.needed_bytes(entry.id)),
+            (None, Some(room)) => (*room.get(&member)?, self.replica_bytes),
+            (None, None) => (Room::UNLIMITED, 0),
+        })
+    }
+
     /// Returns true for a volume that has all its replicas, and must leave no members but full ones.
     fn is_only_full(&self, group: usize) -> bool {
         let Item { entry, wanted, staying, .. } = &self.items[group];
@@ -147,12 +189,14 @@ impl Plan<'_> {
 impl Constraints for Plan<'_> {
     fn suitability(&self, group: usize, NodeId(member): NodeId) -> Option<Suitability> {
         let entry = self.items[group].entry;
-        let room = self.room.as_ref().map_or(Some(&Room::UNLIMITED), |room| room.get(&member))?;
+        let (room, bytes) = self.room_for(entry, member)?;
         let is_source = entry.leaving.contains(&member) && entry.is_source(member);
         // One full disk must not make a second one.
         let usable_bytes = if self.is_only_full(group) { room.optional_bytes } else { room.required_bytes };
+        // A group's files may be mostly unused, so their size must not rule out a repair.
+        let least_bytes = if self.kind.has_consensus() { self.replica_bytes } else { bytes };
         // The source of a group still replicates it, so it needs no further room.
-        let has_room = usable_bytes > self.replica_bytes || (is_source && self.kind.has_consensus());
+        let has_room = usable_bytes > least_bytes || (is_source && self.kind.has_consensus());
         let is_misfit =
             self.situation.is_misfit(entry, member) || self.situation.would_withdraw(self.kind, member);
         if !(self.situation.is_up)(member) || !has_room || is_misfit {
@@ -160,7 +204,7 @@ impl Constraints for Plan<'_> {
         }
         // A source has little to fetch if it returns. A former target has failed before.
         Some(match entry.leaving.contains(&member) {
-            _ if room.optional_bytes <= self.replica_bytes => Suitability::LastResort,
+            _ if room.optional_bytes <= bytes => Suitability::LastResort,
             true if is_source => Suitability::Preferred,
             true => Suitability::LastResort,
             false => Suitability::Normal,
@@ -176,9 +220,20 @@ impl Constraints for Plan<'_> {
         item.position.is_none() && self.situation.can_improve(self.kind, item.entry, node.0)
     }
 
+    fn cost(&self, group: usize, node: NodeId) -> i64 {
+        self.model.as_ref().map_or(0, |model| model.rank(self.items[group].entry.id, node.0))
+    }
+
+    fn can_relieve(&self) -> bool {
+        self.can_relieve
+    }
+
     fn on_placed(&mut self, group: usize, node: NodeId) {
         self.items[group].position.get_or_insert(self.next_position);
         self.next_position += 1;
+        if let Some(model) = &mut self.model {
+            model.add(self.items[group].entry.id, node.0);
+        }
         if let Some(room) = &mut self.room {
             room.entry(node.0).or_default().take(self.replica_bytes);
         }
