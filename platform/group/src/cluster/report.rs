@@ -25,8 +25,10 @@ pub struct MemberReport {
     pub blocks: BlocksReport,
     /// The file system of the data directory.
     pub data_disk: DiskSpace,
-    /// The file system that holds the blocks. It may be the same as `data_disk`.
+    /// The sum of the working file systems that hold blocks. They may include `data_disk`.
     pub files_disk: DiskSpace,
+    /// Why some of the folders of blocks cannot be used.
+    pub disk_failures: Option<String>,
     /// The groups that take part in any transaction that is still undecided on this member.
     pub undecided: BTreeSet<GroupId>,
     /// The members that this one has no connection to, or that do not answer its pings.
@@ -195,6 +197,7 @@ impl Encode for FullReport {
         out.u64(self.0.withheld_bytes);
         self.0.memory.encode(out);
         self.0.usage.encode(out);
+        self.0.disk_failures.encode(out);
     }
 }
 
@@ -209,6 +212,7 @@ impl Decode for FullReport {
         report.withheld_bytes = input.u64()?;
         report.memory = Decode::decode(input)?;
         report.usage = Decode::decode(input)?;
+        report.disk_failures = Decode::decode(input)?;
         Ok(FullReport(report))
     }
 }

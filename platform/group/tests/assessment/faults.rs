@@ -168,6 +168,7 @@ fn the_encodings_are_those_of_level_7() {
         },
         is_outdated: true,
         withheld_bytes: 5,
+        disk_failures: Some("c".into()),
         usage: Usage {
             bytes: [(2, 8)].into(),
             load: [(2, 9)].into(),

@@ -235,6 +235,7 @@ impl Cluster {
             blocks,
             data_disk,
             files_disk,
+            disk_failures: self.volumes().and_then(|access| access.folders.failures()),
             undecided,
             unreached: self.unreached(),
             snapshot_permille: self.node.peers.snapshot_permille(),
