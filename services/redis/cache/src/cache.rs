@@ -248,6 +248,7 @@ impl<R: Rules> Cache<R> {
     fn begin_step(&mut self, clock: Clock) {
         self.now_ms = self.now_ms.max(clock.monotonic_ms);
         self.unix = clock.unix;
+        self.engine.set_shard_role(self.limits.shard_role);
         self.clients.sent_bytes = 0;
         self.queues.turns.on_step(self.now_ms);
     }
@@ -292,6 +293,7 @@ impl<R: Rules> Cache<R> {
     fn begin_to_lead(&mut self, round: u64, out: &mut Vec<Output>) {
         self.role = Role::Leader(Leader { round, ..Leader::default() });
         self.engine.lead(self.replay.epoch, self.now_ms);
+        R::begin_epoch(self.engine.table_mut());
         self.attach_waiting(out);
     }
 

@@ -223,6 +223,11 @@ impl Connection {
                 self.is_calling = false;
             }
             Response::Closed => self.close(),
+            // The cache has become sharded since the client connected.
+            Response::Declined { .. } => {
+                self.is_calling = false;
+                self.fail("TRYAGAIN The cache has become sharded; connect again");
+            }
             Response::Idle { timeout_ms } => {
                 let is_quiet = self.is_idle() && self.output.is_empty() && self.framer.buffered() == 0;
                 let is_due = now_ms.saturating_sub(*self.quiet_since_ms.get_or_insert(now_ms)) > timeout_ms;

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use quorate_commands::{ClientId, Response, UnixTime};
+use quorate_commands::{ClientId, Response, ShardRole, UnixTime};
 use quorate_protocol::codec::Malformed;
 use quorate_protocol::layout;
 use quorate_table::Garbage;
@@ -59,6 +59,7 @@ layout!(enum Request "cache request" { 0 => Call(call), 1 => Detach, 2 => Cancel
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub memory_bytes: u64,
+    pub shard_role: ShardRole,
     /// Writes wait while this many bytes are uncommitted. So 0 makes all writes wait.
     pub window_bytes: usize,
     /// Calls wait while the responses that the host has not taken yet have this size.
@@ -82,6 +83,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             memory_bytes: 256 << 20,
+            shard_role: ShardRole::default(),
             window_bytes: 2 << 20,
             response_bytes: 64 << 20,
             quick_response_bytes: 0,

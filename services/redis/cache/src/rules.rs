@@ -33,6 +33,9 @@ pub trait Rules {
         table.roll_back_uncommitted();
     }
 
+    /// Prepares the table of a new leader.
+    fn begin_epoch(_: &mut Table) {}
+
     fn begin_rewrite(table: &mut Table) {
         table.begin_rewrite();
     }

@@ -88,6 +88,12 @@ pub enum Response {
     Idle {
         timeout_ms: u64,
     },
+    /// The call's first request was not executed, because the shard does not serve its slot, or not now. The
+    /// session is unchanged. It needs level 7.
+    Declined {
+        /// If the request was a blocked `XREAD`, the same with `$` resolved to ids.
+        rewritten: Option<Bytes>,
+    },
 }
 
 impl Response {
@@ -99,6 +105,7 @@ impl Response {
                 SessionUpdate::Append(bytes) | SessionUpdate::Replace(bytes) => replies.len() + bytes.len(),
             },
             Response::Push(bytes) => bytes.len(),
+            Response::Declined { rewritten } => rewritten.as_ref().map_or(0, Bytes::len),
             Response::Detached(_) | Response::Closed | Response::Idle { .. } => 0,
         };
         size_of::<Response>() + content
@@ -106,7 +113,8 @@ impl Response {
 }
 
 layout!(enum Response "response" {
-    0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed, 4 => Idle { timeout_ms }
+    0 => Answer(answer), 1 => Push(bytes), 2 => Detached(reason), 3 => Closed, 4 => Idle { timeout_ms },
+    70 => Declined { rewritten }
 });
 
 /// Why a replica detaches a client, which must then look for the leader again.

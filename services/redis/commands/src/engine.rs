@@ -8,7 +8,9 @@ mod dispatch;
 mod effects;
 mod following;
 mod idleness;
+mod ownership;
 mod prefetch;
+mod strays;
 mod upkeep;
 
 use alloc::boxed::Box;
@@ -28,6 +30,7 @@ use crate::environment::Environment;
 use crate::interpreter::{Busy, Scripting};
 use crate::session::Client;
 use crate::settings::{Durability, Reads, Settings};
+use crate::sharding::{ShardRole, Sharding};
 use crate::slow_log::CommandLog;
 use crate::statistics::Statistics;
 use crate::topology::Topology;
@@ -36,6 +39,7 @@ use crate::users::Users;
 use crate::waits::Waits;
 use crate::watches::Watches;
 pub(crate) use commits::Fate;
+pub(crate) use ownership::NOT_SERVED;
 
 /// A call executes no further request once its replies have this size.
 const ANSWER_BYTES: usize = 256 << 10;
@@ -62,6 +66,8 @@ pub struct Engine {
     idle_check_ms: u64,
     pub(crate) users: Users,
     pub(crate) topology: Topology,
+    pub(crate) shard_role: ShardRole,
+    pub(crate) sharding: Box<Sharding>,
     pub(crate) scripting: Scripting,
     pub(crate) memcached: Box<quorate_memcached::Store>,
     pub(crate) environment: Box<dyn Environment>,
@@ -94,6 +100,8 @@ impl Engine {
             idle_check_ms: 0,
             users: Users::default(),
             topology: Topology::default(),
+            shard_role: ShardRole::default(),
+            sharding: Box::default(),
             scripting: Scripting::default(),
             memcached: Box::default(),
             environment,
@@ -133,7 +141,7 @@ impl Engine {
     }
 
     pub fn key_count(&self) -> usize {
-        (0..DATABASES).map(|db| self.db.table.len(db)).sum()
+        (0..DATABASES).map(|db| self.db.key_count(db)).sum()
     }
 
     /// Estimates the memory of uncommitted changes and garbage, and of what clients keep between calls.
@@ -174,6 +182,7 @@ impl Engine {
         self.reset_statistics();
         *self.memcached = Default::default();
         self.db.system_changed_at = 0;
+        self.db.table.complete_census();
         self.read_system();
         self.backlog = Backlog::default();
         if self.settings.events.has(Class::Expired) {
@@ -185,6 +194,8 @@ impl Engine {
     pub fn follow(&mut self) {
         self.clients.clear();
         self.commit_waits.clear();
+        *self.sharding = Sharding::default();
+        self.db.table.end_export();
         self.topology.subscribers.clear();
         self.scripting = Scripting::default();
         self.statistics.journal = Default::default();
@@ -201,11 +212,12 @@ impl Engine {
         }
     }
 
-    /// Reads the settings and the users from the hidden database.
+    /// Reads the settings, the users and a shard's slots from the hidden database.
     pub fn read_system(&mut self) {
         self.users = Users::read(&self.db.table);
         self.memcached.read_system(&self.db.table);
         self.read_settings();
+        self.read_ownership();
     }
 
     pub(crate) fn read_settings(&mut self) {
@@ -230,7 +242,8 @@ impl Engine {
         let has_skipped_epoch = self.epoch.saturating_sub(client.bookmark.epoch) > 1;
         self.db.begin_call(Conditions { may_take_long: false, ..self.db.conditions });
         let has_gap = client.can_miss_messages() && (self.db.has_published || has_skipped_epoch);
-        let missed = if has_gap || self.is_revoked(&client) { None } else { self.missed_events(&client) };
+        let must_close = has_gap || self.is_revoked(&client) || self.has_foreign_channel(&client);
+        let missed = if must_close { None } else { self.missed_events(&client) };
         if missed.is_none() {
             client.tracking = None;
             self.unsubscribe_all(&mut client);
@@ -341,13 +354,16 @@ impl Engine {
             {
                 return Ok(Some(Response::Closed));
             }
+            match self.is_shard() && self.must_decline(client, &args) {
+                true if rest.len() < requests.len() => break,
+                true => return Ok(Some(self.decline(client))),
+                false => {}
+            }
             let earlier_responses = self.pending.len();
             let dispatched = self.dispatch(client, request, &args, &mut reply);
             self.is_caller_resp3 = client.profile.is_resp3;
             self.carry_out_effects_of(None, dispatched == Ok(None));
-            for (user, words) in self.db.audited.drain(..) {
-                self.environment.audit(&client.profile.origin, &user, &words);
-            }
+            self.report_audited(client);
             match dispatched {
                 Ok(None) => self.serve_ready_keys(),
                 _ if rest.len() < requests.len() => break,
@@ -376,8 +392,15 @@ impl Engine {
         Ok(Some(self.conclude(client, requests.len() - rest.len(), reply)))
     }
 
+    fn report_audited(&mut self, client: &Client) {
+        for (user, words) in self.db.audited.drain(..) {
+            self.environment.audit(&client.profile.origin, &user, &words);
+        }
+    }
+
     fn conclude(&mut self, client: &mut Client, consumed: usize, reply: Reply) -> Response {
         client.bookmark.request.take_if(|_| consumed > 0);
+        client.declined_request = None;
         if client.is_subscribed() {
             client.bookmark.epoch = self.epoch;
         }
@@ -409,7 +432,8 @@ impl Engine {
         if has_written {
             self.statistics.peak_bytes = self.statistics.peak_bytes.max(self.db.table.memory());
         }
-        let needs = match self.settings.durability {
+        let awaits_commit = core::mem::take(&mut self.sharding.awaits_commit);
+        let needs = match if awaits_commit { Durability::Sync } else { self.settings.durability } {
             _ if self.db.system_changed_at > began_at => position,
             _ if has_written && self.db.table.log_len() > MAX_UNAWAITED_BYTES => position,
             // Wait for the commit, since the leader's lease may have ended while a slow call ran.

@@ -100,6 +100,7 @@ pub(crate) struct Flags {
     pub are_declared: bool,
     pub is_read_only: bool,
     pub allows_oom: bool,
+    pub refuses_shards: bool,
 }
 
 /// The engine and the client of a running script. It owns them, because the native functions of an

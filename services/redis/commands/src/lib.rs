@@ -14,8 +14,8 @@
 //! | behaviour | `registry`, `access`, `data`, `server`, `scripting`, and the files in `engine/` |
 //! | description of a command | `command` |
 //! | engine | `engine`, `environment`, `interpreter` |
-//! | state of the server | `session`, `settings`, `slow_log`, `statistics`, `topology`, `users` |
-//! | vocabulary | `contract`, and the modules of `quorate_data` |
+//! | state of the server | `session`, `settings`, `sharding`, `slow_log`, `statistics`, `topology`, `users` |
+//! | vocabulary | `contract`, `shard_steps`, and the modules of `quorate_data` |
 //!
 //! So a feature has two parts. Its state names neither `Command` nor the registry: users' rules belong in
 //! `users`, loaded code in `interpreter`, and whatever observes keys beside `watches`. Its behaviour may use
@@ -37,6 +37,8 @@ mod scripting;
 mod server;
 mod session;
 mod settings;
+pub mod shard_steps;
+mod sharding;
 mod slow_log;
 mod statistics;
 mod topology;
@@ -59,3 +61,4 @@ pub use registry::{commands, is_repeatable, keys_of, may_block, may_remove};
 pub use server::REDIS_VERSION;
 pub use session::{Origin, new_session, updated_user};
 pub use settings::{Durability, Reads, Settings};
+pub use sharding::ShardRole;

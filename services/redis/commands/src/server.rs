@@ -14,6 +14,7 @@ mod pubsub;
 mod refusals;
 mod roles;
 mod sentinel;
+pub(crate) mod shard;
 mod sort;
 mod tracking;
 pub(crate) mod transaction;
@@ -41,6 +42,7 @@ pub(crate) static GROUPS: &[Group] = &[
     ("", memcached::COMMANDS),
     ("", roles::COMMANDS),
     ("", sentinel::COMMANDS),
+    ("", shard::COMMANDS),
     ("", transfer::COMMANDS),
     ("", refusals::COMMANDS),
 ];

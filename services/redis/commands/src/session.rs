@@ -167,6 +167,8 @@ pub(crate) struct Client {
     /// The client's writes in this epoch are committed once this position is.
     pub written_at: u64,
     pub last_command: &'static str,
+    /// The rewritten request to return when the repeated call is declined.
+    pub declined_request: Option<Bytes>,
     pub wait: Option<Box<Wait>>,
     subscriptions: [BTreeSet<Bytes>; TOPICS.len()],
     subscribed_bytes: usize,

@@ -39,7 +39,7 @@ fn public_words(args: &[&[u8]]) -> usize {
     let has_subcommand = |name| args.get(1).is_some_and(|word| is(word, name));
     match &*keyword(args[0]) {
         b"auth" => 1,
-        b"hello" | b"acl" | b"transfer" => 2,
+        b"hello" | b"acl" | b"shard" | b"transfer" => 2,
         b"config" if has_subcommand("set") => 3,
         _ => args.len(),
     }

@@ -25,7 +25,7 @@ use crate::session::{Login, Profile};
 
 pub(crate) const DEFAULT_USER: &[u8] = b"default";
 
-const KEY: &[u8] = b"users";
+pub(crate) const KEY: &[u8] = b"users";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct User {

@@ -7,6 +7,7 @@
 mod events;
 mod fields;
 mod limits;
+mod shard;
 mod typed;
 
 use alloc::vec::Vec;
@@ -15,7 +16,7 @@ use core::cell::{Cell, OnceCell, RefCell};
 use bytes::Bytes;
 use quorate_algorithms::glob;
 use quorate_protocol::Random;
-use quorate_table::{Db, Edit, Entry, SYSTEM, Table, Value};
+use quorate_table::{Db, Edit, Entry, Ownership, SYSTEM, Table, Value};
 
 use crate::channels::{Channels, Message};
 use crate::conditions::{ClientId, Conditions};
@@ -113,6 +114,10 @@ pub struct Database {
     /// True if the `maxmemory-policy` makes room by evicting keys.
     pub evicts: bool,
     pub is_importing: bool,
+    /// `None` unless the table is a shard of a cache.
+    pub shard: Option<Ownership>,
+    /// False if the shard is known to have only keys that it serves.
+    pub may_have_hidden_keys: bool,
     /// The command may fail with [`Error::Block`]. This is false within a transaction or a script.
     pub can_block: bool,
     /// The table is a follower's, so reads skip their cleanup: expired keys look absent, but are not deleted.
@@ -157,6 +162,8 @@ impl Database {
             conditions: Conditions::default(),
             evicts: false,
             is_importing: false,
+            shard: None,
+            may_have_hidden_keys: false,
             can_block: false,
             is_read_only: false,
             watches: Watches::default(),
@@ -293,7 +300,7 @@ impl Database {
     }
 
     pub fn expire(&mut self, db: Db, key: &[u8]) {
-        self.counters.expired += u64::from(!self.is_read_only);
+        self.counters.expired += u64::from(!self.is_read_only && self.is_served(key));
         self.discard(db, key, Class::Expired, "expired");
     }
 

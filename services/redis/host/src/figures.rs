@@ -37,7 +37,8 @@ impl Figures {
         self.is_importing = engine.is_importing();
         self.can_evict = engine.can_evict();
         self.used_bytes = engine.table().memory() as u64;
-        self.limit_bytes = engine.settings().max_memory.unwrap_or(u64::MAX).min(cache.limits.memory_bytes);
+        self.limit_bytes =
+            cache.limits.shard_role.memory_limit(cache.limits.memory_bytes, engine.settings().max_memory);
         self.overhead_bytes = cache.overhead() as u64;
         self.keys = engine.key_count() as u64;
         self.clients = engine.client_count() as u64;

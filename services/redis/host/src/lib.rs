@@ -13,6 +13,7 @@
 //! | `runner`, `journal` | replica | the `Cache`; the group's state |
 //! | `link` | other member and direction | a tunnel |
 //! | `export` | journal that is being saved | a checkpoint |
+//! | `resharding` | sharded cache whose first shard is led here | the `Resharder` |
 //! | `shared` | member | threads, time, and the tables of routes and links |
 //!
 //! Invariants:
@@ -39,6 +40,7 @@ mod meter;
 mod metrics;
 mod pushes;
 mod reports;
+mod resharding;
 mod route;
 mod runner;
 mod service;

@@ -126,6 +126,7 @@ async fn call(shared: &Shared, member: u64, tunnel: Tunnel, failure: impl Future
             Message::Claim { group, round } => shared.route(group).set_claim(member, round, target()),
             Message::Reset { group } => shared.route(group).broadcast(&Mail::Reset(member)),
             Message::UnmetSettings { group, text } => *shared.route(group).unmet_settings.lock() = text,
+            Message::Stall { group, text } => *shared.route(group).stall.lock() = text,
             Message::Health(health) => {
                 shared.health.lock().insert(member, health);
                 shared.apply_disk_reports();
@@ -183,7 +184,7 @@ fn register(shared: &Shared, number: u64) -> Arc<Link> {
     for route in shared.all_routes() {
         if let round @ Some(_) = route.claimed_round(shared.cluster.member()) {
             link.send(Message::Claim { group: route.group, round });
-            shared.unmet_settings(&route).into_iter().for_each(|message| link.send(message));
+            shared.warnings_of(&route).into_iter().flatten().for_each(|message| link.send(message));
         }
     }
     Arc::clone(link)

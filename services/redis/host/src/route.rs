@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use quorate_commands::{ClientId, Response};
+use quorate_commands::{ClientId, Response, ShardRole};
 use quorate_node::groups::GroupId;
 
 use crate::buffers::{Buffers, Usage};
@@ -77,6 +77,9 @@ pub struct Route {
     pub holders: Mutex<Holders>,
     /// The last known [`unmet`](quorate_commands::Settings::unmet) of the leader.
     pub unmet_settings: Mutex<String>,
+    /// Why the cache's resharding makes no progress, as the leader has last said.
+    pub stall: Mutex<String>,
+    pub shard_role: Mutex<ShardRole>,
     pub runner: Mutex<Option<Arc<Runner>>>,
     /// The disk of one of the replicas is nearly full.
     pub is_disk_full: AtomicBool,
@@ -135,6 +138,8 @@ impl Route {
             is_leaving: false.into(),
             holders: Mutex::default(),
             unmet_settings: Mutex::default(),
+            stall: Mutex::default(),
+            shard_role: Mutex::default(),
             runner: Mutex::default(),
             is_disk_full: false.into(),
             buffer_share: MIN_BUFFER_BYTES.into(),

@@ -29,6 +29,7 @@ use crate::frontend::{self, CacheFrontend};
 use crate::holders::Holders;
 use crate::journal::JournalHost;
 use crate::link;
+use crate::resharding;
 use crate::route::Route;
 use crate::runner::Runner;
 use crate::session::{Progress, Session};
@@ -80,16 +81,15 @@ impl RedisService {
     /// # Errors
     /// Fails if the cache has no leader, or if that is lost meanwhile.
     pub async fn execute(&self, group: GroupId, requests: Bytes) -> Result<Bytes, Unavailable> {
-        let route = self.shared.route(group);
-        let origin = Origin { is_operator: true, ..Origin::default() };
-        let mut session = Session::new(&route, self.shared.new_id(), origin);
-        session.connection.input().extend_from_slice(&requests);
-        let replies = async { tokio::time::timeout(EXECUTE_TIMEOUT, collect_replies(session)).await };
-        match self.shared.threads().get(route.home).spawn(replies).await {
-            Ok(Ok(replies)) => replies.map_err(|why| Unavailable(why.into())),
-            Ok(Err(_)) => Err(Unavailable("the cache has not answered in time".into())),
-            Err(_) => Err(Unavailable("the member stops".into())),
-        }
+        self.shared.execute(group, requests).await
+    }
+
+    /// Waits until all shards of a cache serve their slots, and have the users and settings of the first.
+    ///
+    /// # Errors
+    /// Fails if a shard has no leader.
+    pub async fn prepare_shards(&self, cache: GroupId) -> Result<(), Unavailable> {
+        resharding::prepare(&self.shared, cache).await.map_err(Unavailable)
     }
 
     /// Returns a part of a cache's journal from one of its `replicas`, and the cursor of the next part. The
@@ -127,6 +127,22 @@ impl RedisService {
             route: Arc::clone(route),
             connections: Arc::clone(connections),
         })
+    }
+}
+
+impl Shared {
+    /// See [`RedisService::execute`].
+    pub async fn execute(self: &Arc<Self>, group: GroupId, requests: Bytes) -> Result<Bytes, Unavailable> {
+        let route = self.route(group);
+        let origin = Origin { is_operator: true, ..Origin::default() };
+        let mut session = Session::new(&route, self.new_id(), origin);
+        session.connection.input().extend_from_slice(&requests);
+        let replies = async { tokio::time::timeout(EXECUTE_TIMEOUT, collect_replies(session)).await };
+        match self.threads().get(route.home).spawn(replies).await {
+            Ok(Ok(replies)) => replies.map_err(|why| Unavailable(why.into())),
+            Ok(Err(_)) => Err(Unavailable("the cache has not answered in time".into())),
+            Err(_) => Err(Unavailable("the member stops".into())),
+        }
     }
 }
 
@@ -186,6 +202,7 @@ impl Service for RedisService {
         if let Some((_, entry)) = directory.of_kind(GroupKind::Cache).find(|(_, it)| it.id == route.group) {
             *route.holders.lock() = Holders::of(&directory, entry);
         }
+        *route.shard_role.lock() = resharding::role_of(&directory, route.group);
         if !directory.cache_settings(route.group).is_volatile {
             new.replica.withdraw_when_low_on_space();
         }
@@ -233,6 +250,7 @@ impl Service for RedisService {
             self.shared.threads();
             let route = self.shared.route(entry.id);
             route.is_leaving.store(entry.leaving.contains(&self.shared.cluster.member()), Ordering::Relaxed);
+            *route.shard_role.lock() = resharding::role_of(directory, entry.id);
             let memory_bytes = entry.settings.quota_bytes;
             let holders = Holders::of(directory, entry);
             let has_new_holders = std::mem::replace(&mut *route.holders.lock(), holders.clone()) != holders;

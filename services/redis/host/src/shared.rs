@@ -82,6 +82,9 @@ impl Shared {
             spawn(("cache-settings", Box::pin(Arc::clone(self).announce_unmet_settings())));
             spawn(("cache-space", Box::pin(Arc::clone(self).watch_disks())));
             spawn(("cache-buffers", Box::pin(Arc::clone(self).watch_buffers())));
+            _ = node
+                .workers
+                .spawn(&node.runtime, ("cache-shards", Box::pin(Arc::clone(self).supervise_shards())));
             threads
         })
     }

@@ -1,5 +1,5 @@
-//! Names in the status the settings of caches that do not hold. Each leader tells all members, since any of
-//! them may be asked for the status.
+//! Names in the status the settings of caches that do not hold, and reshardings that are stalled. Each leader
+//! tells all members, since any of them may be asked for the status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,28 +22,32 @@ impl Shared {
                 warnings
                     .push(format!("In the cache {name}, {unmet}. Restore the fixed values with CONFIG SET."));
             }
+            let stall = self.routes.read().get(&cache.id).map(|route| route.stall.lock().clone());
+            if let Some(stall) = stall.filter(|stall| !stall.is_empty()) {
+                warnings.push(format!("The resharding of the cache {name} is stalled ({stall})."));
+            }
         }
         warnings
     }
 
-    /// Returns the message about a cache's settings, if this member leads it and all members understand that.
-    pub fn unmet_settings(&self, route: &Route) -> Option<Message> {
+    /// Returns the messages about a cache, if this member leads it and all members understand them.
+    pub fn warnings_of(&self, route: &Route) -> Option<[Message; 2]> {
         route.claimed_round(self.cluster.member())?;
-        let message =
-            Message::UnmetSettings { group: route.group, text: route.unmet_settings.lock().clone() };
-        (self.cluster.node.level.get() >= levels::CACHE_SETTINGS).then_some(message)
+        let stall = Message::Stall { group: route.group, text: route.stall.lock().clone() };
+        let unmet = Message::UnmetSettings { group: route.group, text: route.unmet_settings.lock().clone() };
+        (self.cluster.node.level.get() >= levels::CACHE_SETTINGS).then_some([unmet, stall])
     }
 
     pub async fn announce_unmet_settings(self: Arc<Self>) {
-        let mut sent: BTreeMap<_, Message> = BTreeMap::new();
+        let mut sent: BTreeMap<_, [Message; 2]> = BTreeMap::new();
         loop {
             let earlier = std::mem::take(&mut sent);
             for route in self.all_routes() {
-                let Some(message) = self.unmet_settings(&route) else { continue };
-                if earlier.get(&route.group) != Some(&message) {
-                    self.broadcast(&message);
+                let Some(messages) = self.warnings_of(&route) else { continue };
+                if earlier.get(&route.group) != Some(&messages) {
+                    messages.iter().for_each(|message| self.broadcast(message));
                 }
-                sent.insert(route.group, message);
+                sent.insert(route.group, messages);
             }
             tokio::time::sleep(INTERVAL).await;
         }

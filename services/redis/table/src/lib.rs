@@ -7,15 +7,18 @@
 //! | what | where |
 //! |---|---|
 //! | the stored format | `mutation`, `wire` |
-//! | writes, rollback, rewrite, replay, eviction | `table` |
+//! | writes, rollback, rewrite, replay, eviction, export | `table` |
 //! | finding a key | `database`, `slots`, `hashing`, `record` |
+//! | the slots of a shard | `hash_slots`, `census` |
 //! | the six types | `value`, on `items` and `tree` |
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod census;
 mod database;
+mod hash_slots;
 mod hashing;
 mod items;
 mod mutation;
@@ -26,11 +29,14 @@ mod tree;
 mod value;
 mod wire;
 
+pub use census::Usage;
+pub use hash_slots::{OWNERSHIP_KEY, Ownership, SLOT_COUNT, SlotSet, hash_tag, key_slot};
 pub use items::Sequence;
 pub use mutation::{BatchReader, BatchWriter, Edit, Mutation};
 pub use quorate_protocol::codec::Malformed;
 pub use slots::PREFETCHED_KEYS;
 pub use table::eviction::Eviction;
+pub use table::export::{ExportBug, Exported};
 pub use table::undo::{Garbage, Savepoint};
 pub use table::{Access, Table};
 pub use value::groups::{Consumer, Group, Pending};

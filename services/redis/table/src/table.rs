@@ -1,11 +1,14 @@
 //! The table and its reads.
 
 pub(crate) mod eviction;
+pub(crate) mod export;
 mod replay;
 pub(crate) mod rewrite;
+mod shard;
 pub(crate) mod undo;
 mod write;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -14,7 +17,7 @@ use quorate_protocol::Random;
 use crate::database::Database;
 use crate::hashing::Seed;
 use crate::record::Record;
-use crate::{BatchWriter, Db, Entry, Garbage, SYSTEM};
+use crate::{BatchWriter, Db, Entry, Garbage, SYSTEM, SlotSet};
 
 /// All databases of a cache. It knows no time: an expired key is visible until it is deleted.
 ///
@@ -35,6 +38,9 @@ pub struct Table {
     /// complete.
     held: Option<BatchWriter>,
     planted_uncopied_renames: bool,
+    pinned: SlotSet,
+    export: Option<Box<export::Export>>,
+    export_bug: Option<export::ExportBug>,
 }
 
 /// What a command needs to know of a key before it runs.
@@ -76,6 +82,9 @@ impl Table {
             has_system_changed: true,
             held: None,
             planted_uncopied_renames: false,
+            pinned: SlotSet::default(),
+            export: None,
+            export_bug: None,
         }
     }
 
@@ -131,7 +140,7 @@ impl Table {
 
     /// Returns the number of keys that have a time of expiry.
     pub fn expiring(&self, db: Db) -> usize {
-        self.db(db).deadlines.len()
+        self.db(db).deadlines.len() + self.db(db).parked.len()
     }
 
     /// Returns the average time of expiry of the keys that have one, or 0.
@@ -146,7 +155,7 @@ impl Table {
 
     /// Returns the number of hashes in which a field has a time of expiry.
     pub fn expiring_hashes(&self, db: Db) -> usize {
-        self.db(db).field_deadlines.len()
+        self.db(db).field_deadlines.len() + self.db(db).parked_fields.len()
     }
 
     /// Estimates the memory of all keys, with slots and the allocator's overhead, but without before-images.
@@ -182,6 +191,16 @@ impl Table {
 
     /// Returns the key of the hash whose field expires first, if that is before `now_ms`.
     pub fn hash_with_expired_field(&mut self, now_ms: u64) -> Option<(Db, Vec<u8>)> {
+        for _ in 0..shard::STEP_KEYS {
+            let (db, key) = self.first_expired_field(now_ms)?;
+            if !self.park_if_pinned(db, &key) {
+                return Some((db, key));
+            }
+        }
+        None
+    }
+
+    fn first_expired_field(&mut self, now_ms: u64) -> Option<(Db, Vec<u8>)> {
         let firsts = (0..=SYSTEM).filter_map(|db| Some((*self.db(db).field_deadlines.first()?, db)));
         let ((ms, hash), db) = firsts.min().filter(|((ms, _), _)| *ms < now_ms)?;
         let record = self.db_mut(db).slots.find(hash, &|record| record.field_expires_ms() == Some(ms))?;
@@ -196,6 +215,7 @@ impl Table {
                 keys.extend(slots.with_deadline(*deadline).map(|record| (db, record.key().to_vec())));
             }
         }
+        keys.retain(|(db, key)| !self.park_if_pinned(*db, key));
         keys
     }
 

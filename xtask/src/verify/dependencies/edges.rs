@@ -78,10 +78,12 @@ pub const EDGES: &[(&str, &[&str])] = &[
     ("memcached", &["data", "resp", "table"]),
     ("commands", &["algorithms", "data", "memcached", "protocol", "rdb", "resp", "table"]),
     ("scripts", &["commands", "resp"]),
+    ("resharding", &["commands", "kv", "table"]),
     ("cache", &["commands", "group", "kv", "protocol", "resp", "table"]),
     (
         "redis-host",
         &[
+            "resharding",
             "budget",
             "cache",
             "commands",
@@ -177,6 +179,7 @@ pub const EDGES: &[(&str, &[&str])] = &[
     (
         "sim-caches",
         &[
+            "resharding",
             "cache",
             "checker",
             "commands",

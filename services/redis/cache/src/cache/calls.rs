@@ -84,6 +84,7 @@ impl<R: Rules> Cache<R> {
         let known = self.clients.address(address.client);
         let refusal = match waiting.call.session.take() {
             None if known == Some(address) => return true,
+            Some(session) if self.engine.is_awaiting_users(&session) => Response::Detached(Reason::Loading),
             Some(session) if known.is_none_or(|known| known.attachment < address.attachment) => {
                 known.inspect(|known| self.detach(*known));
                 if self.engine.attach(address.client, session, self.now_ms).is_ok() {

@@ -147,6 +147,7 @@ impl Engine {
         let admitted = command.and_then(|command| {
             client.last_command = command.name;
             check_available(&self.db, client, command, flags)?;
+            self.check_slots(client, command, args, flags)?;
             if is_queued {
                 self.check_pinning(client, bytes)?;
             }

@@ -74,6 +74,7 @@ impl Engine {
             && !self.db.has_worked_long()
             && let Some(after) = split_request(rest, &mut args)
             && self.is_local(&client, &args, call.has_leader, is_within)
+            && !self.must_decline(&client, &args)
             && self.dispatch(&mut client, &rest[..rest.len() - after.len()], &args, &mut reply) == Ok(None)
         {
             rest = after;
@@ -109,6 +110,11 @@ impl Engine {
         is_within: &mut dyn FnMut(u64) -> bool,
     ) -> bool {
         match (resolve(args), self.reads_of(client)) {
+            (Ok(command), _)
+                if command.name == "dbsize" && self.is_shard() && !self.db.table.has_census() =>
+            {
+                false
+            }
             (Ok(command), Reads::Any) if is_plain_read(command) => true,
             (Ok(command), Reads::Bounded(ms)) if is_plain_read(command) => is_within(ms),
             _ if has_leader => false,

@@ -18,8 +18,7 @@ const MAX_SLEEP_MS: u64 = 10_000;
 
 impl Engine {
     pub(crate) fn memory_limit(&self) -> u64 {
-        let given = self.db.conditions.memory_limit;
-        self.settings.max_memory.map_or(given, |chosen| chosen.min(given))
+        self.shard_role.memory_limit(self.db.conditions.memory_limit, self.settings.max_memory)
     }
 
     /// Returns true if items that `flush_all` has invalidated may be left.
@@ -51,17 +50,17 @@ impl Engine {
         Ok(())
     }
 
-    /// Deletes a key or some fields that have expired, or else evicts a key.
+    /// Deletes a key or some fields that have expired, or stray keys, or else evicts a key.
     fn free_one(&mut self) -> bool {
         if let Some((db, key)) = self.db.table.expired(self.db.conditions.time.expiry_ms, 1).pop() {
             self.db.expire(db, &key);
             return true;
         }
-        if self.db.expire_some_fields() {
+        if self.db.expire_some_fields() || self.sweep() {
             return true;
         }
         let victim = self.db.table.victim(self.settings.eviction, self.db.random());
-        victim.map(|(db, key)| self.db.evict(db, &key)).is_some()
+        victim.map(|(db, key)| self.db.evict(db, &key)).is_some() || self.abandon_import()
     }
 
     /// Does the background work: serves blocked clients, fires their timeouts, and expires and evicts keys.
@@ -76,6 +75,7 @@ impl Engine {
             self.delete_keys(conditions);
         }
         self.serve_ready_keys();
+        self.tick_shard(conditions);
         self.end_call(position);
     }
 
@@ -110,6 +110,7 @@ impl Engine {
             .chain(self.deletion_ms(conditions))
             .chain(self.sentinel_poll_ms())
             .chain(self.next_idle_check_ms())
+            .chain(self.shard_wake_ms(conditions))
             .min()
     }
 

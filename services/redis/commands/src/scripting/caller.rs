@@ -106,6 +106,7 @@ impl Caller {
             return Err("ERR This Redis command is not allowed from script".into());
         }
         self.engine.authorize(&self.client, command, args, Source::Script)?;
+        self.engine.check_nested_slots(&self.client, command, args)?;
         if self.flags.is_read_only
             && (command.has(WRITE) || matches!(command.name, "pfcount" | "publish" | "spublish"))
         {
@@ -166,6 +167,9 @@ impl Engine {
         reply: &mut Reply,
         script: Script,
     ) -> Result {
+        if flags.refuses_shards && self.is_shard() {
+            return Err("ERR Can not run script on cluster, 'no-cluster' flag is set.".into());
+        }
         if self.db.allowance.is_some() {
             return self.lend(client, flags, reply, script);
         }

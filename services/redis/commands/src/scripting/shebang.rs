@@ -5,7 +5,12 @@ use crate::interpreter::{Flags, is_function_name};
 
 impl Flags {
     pub fn of_function(bits: u8) -> Flags {
-        Flags { are_declared: true, is_read_only: bits & 1 != 0, allows_oom: bits & 2 != 0 }
+        Flags {
+            are_declared: true,
+            is_read_only: bits & 1 != 0,
+            allows_oom: bits & 2 != 0,
+            refuses_shards: bits & 8 != 0,
+        }
     }
 
     /// Returns the script's effective flags. `is_read_only` is true if a command such as `EVAL_RO` runs it.
@@ -35,8 +40,9 @@ pub(super) fn split(text: &[u8]) -> Result<(Flags, &[u8])> {
             match name {
                 b"no-writes" => flags.is_read_only = true,
                 b"allow-oom" => flags.allows_oom = true,
-                // These flags have no effect: scripts run on the leader, and a cache has no cluster slots.
-                b"allow-stale" | b"no-cluster" | b"allow-cross-slot-keys" => {}
+                b"no-cluster" => flags.refuses_shards = true,
+                // These flags have no effect: scripts run on the leader, and may use all slots of their shard.
+                b"allow-stale" | b"allow-cross-slot-keys" => {}
                 _ => return Err(Error::quoting("ERR Unexpected flag in script shebang: ", name, "")),
             }
         }

@@ -17,6 +17,9 @@ pub(crate) const TEXTS: &[u8] = b"scripts";
 const EVALUATED: &[u8] = b"evaluated";
 const MAX_EVALUATED: usize = 500;
 
+/// The key of a string that each `SCRIPT FLUSH` of a shard changes, so that the other shards follow.
+pub(crate) const FLUSHED: &[u8] = b"scripts-flushed";
+
 /// Texts may take a quarter of the cache's memory, or this much if that is more. They get this room even in a
 /// full cache, because the script may be about to empty it.
 const MIN_ROOM_BYTES: u64 = 1 << 20;
@@ -36,7 +39,7 @@ fn evaluated(db: &Database) -> Option<List<'_>> {
     if let Value::List(list) = db.table.get(SYSTEM, EVALUATED)?.value { Some(list) } else { None }
 }
 
-fn drop_oldest(db: &mut Database) -> Option<()> {
+pub(crate) fn drop_oldest(db: &mut Database) -> Option<()> {
     let id = evaluated(db)?.get(0)?.to_vec();
     db.write_in(SYSTEM, TEXTS, Edit::RemoveField(&id));
     db.write_in(SYSTEM, EVALUATED, Edit::RemoveElements { start: 0, count: 1 });
@@ -51,7 +54,7 @@ pub(super) fn note_use(engine: &mut Engine, id: ScriptId) {
     }
 }
 
-fn evaluated_ids(db: &Database) -> impl Iterator<Item = ScriptId> {
+pub(crate) fn evaluated_ids(db: &Database) -> impl Iterator<Item = ScriptId> {
     evaluated(db).into_iter().flat_map(List::iter).filter_map(|id| id.try_into().ok())
 }
 
@@ -106,13 +109,24 @@ pub(super) fn keep(engine: &mut Engine, id: &ScriptId, text: &[u8]) -> Result {
     let db = &mut engine.db;
     if get(db, id).is_none() {
         add(engine, id, text, true).ok_or(NO_ROOM)?;
-    } else if let Some(start) = evaluated(db).and_then(|ids| ids.iter().position(|other| other == id)) {
-        db.write_in(SYSTEM, EVALUATED, Edit::RemoveElements { start, count: 1 });
+    } else {
+        unlist(db, id);
     }
     Ok(())
+}
+
+/// Removes a script from the list of those that were added only by `EVAL`.
+pub(crate) fn unlist(db: &mut Database, id: &[u8]) {
+    if let Some(start) = evaluated(db).and_then(|ids| ids.iter().position(|other| other == id)) {
+        db.write_in(SYSTEM, EVALUATED, Edit::RemoveElements { start, count: 1 });
+    }
 }
 
 pub(super) fn clear(db: &mut Database) {
     db.write_in(SYSTEM, TEXTS, Edit::Delete);
     db.write_in(SYSTEM, EVALUATED, Edit::Delete);
+    if db.shard.is_some() {
+        let value = db.random().to_le_bytes();
+        db.write_in(SYSTEM, FLUSHED, Edit::Put { value: &value, expires_ms: None });
+    }
 }

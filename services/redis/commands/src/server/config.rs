@@ -31,12 +31,18 @@ static SUBCOMMANDS: &[Command] = &[
     help("config|help"),
 ];
 
+fn cache_bytes(engine: &Engine) -> u64 {
+    engine.shard_role.cache_bytes.max(engine.db.conditions.memory_limit)
+}
+
 /// Returns the value that is in effect. A password cannot be read.
 fn value_of(engine: &Engine, parameter: &Parameter) -> Option<String> {
     Some(match (parameter.field(), engine.settings.durability) {
         ("requirepass", _) if !engine.users.needs_no_password() => return None,
         ("first-requirepass", _) => return None,
-        ("maxmemory", _) => engine.memory_limit().to_string(),
+        ("maxmemory", _) => {
+            engine.settings.max_memory.unwrap_or(u64::MAX).min(cache_bytes(engine)).to_string()
+        }
         ("script-memory-limit", _) => engine.script_bytes().to_string(),
         ("maxclients", _) => engine.environment.facts().max_clients.to_string(),
         ("port", _) => engine.environment.facts().address.1.to_string(),
@@ -101,6 +107,7 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
     let is_in_use =
         engine.users.contains(DEFAULT_USER) || (0..DATABASES).any(|db| engine.db.table.len(db) > 0);
     let memory = engine.db.conditions.memory_limit;
+    let whole = cache_bytes(engine);
     let reason = match name {
         "first-requirepass" if is_in_use || engine.db.is_importing => "the cache is in use",
         "durability" | "reads" if !client.profile.origin.is_operator => {
@@ -109,9 +116,9 @@ fn check_change(engine: &Engine, client: &Client, name: &str, new: &Settings) ->
         "durability" if is_in_use && is_volatile(new) != is_volatile(&engine.settings) => {
             "only a new cache can change to or from 'none'"
         }
-        "maxmemory" if new.max_memory > Some(memory) => &format!(
-            "this cache has {memory} bytes; give it more with `quorate cache set NAME --memory SIZE`"
-        ),
+        "maxmemory" if new.max_memory > Some(whole) => {
+            &format!("this cache has {whole} bytes; give it more with `quorate cache set NAME --memory SIZE`")
+        }
         "script-memory-limit" if new.scripts.bytes > new.scripts.bytes_in(memory) => {
             "it can be at most twice this cache's --memory, or 64mb if that is more"
         }

@@ -54,7 +54,10 @@ fn echo(_: &mut Engine, _: &mut Client, args: Args, reply: &mut Reply) -> Result
     Ok(())
 }
 
-fn select(_: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+fn select(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
+    if integer32(args[1])? != 0 {
+        engine.db.check_unsharded("SELECT")?;
+    }
     client.profile.db = database(integer32(args[1])?)?;
     reply.ok();
     Ok(())

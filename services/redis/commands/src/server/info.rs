@@ -195,9 +195,9 @@ fn replication(engine: &Engine, facts: &Facts, report: &mut Report) {
 
 fn keyspace(engine: &Engine, _: &Facts, report: &mut Report) {
     let table = &engine.db.table;
-    for db in (0..DATABASES).filter(|db| table.len(*db) > 0) {
+    for (db, keys) in (0..DATABASES).map(|db| (db, engine.db.key_count(db))).filter(|(_, keys)| *keys > 0) {
         let ttl_ms = table.mean_expiry_ms(db).saturating_sub(engine.db.now_ms());
-        let mut counts = format!("keys={},expires={},avg_ttl={ttl_ms}", table.len(db), table.expiring(db));
+        let mut counts = format!("keys={keys},expires={},avg_ttl={ttl_ms}", table.expiring(db).min(keys));
         // Older exporters skip a line that has more than three figures.
         if let hashes @ 1.. = table.expiring_hashes(db) {
             _ = write!(counts, ",keys_with_volatile_items={hashes}");

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use quorate_resp::Reply;
-use quorate_table::{Edit, Type, Value};
+use quorate_table::{Edit, Type, Value, hash_tag, key_slot};
 
 use crate::args::{Options, double, is};
 use crate::command::flags::*;
@@ -71,6 +71,22 @@ impl<'a> Query<'a> {
             query.gets.push(b"#");
         }
         Ok(query)
+    }
+
+    /// Checks that the patterns can name only keys of this slot.
+    fn check_slot(&self, slot: u16) -> Result {
+        let may_leave = |pattern: &&[u8]| {
+            let prefix = pattern.iter().position(|byte| *byte == b'*').map(|star| &pattern[..star]);
+            prefix.is_some_and(|prefix| hash_tag(prefix).is_none() || key_slot(prefix) != slot)
+        };
+        for (option, patterns) in [("BY", self.by.as_slice()), ("GET", &self.gets[..])] {
+            if patterns.iter().any(may_leave) {
+                let reason = " option of SORT denied in Cluster mode when keys formed by the pattern may be \
+                    in different slots.";
+                return Err(Error::quoting("ERR ", option.as_bytes(), reason));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -183,6 +199,9 @@ fn score(text: &[u8]) -> Result<f64> {
 
 fn sort(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply) -> Result {
     let query = Query::parse(args, engine.may_read_all_keys(&client.profile, look_up(args)?, args)?)?;
+    if engine.is_shard() {
+        query.check_slot(key_slot(args[1]))?;
+    }
     let mut reader = Reader { db: &engine.db, budget: engine.db.reply_limit() };
     let mut values = Vec::new();
     for element in reader.select(args[1], &query)? {

@@ -100,6 +100,9 @@ impl Engine {
             return error;
         }
         self.end_transaction(client);
+        if text.starts_with(b"CROSSSLOT ") || text.starts_with(b"TRYAGAIN ") {
+            return error;
+        }
         Error::joined(&[
             b"EXECABORT Transaction discarded because of: ",
             text.strip_prefix(b"ERR ").unwrap_or(text),

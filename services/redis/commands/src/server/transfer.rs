@@ -17,14 +17,15 @@ mod import;
 
 use alloc::vec::Vec;
 
+use quorate_protocol::codec::Writer;
 use quorate_resp::{Reply, parse_integer};
-use quorate_table::{BatchReader, DATABASES, Edit, Mutation, SYSTEM, Type, Value};
+use quorate_table::{BatchReader, DATABASES, Edit, Mutation, OWNERSHIP_KEY, SYSTEM, Type, Value};
 
 use crate::args::is;
 use crate::command::flags::{ADMIN, MAY_WRITE, NO_SCRIPT, READ, WRITE};
 use crate::command::{Args, Command, container, server};
 use crate::database::{Database, system_hash};
-use crate::engine::Engine;
+use crate::engine::{Engine, NOT_SERVED};
 use crate::error::{Error, Result, SYNTAX};
 use crate::registry::help;
 use crate::session::Client;
@@ -65,7 +66,7 @@ fn progress<'a>(db: &'a Database, field: &[u8]) -> Option<&'a [u8]> {
     system_hash(&db.table, PROGRESS)?.get(field)
 }
 
-fn is_restoring(db: &Database) -> bool {
+pub(super) fn is_restoring(db: &Database) -> bool {
     progress(db, ORIGIN).is_some() && progress(db, FINISHED).is_none()
 }
 
@@ -98,7 +99,7 @@ impl Engine {
     }
 }
 
-fn check_operator(client: &Client) -> Result {
+pub(super) fn check_operator(client: &Client) -> Result {
     let refusal =
         Error::text("NOPERM only `quorate backup`, `quorate restore` and `quorate cache` may do this");
     client.profile.origin.is_operator.then_some(()).ok_or(refusal)
@@ -126,10 +127,15 @@ fn begin(engine: &mut Engine, client: &mut Client, args: Args, reply: &mut Reply
         reply.integer(0);
         return Ok(());
     }
-    if engine.users.contains(DEFAULT_USER) || has_keys && !is_restoring(db) {
+    // A further shard may have got its users from the first one already.
+    if engine.users.contains(DEFAULT_USER) && !engine.shard_role.is_further || has_keys && !is_restoring(db) {
         return Err("ERR the cache is in use, and is left as it is: delete it first, or see --as".into());
     }
+    let ownership = db.table.ownership();
     (0..=SYSTEM).for_each(|number| db.flush(number));
+    if let Some(ownership) = ownership {
+        db.write_in(SYSTEM, OWNERSHIP_KEY, Edit::Put { value: &Writer::whole(&ownership), expires_ms: None });
+    }
     for (field, value) in [(ORIGIN, args[2]), (ATTEMPT, args[3]), (STEP, b"0")] {
         db.set_system_field(PROGRESS, field, value);
     }
@@ -191,6 +197,12 @@ fn apply(db: &mut Database, last_piece: &[u8], is_hidden: bool) -> Result {
         match mutation {
             // If the saved cache was itself restored, skip the progress record of that earlier restore.
             Mutation::Edit { db: SYSTEM, key: PROGRESS, .. } => {}
+            // A shard keeps its own slots.
+            Mutation::Edit { db: SYSTEM, key: OWNERSHIP_KEY, .. } => {}
+            Mutation::Edit { db: 0, key, .. } if !db.is_served(key) => return Err(NOT_SERVED),
+            Mutation::Edit { db: 1..DATABASES, .. } if db.shard.is_some() => {
+                return Err("ERR a sharded cache has only database 0".into());
+            }
             Mutation::Edit { db, key, edit } if (db == SYSTEM) == is_hidden => edits.push((db, key, edit)),
             _ => return Err(MALFORMED),
         }

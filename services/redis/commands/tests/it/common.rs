@@ -293,6 +293,12 @@ impl Connection {
                 }
             }
             Response::Push(bytes) => self.pushes.extend(parse_all(&bytes)),
+            Response::Declined { rewritten } => {
+                self.unanswered.clear();
+                self.is_waiting = false;
+                self.replies.push(Frame::Status("DECLINED".into()));
+                self.replies.extend(parse_all(&rewritten.unwrap_or_default()));
+            }
             Response::Detached(_) | Response::Closed | Response::Idle { .. } => self.is_closed = true,
         }
     }

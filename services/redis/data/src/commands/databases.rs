@@ -61,7 +61,7 @@ fn scan(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
     db.spend(options.count.min(db.table.len(db.selected)))?;
     let mut entries = Vec::new();
     let next = db.table.scan(db.selected, cursor, options.count, &mut |entry| entries.push(entry));
-    let expired = entries.iter().filter(|entry| db.is_expired(entry.expires_ms));
+    let expired = entries.iter().filter(|entry| db.is_expired(entry.expires_ms) && db.is_served(entry.key));
     let expired: Vec<Vec<u8>> = expired.take(MAX_EXPIRED).map(|entry| entry.key.to_vec()).collect();
     entries.retain(|entry| options.type_name.is_none_or(|name| is(name, type_name(entry.value))));
     reply_with_cursor(next, reply);
@@ -75,7 +75,7 @@ fn randomkey(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
         let Some(entry) = db.table.random_key(db.selected, db.random()) else { break };
         db.spend_bytes(entry.key.len())?;
         let key = entry.key.to_vec();
-        if db.open(db.selected, &key, false) {
+        if db.is_served(&key) && db.open(db.selected, &key, false) {
             reply.bulk(&key);
             return Ok(());
         }
@@ -94,7 +94,7 @@ fn randomkey(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
 }
 
 fn dbsize(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
-    reply.count(db.table.len(db.selected));
+    reply.count(db.key_count(db.selected));
     Ok(())
 }
 
@@ -114,6 +114,7 @@ fn flush(db: &mut Database, args: Args, reply: &mut Reply, indexes: Range<Db>) -
 }
 
 fn swapdb(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    db.check_unsharded("SWAPDB")?;
     let first = integer32(args[1]).map_err(|_| "ERR invalid first DB index")?;
     let second = database(integer32(args[2]).map_err(|_| "ERR invalid second DB index")?)?;
     let first = database(first)?;

@@ -56,7 +56,7 @@ static MEMORY: &[Command] = &[
 ];
 
 fn memory_statistics(db: &mut Database, _: Args, reply: &mut Reply) -> Result {
-    let keys = (0..DATABASES).map(|number| db.table.len(number)).sum();
+    let keys = (0..DATABASES).map(|number| db.key_count(number)).sum();
     let bytes = db.table.memory();
     let fields = [
         ("total.allocated", bytes + db.table.overhead()),
@@ -134,6 +134,9 @@ fn copy(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
             _ => return Err(SYNTAX),
         }
     }
+    if target != 0 {
+        db.check_unsharded("Copying to another database")?;
+    }
     if target == db.selected && args[1] == args[2] {
         return Err(SAME_OBJECT);
     }
@@ -148,6 +151,7 @@ fn copy(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
 }
 
 fn move_key(db: &mut Database, args: Args, reply: &mut Reply) -> Result {
+    db.check_unsharded("MOVE")?;
     let key = args[1];
     let target = database(integer32(args[2])?)?;
     if target == db.selected {

@@ -111,7 +111,7 @@ impl Database {
 
     #[inline]
     pub fn notify_in(&mut self, db: Db, class: Class, event: &str, key: &[u8]) {
-        if self.events.has(class) && !self.is_read_only {
+        if self.events.has(class) && !self.is_read_only && self.is_served(key) {
             self.record_event(db, event, key);
         }
     }

@@ -31,12 +31,13 @@ impl Database {
         (!self.is_expired(entry.expires_ms)).then_some(entry)
     }
 
-    /// Returns true unless an entry has expired. This is for keys that are not opened, and charges the work.
+    /// Returns true unless an entry has expired, or is not served. This is for keys that are not opened, and
+    /// charges the work.
     pub fn is_live(&self, entry: Entry<'_>) -> Result<bool> {
         if let Value::Hash(hash) = entry.value {
             self.spend_scans(hash.expiry_scan_len(), 1)?;
         }
-        Ok(self.unexpired(entry).is_some())
+        Ok(self.unexpired(entry).is_some() && self.is_served(entry.key))
     }
 
     /// Checks that all members can replay these edits.

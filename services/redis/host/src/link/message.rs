@@ -73,6 +73,11 @@ pub enum Message {
         group: GroupId,
         text: String,
     },
+    /// Why the resharding of a cache that the sender leads makes no progress. It needs level 7.
+    Stall {
+        group: GroupId,
+        text: String,
+    },
 }
 
 layout!(enum Message "message of a cache's link" {
@@ -89,6 +94,7 @@ layout!(enum Message "message of a cache's link" {
     10 => Congestion { group, is_congested },
     11 => Acknowledge { bytes },
     12 => UnmetSettings { group, text },
+    70 => Stall { group, text },
 });
 
 impl Message {
@@ -105,6 +111,7 @@ impl Message {
             | Message::Release { .. }
             | Message::Congestion { .. }
             | Message::Acknowledge { .. }
+            | Message::Stall { .. }
             | Message::UnmetSettings { .. }
             | Message::Health(_) => None,
         }
@@ -156,6 +163,7 @@ mod tests {
                 Message::Congestion { group: 1, is_congested: true },
                 Message::Acknowledge { bytes: 1 },
                 Message::UnmetSettings { group: 1, text: "ab".into() },
+                Message::Stall { group: 1, text: "ab".into() },
                 Message::Response {
                     group: 1,
                     client: 2,

@@ -161,6 +161,7 @@ impl Driver {
         }
         if self.cache.is_serving() {
             self.route.unmet_settings.lock().clone_from(&self.cache.engine().settings().unmet);
+            self.cache.engine().stall().clone_into(&mut self.route.stall.lock());
         }
         let uncommitted_bytes = self.cache.uncommitted_bytes();
         self.set_proposed(self.round.map_or(0, |_| uncommitted_bytes.min(MAX_PROPOSED_BYTES / 2)));
@@ -231,6 +232,7 @@ impl Driver {
         let of_others = self.shared.proposed_bytes.load(Ordering::Relaxed) - self.proposed_bytes;
         let limits = &mut self.cache.limits;
         limits.memory_bytes = self.route.memory_bytes.load(Ordering::Relaxed);
+        limits.shard_role = *self.route.shard_role.lock();
         limits.response_bytes = self.route.transit().room();
         limits.quick_response_bytes = self.route.transit().limit / 4;
         limits.is_disk_full = self.route.is_disk_full.load(Ordering::Relaxed);

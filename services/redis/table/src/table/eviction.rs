@@ -76,8 +76,8 @@ impl Clock {
 }
 
 impl Table {
-    /// Returns a key for the caller to delete, or `None` if the policy allows none.
-    pub fn victim(&mut self, policy: Eviction, random: u64) -> Option<(Db, Vec<u8>)> {
+    /// Returns the key that the policy would evict, even if it is pinned.
+    pub(super) fn candidate(&mut self, policy: Eviction, random: u64) -> Option<(Db, Vec<u8>)> {
         self.clock.counts_uses = matches!(policy, Eviction::AllKeysLfu | Eviction::VolatileLfu);
         let random = &mut Random::new(random);
         match policy {

@@ -3,7 +3,7 @@
 use quorate_protocol::codec::Malformed;
 
 use super::write::Role;
-use crate::{BatchReader, Mutation, PREFETCHED_KEYS, SYSTEM, Table};
+use crate::{BatchReader, Mutation, OWNERSHIP_KEY, PREFETCHED_KEYS, SYSTEM, Table};
 
 impl Table {
     /// Returns an empty table for loading, which applies a rewrite's `Mutation::Copies`. Replay must start
@@ -21,6 +21,7 @@ impl Table {
     pub fn finish_loading(&mut self) {
         self.loading = false;
         self.held = None;
+        self.complete_census();
     }
 
     /// Returns true if the table is new, or if replay has changed the hidden database since the last call.
@@ -52,6 +53,9 @@ impl Table {
                 (Mutation::Flush(db), None) => self.clear(db, Role::Follower),
                 (Mutation::Swap(a, b), None) => self.databases.swap(a.into(), b.into()),
             }
+        }
+        if !self.has_census() && self.get(SYSTEM, OWNERSHIP_KEY).is_some() {
+            self.advance_census();
         }
         Ok(())
     }

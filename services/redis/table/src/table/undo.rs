@@ -53,6 +53,7 @@ struct Undo {
 pub struct Savepoint {
     position: u64,
     log_len: usize,
+    export: [usize; 2],
 }
 
 /// Values that take long to free. The host drops them on another thread.
@@ -163,7 +164,8 @@ impl Table {
     /// Marks the current state for `roll_back`. Savepoints can be nested, and need not be released.
     pub fn savepoint(&mut self) -> Savepoint {
         self.history.begin_interval();
-        Savepoint { position: self.position(), log_len: self.log.len() }
+        let export = self.export.as_ref().map_or([0; 2], |export| export.mark());
+        Savepoint { position: self.position(), log_len: self.log.len(), export }
     }
 
     /// Restores the contents, the position and the log.
@@ -176,6 +178,7 @@ impl Table {
         self.history.begin_interval();
         self.history.undos.shrink_to(IDLE_IMAGES.max(2 * self.history.undos.len()));
         self.log.truncate(savepoint.log_len);
+        self.export.iter_mut().for_each(|export| export.roll_back(savepoint.export));
     }
 
     fn restore(&mut self, image: Image) {
@@ -204,9 +207,10 @@ impl Table {
         }
     }
 
-    /// Returns to the committed position, clears the log, and abandons a rewrite.
+    /// Returns to the committed position, clears the log, and abandons a rewrite and an export.
     pub fn roll_back_uncommitted(&mut self) {
-        self.roll_back(Savepoint { position: self.history.committed, log_len: 0 });
+        self.roll_back(Savepoint { position: self.history.committed, log_len: 0, export: [0; 2] });
+        self.end_export();
         self.history.changes = Vec::new();
         self.history.all_changed_at = 0;
         self.abandon_rewrite();
@@ -232,9 +236,9 @@ impl Table {
         self.discard(Image::Record { db, hash, record }, memory);
     }
 
-    /// Estimates the memory besides the keys: before-images, the log, and garbage.
+    /// Estimates the memory besides the keys: before-images, the log, garbage, and an export.
     pub fn overhead(&self) -> usize {
-        self.undo_memory() + self.log.len() + self.garbage.memory
+        self.undo_memory() + self.log.len() + self.garbage.memory + self.export_backlog().unwrap_or(0)
     }
 
     /// Takes the values to free. Both leaders and followers produce them.

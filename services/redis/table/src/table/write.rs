@@ -7,7 +7,7 @@ use core::ops::RangeInclusive;
 use super::undo::{Image, PATH_BYTES};
 use crate::database::Database;
 use crate::record::{Record, UNCOPIED};
-use crate::{Db, Edit, Mutation, SYSTEM, Table, allocation, value};
+use crate::{Db, Edit, Mutation, SYSTEM, SlotSet, Table, allocation, value};
 
 /// The estimated size of a leaf and its parent, which each further edit of a large value may copy.
 const LEAF_COPY_BYTES: usize = 1536;
@@ -31,8 +31,14 @@ impl Table {
     /// Applies an edit, logs it, and keeps the before-image.
     pub fn write(&mut self, db: Db, key: &[u8], edit: Edit<'_>) {
         self.history.position += 1;
-        if self.apply(db, key, edit, Role::Leader).is_some() && self.logged().contains(&db) {
+        if self.apply(db, key, edit, Role::Leader).is_none() {
+            return;
+        }
+        if self.logged().contains(&db) {
             self.log.push_edit(db, key, edit);
+        }
+        if let Some(export) = self.export.as_mut().filter(|_| db == 0) {
+            export.on_edit(key, edit, self.seed);
         }
     }
 
@@ -40,6 +46,10 @@ impl Table {
     pub fn flush(&mut self, db: Db) {
         self.history.position += 1;
         self.clear(db, Role::Leader);
+        if db == 0 {
+            self.end_export();
+            self.pinned = SlotSet::default();
+        }
         if self.logged().contains(&db) {
             self.log.push(Mutation::Flush(db));
         }
@@ -79,9 +89,10 @@ impl Table {
     }
 
     pub(super) fn clear(&mut self, db: Db, role: Role) {
-        let empty = Database::new(self.seed);
+        let mut empty = Database::new(self.seed);
+        empty.census.cursor = self.db(db).census.cursor;
         let old = core::mem::replace(self.db_mut(db), empty);
-        let memory = old.memory + size_of::<Database>();
+        let memory = old.memory + old.census.memory() + size_of::<Database>();
         let image = Image::Database(db, Box::new(old));
         match role {
             Role::Leader => self.history.push(image, memory),

@@ -82,9 +82,15 @@ fn run(engine: &mut Engine, client: &mut Client, last_piece: &[u8]) -> Result {
     let mut args = Vec::new();
     while !rest.is_empty() {
         let offset = batch.len() - rest.len();
-        rest = split_request(rest, &mut args).filter(|_| !is(args[0], "transfer")).ok_or(MALFORMED)?;
+        rest = split_request(rest, &mut args)
+            .filter(|_| !is(args[0], "transfer") && !is(args[0], "shard"))
+            .ok_or(MALFORMED)?;
         let mut reply = Reply::with_limit(false, engine.db.reply_limit());
-        match resolve(&args).and_then(|command| engine.invoke(client, command, &args, &mut reply)) {
+        let command = resolve(&args);
+        if let Ok(command) = &command {
+            engine.check_nested_slots(client, command, &args)?;
+        }
+        match command.and_then(|command| engine.invoke(client, command, &args, &mut reply)) {
             Err(Error::Reply(why) | Error::Limit(why)) => {
                 Err(Error::joined(&[format!("REFUSED {offset} ").as_bytes(), &why]))
             }

@@ -1,0 +1,329 @@
+//! Brings the shards of one cache to the state that the directory asks for.
+//!
+//! Each round surveys all shards, assigns them the slots of the map, and then carries out one migration.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use quorate_commands::shard_steps::{ShardReply, ShardStatus, ShardStep};
+use quorate_kv::{MigrationStep, ShardMap, SlotMigration};
+use quorate_table::{Ownership, SlotSet};
+
+use crate::Outcome;
+use crate::claims::{assignment, migrating_version, repair};
+
+/// The pause between rounds that find nothing to do. Only a recovery changes a shard by itself.
+const IDLE_MS: u64 = 5_000;
+
+/// The pause after a failure doubles between these bounds.
+const MIN_RETRY_MS: u64 = 25;
+const MAX_RETRY_MS: u64 = 5_000;
+
+/// After this many failures in a row, resharding counts as stalled.
+const STALL_FAILURES: u32 = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    /// The most slots of one migration. Each migration searches all keys of its source twice, and a failure
+    /// repeats it from its beginning.
+    pub slots: u16,
+    pub piece_bytes: u32,
+}
+
+impl Default for Sizes {
+    fn default() -> Self {
+        Sizes { slots: 1_024, piece_bytes: 256 << 10 }
+    }
+}
+
+/// What the host must do before it calls [`Resharder::advance`] again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Ask(u32, ShardStep),
+    /// Commit this step in the directory. The outcome is [`ShardReply::Done`] if it was accepted.
+    Change(MigrationStep),
+    /// Wait for so many milliseconds, or until the map changes.
+    Wait(u64),
+}
+
+/// A bug for the simulator to find.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    AbortUnfenced,
+    RouteUnconfirmed,
+    ClaimsIgnored,
+}
+
+#[derive(Debug)]
+struct Survey {
+    map: ShardMap,
+    plan: Option<SlotMigration>,
+    asked: usize,
+    statuses: Vec<(u32, ShardStatus)>,
+    failure: Option<String>,
+}
+
+/// The action whose outcome is awaited.
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Waiting,
+    Surveying(Survey),
+    /// The last of these shards is being assigned its slots.
+    Assigning(Survey, Vec<u32>),
+    /// The map is being repaired, or the resharding finished.
+    Changing,
+    Migrating(SlotMigration, Phase),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Begin,
+    Import,
+    Export,
+    Pull,
+    Push,
+    Own,
+    Fence,
+    Route,
+    End,
+    Release,
+}
+
+#[derive(Debug, Default)]
+pub struct Resharder {
+    sizes: Sizes,
+    state: State,
+    failures: u32,
+    last_failure: String,
+    bug: Option<Bug>,
+}
+
+/// Words a failure of a shard, which users know by its position.
+fn blame(map: &ShardMap, shard: u32, outcome: Outcome) -> String {
+    let number = map.shards.iter().take_while(|other| **other != shard).count() + 1;
+    format!("shard {number}: {}", outcome.err().as_deref().unwrap_or("its reply is unexpected"))
+}
+
+fn assign(map: &ShardMap, shard: u32) -> Action {
+    let Ownership { version, served, .. } = assignment(map, shard);
+    Action::Ask(shard, ShardStep::Assign { version, slots: served })
+}
+
+impl Resharder {
+    pub fn new(sizes: Sizes) -> Self {
+        Resharder { sizes, ..Resharder::default() }
+    }
+
+    #[doc(hidden)]
+    pub fn plant(&mut self, bug: Bug) {
+        self.bug = Some(bug);
+    }
+
+    /// Returns why there is no progress, or an empty text.
+    pub fn stall(&self) -> &str {
+        if self.failures >= STALL_FAILURES { &self.last_failure } else { "" }
+    }
+
+    /// Takes the outcome of the last action, which is ignored at the start and after a wait. `map` is the
+    /// newest that the host knows, and may be stale.
+    pub fn advance(&mut self, map: &ShardMap, outcome: Outcome) -> Action {
+        match (core::mem::take(&mut self.state), outcome) {
+            (State::Waiting, _) => self.begin_round(map),
+            (State::Surveying(mut survey), outcome) => {
+                let shard = survey.map.shards[survey.asked];
+                survey.asked += 1;
+                match outcome {
+                    Ok(ShardReply::Status(status)) => survey.statuses.push((shard, status)),
+                    other => survey.failure = Some(blame(map, shard, other)),
+                }
+                self.survey(survey)
+            }
+            (State::Assigning(survey, mut shards), outcome) => match (shards.pop(), outcome) {
+                (Some(shard), error @ Err(_)) => self.fail(blame(map, shard, error)),
+                _ => self.assign_all(survey, shards),
+            },
+            (State::Changing, Ok(_)) => Action::Wait(0),
+            (State::Changing | State::Migrating(_, Phase::Begin | Phase::Route | Phase::End), Err(why)) => {
+                self.fail(format!("the directory: {why}"))
+            }
+            (State::Migrating(migration, phase), outcome) => self.migrate(map, migration, phase, outcome),
+        }
+    }
+
+    fn note_failure(&mut self, why: String) {
+        self.failures = self.failures.saturating_add(1);
+        self.last_failure = why;
+    }
+
+    fn fail(&mut self, why: String) -> Action {
+        self.note_failure(why);
+        self.back_off()
+    }
+
+    fn back_off(&self) -> Action {
+        Action::Wait((MIN_RETRY_MS * ((1 << self.failures.min(16)) - 1)).min(MAX_RETRY_MS))
+    }
+
+    fn begin_round(&mut self, map: &ShardMap) -> Action {
+        match map.migration {
+            Some(migration) => self.enter(migration, Phase::Fence, self.fence(migration)),
+            None => {
+                let plan = map.next_migration(self.sizes.slots);
+                self.survey(Survey { map: map.clone(), plan, asked: 0, statuses: Vec::new(), failure: None })
+            }
+        }
+    }
+
+    fn survey(&mut self, survey: Survey) -> Action {
+        let Survey { map, statuses, .. } = &survey;
+        if let Some(&shard) = map.shards.get(survey.asked) {
+            let slots = survey.plan.map(|plan| SlotSet::of(plan.slots.slots())).unwrap_or_default();
+            self.state = State::Surveying(survey);
+            return Action::Ask(shard, ShardStep::Survey(slots));
+        }
+        let is_complete = survey.failure.is_none();
+        if let Some(step) =
+            repair(map, statuses).filter(|_| is_complete && self.bug != Some(Bug::ClaimsIgnored))
+        {
+            self.state = State::Changing;
+            return Action::Change(step);
+        }
+        // Shards lose slots before others gain them. While one is silent, only the last migration is settled.
+        let mut shards = Vec::new();
+        for (shard, ShardStatus { ownership, .. }) in statuses {
+            let wanted = assignment(map, *shard);
+            if *ownership != wanted && (is_complete || ownership.version == migrating_version(map.generation))
+            {
+                shards.insert(
+                    if ownership.served.is_subset(&wanted.served) { 0 } else { shards.len() },
+                    *shard,
+                );
+            }
+        }
+        self.assign_all(survey, shards)
+    }
+
+    fn assign_all(&mut self, survey: Survey, shards: Vec<u32>) -> Action {
+        if let Some(&shard) = shards.last() {
+            let action = assign(&survey.map, shard);
+            self.state = State::Assigning(survey, shards);
+            return action;
+        }
+        let Survey { map, plan, statuses, failure, .. } = survey;
+        if let Some(why) = failure {
+            return self.fail(why);
+        }
+        if let Some(migration) = plan {
+            return self.begin_migration(&map, migration, &statuses);
+        }
+        self.failures = 0;
+        // The shards' memory may shrink at the end, so they must have deleted what they gave away.
+        let is_unsettled = |(shard, status): &(u32, ShardStatus)| {
+            status.is_busy || status.ownership != assignment(&map, *shard)
+        };
+        match map.is_resharding() {
+            false => Action::Wait(IDLE_MS),
+            true if statuses.iter().any(is_unsettled) => Action::Wait(MIN_RETRY_MS),
+            true => {
+                self.state = State::Changing;
+                Action::Change(MigrationStep::Finish { generation: map.generation })
+            }
+        }
+    }
+
+    fn begin_migration(
+        &mut self,
+        map: &ShardMap,
+        plan: SlotMigration,
+        statuses: &[(u32, ShardStatus)],
+    ) -> Action {
+        let status =
+            |shard| statuses.iter().find(|it| it.0 == shard).map(|it| it.1.clone()).unwrap_or_default();
+        let [source, target] = [plan.source, plan.target].map(status);
+        if source.is_loading || target.is_loading {
+            self.fail("an import or a restore of the cache is unfinished".into())
+        } else if source.is_busy || target.is_busy {
+            Action::Wait(MIN_RETRY_MS)
+        } else if source.bytes > target.room_bytes {
+            let why = format!(
+                "it has room for {} bytes, but the slots {} take {}; raise the cache's --memory, or delete keys",
+                target.room_bytes, plan.slots, source.bytes
+            );
+            self.fail(blame(map, plan.target, Err(why)))
+        } else {
+            self.enter(plan, Phase::Begin, Action::Change(MigrationStep::Begin(plan)))
+        }
+    }
+
+    fn enter(&mut self, migration: SlotMigration, phase: Phase, action: Action) -> Action {
+        self.state = State::Migrating(migration, phase);
+        action
+    }
+
+    fn fence(&self, migration: SlotMigration) -> Action {
+        let step = match self.bug {
+            Some(Bug::AbortUnfenced) => ShardStep::Survey(SlotSet::default()),
+            _ => ShardStep::Fence { version: migrating_version(migration.generation) },
+        };
+        Action::Ask(migration.target, step)
+    }
+
+    fn migrate(
+        &mut self,
+        map: &ShardMap,
+        migration: SlotMigration,
+        phase: Phase,
+        outcome: Outcome,
+    ) -> Action {
+        let SlotMigration { generation, source, target, .. } = migration;
+        let version = migrating_version(generation);
+        let slots = SlotSet::of(migration.slots.slots());
+        let piece_bytes = self.sizes.piece_bytes;
+        let route = (Phase::Route, Action::Change(MigrationStep::Route { generation }));
+        let end = (Phase::End, Action::Change(MigrationStep::End { generation }));
+        let (next, action) = match (phase, outcome) {
+            (Phase::Begin, _) => {
+                (Phase::Import, Action::Ask(target, ShardStep::BeginImport { version, slots }))
+            }
+            (Phase::Import, Ok(_)) => {
+                (Phase::Export, Action::Ask(source, ShardStep::BeginExport { version, slots, piece_bytes }))
+            }
+            (Phase::Export | Phase::Push, Ok(_)) => {
+                (Phase::Pull, Action::Ask(source, ShardStep::Pull { version }))
+            }
+            (Phase::Pull, Ok(ShardReply::Piece(piece))) => {
+                let next = if piece.is_last { Phase::Own } else { Phase::Push };
+                (next, Action::Ask(target, ShardStep::Push { version, piece }))
+            }
+            (Phase::Own, outcome) if outcome.is_ok() || self.bug == Some(Bug::RouteUnconfirmed) => route,
+            (Phase::Fence, Ok(ShardReply::Status(status))) if slots.is_subset(&status.ownership.served) => {
+                route
+            }
+            // If a recovery has taken the slots from the target, the next survey finds them at the source.
+            (Phase::Fence, Ok(ShardReply::Status(_))) if migration.is_routed => {
+                self.state = State::Changing;
+                return end.1;
+            }
+            (Phase::Fence, Ok(ShardReply::Status(_))) => end,
+            (Phase::Fence, other) => return self.fail(blame(map, target, other)),
+            (Phase::Route, _) => {
+                self.failures = 0;
+                end
+            }
+            (Phase::End, _) if map.generation == generation && map.migration.is_none() => {
+                (Phase::Release, assign(map, source))
+            }
+            (Phase::Release, Ok(_)) => return self.back_off(),
+            (Phase::End | Phase::Release, _) => return Action::Wait(MIN_RETRY_MS),
+            (_, other) => {
+                let shard = if matches!(phase, Phase::Export | Phase::Pull) { source } else { target };
+                self.note_failure(blame(map, shard, other));
+                (Phase::Fence, self.fence(migration))
+            }
+        };
+        self.enter(migration, next, action)
+    }
+}
