@@ -145,6 +145,13 @@ impl Service for Operations {
         let auth = self.cluster.users().unwrap_or_default();
         let mut warnings = certificates::warnings(&self.cluster.node.config);
         warnings.extend(voters::warnings(&self.cluster));
+        // The status has just taken a survey.
+        if let Some(assessed) = self.cluster.last_survey(std::time::Duration::MAX) {
+            warnings.extend(assessed.survey.reports().filter_map(|(member, report)| {
+                let name = assessed.survey.members.name_of(member);
+                Some(format!("A disk of {name} takes no blocks: {}.", report.disk_failures.as_ref()?))
+            }));
+        }
         warnings.extend(auth.applications().live().filter_map(|application| upkeep::warning(application)));
         if self.cluster.directory().balancing().is_off {
             warnings.push("Balancing is off: `quorate balance on` resumes it.".into());
