@@ -27,6 +27,11 @@ const MIRROR: Target =
     Target { name: "mirror", run: quorate_proxy::fuzzing::run, seeds: quorate_proxy::fuzzing::seeds };
 const MIRROR_MESSAGES: Target =
     Target { name: "mirror_messages", run: mirror_messages::run, seeds: mirror_messages::seeds };
+const CACHE_TRANSFER: Target = Target {
+    name: "cache_transfer",
+    run: quorate_transfer::fuzzing::run,
+    seeds: quorate_transfer::fuzzing::seeds,
+};
 const TOPIC_FOLLOW: Target = Target {
     name: "topic_follow",
     run: quorate_kafka_transfer::fuzzing::run,
@@ -45,7 +50,7 @@ fn select() {
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
     let Some(target) = TARGETS
         .iter()
-        .chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES, &TOPIC_FOLLOW])
+        .chain([&OPTIONS, &MIRROR, &MIRROR_MESSAGES, &CACHE_TRANSFER, &TOPIC_FOLLOW])
         .find(|target| target.name == name)
     else {
         eprintln!("FUZZ_TARGET=\"{name}\": there is no such target");

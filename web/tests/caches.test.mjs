@@ -76,3 +76,13 @@ test("keys come in pages, and can be searched", async () => {
   await card("Keys").locator("tbody tr:only-child", { hasText: "key-299" }).waitFor();
   assert.deepEqual(errors, []);
 });
+
+test("a sharded cache shows its shards, and is resharded", async () => {
+  quorate(api.origin, "cache", "create", "carts", "--shards", "2", "--memory", "24MB", "--port", String(await freePorts()));
+  await page.goto(`${api.origin}/console/#caches/carts`);
+  assert.deepEqual(await cells("Shards", "carts.2"), ["carts.2", "a", "a", "12MB", "8192–16383"]);
+  await card("Change cache").getByLabel("Shards").fill("3");
+  await card("Change cache").getByRole("button", { name: "Change cache" }).click();
+  assert.equal((await cells("Shards", "carts.3"))[3], "8MB");
+  assert.deepEqual(errors, []);
+});

@@ -2,6 +2,7 @@
 
 use alloc::vec;
 
+use quorate_golden::encodings::{Form, check, variant};
 use quorate_protocol::codec::{Reader, Writer};
 
 use super::*;
@@ -180,4 +181,34 @@ fn a_map_with_a_gap_is_not_decoded() {
     let mut sharding = with_cache(3).sharding;
     sharding.maps.values_mut().for_each(|map| _ = map.owners.remove(1));
     assert!(Reader::whole::<Sharding>(Writer::whole(&sharding)).is_err());
+}
+
+#[test]
+fn the_encodings_are_those_of_level_7() {
+    let directory = &mut with_cache(2);
+    let spec = spec(3, 1200);
+    assert_eq!(set(directory, spec), Ok(()));
+    let step = MigrationStep::Begin(map(directory).next_migration(9).expect("a migration"));
+    let steps = [
+        step.clone(),
+        MigrationStep::Route { generation: 1 },
+        MigrationStep::End { generation: 2 },
+        MigrationStep::Finish { generation: 3 },
+        MigrationStep::Repair {
+            generation: 4,
+            next_generation: 5,
+            ranges: map(directory).ranges().collect(),
+        },
+    ];
+    check("tests/encodings/migrations-level-7.txt", &Form::of(variant), steps);
+    let changes = [
+        ShardingChange::Migrate { cache: CACHE, step },
+        ShardingChange::Create { name: "a".into(), spec, write_quorum: 1, placed: placed(0..3) },
+        ShardingChange::Set { cache: CACHE, spec, write_quorum: 1, placed: placed(2..3) },
+        ShardingChange::ResetLost { shard: 3, write_quorum: 1, replicas: vec![2] },
+    ]
+    .map(DirectoryChange::Sharding);
+    assert_eq!(apply(directory, changes[0].clone()), Ok(()));
+    check("tests/encodings/sharding-changes-level-7.txt", &Form::of(variant), changes);
+    check("tests/encodings/sharding-level-7.txt", &Form::of(variant), [directory.sharding().clone()]);
 }

@@ -11,6 +11,7 @@ mod outages;
 mod reads;
 mod sentinel;
 mod server;
+mod sharded;
 mod witnesses;
 
 pub use quorate_harness::redis as client;

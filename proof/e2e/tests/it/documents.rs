@@ -421,7 +421,7 @@ mod long {
         if !has_queues || !has(&["redis-cli", "--version"]) {
             return quorate_harness::skip("redis-cli, RQ, BullMQ or Sidekiq is not installed");
         }
-        let pages = ["docs/redis/README.md", "docs/redis/operating.md"];
+        let pages = ["docs/redis/README.md", "docs/redis/operating.md", "docs/redis/resharding.md"];
         let blocks = blocks(pages[0]);
         let mut script = String::from("unset REDIS_URL\ntest \"$(redis-cli get greeting)\" = hello\n");
         for (language, file) in [("python", "welcome.py"), ("js", "welcome.cjs"), ("ruby", "welcome.rb")] {

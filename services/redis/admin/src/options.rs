@@ -11,7 +11,7 @@ use crate::users::command;
 pub fn has_client_certificates(cluster: &Cluster) -> bool {
     let config = &cluster.node.config;
     let mut urls = config.listen_client_urls.iter().filter(|url| url.socket_path().is_none());
-    config.client_tls.trusted_ca_file.is_some() && urls.all(|url| url.is_secure())
+    config.client_tls.client_cert_auth && urls.any(|url| url.is_secure())
 }
 
 /// Refuses a Memcached port that would admit nobody. The port itself enforces this for every client.

@@ -46,6 +46,7 @@ impl RecentFlushes {
 pub fn record(cluster: &Cluster, group: GroupId, origin: &Origin, user: &[u8], words: &[Vec<u8>]) {
     let Some(command) = describe(&Vec::from_iter(words.iter().map(Vec::as_slice))) else { return };
     let directory = cluster.directory();
+    let group = directory.cache_of(group);
     let Some((cache, _)) = directory.of_kind(GroupKind::Cache).find(|(_, it)| it.id == group) else { return };
     let name = String::from_utf8_lossy(user);
     let (actor, detail) = match application_of(cluster, cache, user) {

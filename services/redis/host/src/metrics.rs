@@ -19,6 +19,8 @@ struct Observed<'a> {
     is_listening: bool,
     is_loading: bool,
     is_damaged: bool,
+    slots: u32,
+    slots_to_move: u32,
 }
 
 type Metric = (MetricType, &'static str, &'static str, fn(&Observed) -> u64);
@@ -37,6 +39,8 @@ const OF_ALL: &[Metric] = &[
     (Gauge, "quorate_cache_overhead_bytes", "Memory of buffers, sessions and uncommitted changes", |it| {
         it.figures.overhead_bytes + it.buffer_bytes
     }),
+    (Gauge, "quorate_cache_slots", "Hash slots of a shard; 0 for a plain cache", |it| it.slots.into()),
+    (Gauge, "quorate_cache_slots_to_move", "What is left of a resharding", |it| it.slots_to_move.into()),
 ];
 
 const OF_BUSIEST: &[Metric] = &[
@@ -73,17 +77,21 @@ pub fn families(shared: &Shared) -> Vec<Family> {
         let member = shared.cluster.member();
         let is_idle_witness =
             route.as_ref().is_some_and(|it| it.is_witness(member) && it.claimed_round(member).is_none());
+        let cache = directory.cache_of(entry.id);
         caches.push(Observed {
             name,
             figures,
             buffer_bytes: route.as_ref().map_or(0, |route| route.buffer_bytes()),
             has_leader: route.is_some_and(|route| route.has_leader()),
-            is_listening: health.listens_for(entry),
+            // Only the first shard has a port that could be closed.
+            is_listening: cache != entry.id || health.listens_for(entry),
             is_loading: entry.replicas.contains(&member)
                 && !is_idle_witness
                 && !figures.is_loaded
                 && !is_damaged,
             is_damaged,
+            slots: directory.shard_map(cache).map_or(0, |map| map.slot_count(entry.id)),
+            slots_to_move: directory.shard_map(entry.id).map_or(0, |map| map.slots_to_move()),
         });
     }
     let mut families = Vec::from_iter(OF_ALL.iter().filter_map(|metric| family(metric, &caches)));

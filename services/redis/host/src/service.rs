@@ -301,7 +301,7 @@ impl Service for RedisService {
         refusals.groups.extend(congested.map(|route| (route.group, Cause::ShortOfMemory)));
         let health = self.shared.own_health();
         let directory = self.shared.cluster.directory();
-        for (_, cache) in directory.live(GroupKind::Cache) {
+        for (_, cache) in directory.of_kind(GroupKind::Cache).filter(|(_, it)| !directory.is_trashed(it.id)) {
             let is_closed = cache.settings.port != 0 && !health.listens_for(cache);
             refusals.closed_ports.extend(is_closed.then_some(cache.id));
             let Some(runner) = self.runner(cache.id).filter(|_| leads(cache.id)) else { continue };

@@ -3,6 +3,7 @@
 
 pub mod backup;
 mod follow;
+pub mod fuzzing;
 mod import;
 mod load;
 mod progress;
@@ -20,4 +21,3 @@ pub use follow::follow;
 pub use load::Load;
 pub use slots::{Layout, Slots};
 pub use source::Source;
-pub use topology::{Primary, Topology};

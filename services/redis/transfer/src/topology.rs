@@ -8,19 +8,16 @@ use crate::replies::{Result, failure, quoted, text};
 use crate::slots::Slots;
 use crate::source::Link;
 
-#[derive(Debug)]
-pub struct Primary {
+pub(crate) struct Primary {
     /// The host and the port; `None` for the node that has answered.
     pub address: Option<(String, u16)>,
     pub slots: Slots,
 }
 
 /// The nodes that have slots, by their ids.
-#[derive(Debug)]
-pub struct Topology(pub BTreeMap<String, Primary>);
+pub(crate) struct Topology(pub BTreeMap<String, Primary>);
 
 impl Topology {
-    /// # Errors
     /// Fails unless every slot has exactly one primary, and none is being migrated.
     pub fn parse(nodes: &str) -> Result<Topology> {
         let mut primaries = BTreeMap::new();

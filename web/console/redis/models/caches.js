@@ -55,9 +55,15 @@ export class Caches {
   }
 }
 
-/** @param {Api} api @param {number} id @param {import('../resp.js').Command[]} commands @param {AbortSignal} [signal] */
-export async function execute(api, id, commands, signal) {
-  const answer = await api.call("cache/execute", { id, requests: toBase64(encode(commands)) }, signal);
+/**
+ * @param {Api} api
+ * @param {number} id
+ * @param {import('../resp.js').Command[]} commands
+ * @param {AbortSignal} [signal]
+ * @param {boolean} [routed] false reaches only the first shard, which has the settings
+ */
+export async function execute(api, id, commands, signal, routed = true) {
+  const answer = await api.call("cache/execute", { id, routed, requests: toBase64(encode(commands)) }, signal);
   const replies = decode(fromBase64(answer.replies));
   // A key may change its type between two questions about it.
   const error = replies.find((reply) => reply instanceof Error && !reply.message.startsWith("WRONGTYPE"));
@@ -75,9 +81,9 @@ async function readCaches(api, name, pages) {
 }
 
 /** @param {Api} api @param {Answer} cache @param {number} slowCommands */
-async function readCache(api, { id, name, settings, leader = "", replicas = [] }, slowCommands) {
-  const cache = { id, name, settings, leader, replicas, figures: null, error: "" };
-  if (leader === "") return cache;
+async function readCache(api, { id, name, settings, leader = "", replicas = [], shards = [], resharding }, slowCommands) {
+  const cache = { id, name, settings, leader, replicas, shards: /** @type {Answer[]} */ (shards), resharding, figures: null, error: "" };
+  if (leader === "" || cache.shards.some((shard) => !shard.leader)) return cache;
   try {
     const [info, slow] = await execute(api, id, [["INFO"], ["SLOWLOG", "GET", String(slowCommands)]]);
     return { ...cache, figures: toFigures(toText(info) ?? "", slow) };

@@ -19,7 +19,7 @@ export async function listCaches(api) {
 /** Sets the parameters that are not empty. @param {Api} api @param {number} id @param {Record<string, string>} parameters */
 export async function configure(api, id, parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value !== "").flat();
-  if (given.length > 0) await execute(api, id, [["CONFIG", "SET", ...given]], AbortSignal.timeout(LONG_TIMEOUT));
+  if (given.length > 0) await execute(api, id, [["CONFIG", "SET", ...given]], AbortSignal.timeout(LONG_TIMEOUT), false);
 }
 
 /**

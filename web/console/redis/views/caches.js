@@ -2,7 +2,7 @@
 
 import { spell } from "../../bytes.js";
 import { h } from "../../dom.js";
-import { formatUsage } from "../../sizes.js";
+import { formatQuota, formatUsage } from "../../sizes.js";
 import { askDeletion, field, outcome, rowButton } from "../../views/form.js";
 import { button, card, detail, loaded, pageLink, preview, problem, table, time } from "../../views/parts.js";
 import { Caches } from "../models/caches.js";
@@ -29,6 +29,7 @@ function cachesView(words, members, model) {
       ]),
       hasMore && button(words.more, () => void model.list.more()),
     ),
+    model.name !== "" && caches.map((cache) => cache.shards.length > 0 && shardsCard(words, members, cache)),
     model.name !== "" && caches.map((cache) => changeCard(words, model, cache)),
     model.name !== "" && caches.map(({ id, figures }) => figures !== null && [slowCard(words, figures), keysCard(words, model, id)]),
   ]);
@@ -37,20 +38,51 @@ function cachesView(words, members, model) {
 /** @param {Words} words @param {Members} members @param {Caches} model @param {Cache} cache */
 function cacheRow(words, members, { api, list, actions }, cache) {
   const { locale, cache: text } = words;
-  const { name, settings, leader, replicas, figures } = cache;
+  const { name, settings, shards, resharding, figures } = cache;
   const remove = () => api.change("cache/delete", { id: cache.id }).then(() => list.load());
   const ask = () => void askDeletion(words, api, actions.remove, words.edit.sureDelete(name), remove);
-  const nameOf = (/** @type {string} */ id) => members.find((member) => member.id === id)?.name ?? id;
   const numbers = figures && [
     formatUsage(figures.used, figures.limit),
     figures.keys.toLocaleString(locale),
     figures.hitRatio?.toLocaleString(locale, { style: "percent", maximumFractionDigits: 1 }) ?? "–",
     figures.commands.toLocaleString(locale),
   ];
-  const link = [pageLink("caches", name), !settings.complete && [" ", h("span.badge.warn", {}, words.edit.incomplete)]];
-  const leading = leader === "" ? h("span.badge.down", {}, text.noLeader) : nameOf(leader);
-  const cells = [link, settings.port, leading, replicas.map(nameOf).sort().join(", "), ...(numbers ?? ["–", "–", "–", "–"])];
+  const state = settings.complete ? resharding && text.resharding : words.edit.incomplete;
+  const link = [pageLink("caches", name), Boolean(state) && [" ", h("span.badge.warn", {}, state)]];
+  const memcached = settings.options?.memcached_port;
+  const ports = memcached ? `${settings.port} (${text.memcached} ${memcached})` : settings.port;
+  const cells = [link, ports, ...placement(words, members, shards.length > 0 ? shards : [cache]), ...(numbers ?? ["–", "–", "–", "–"])];
   return { key: name, cells: [...cells, rowButton(words.delete, name, ask)] };
+}
+
+/**
+ * Returns the cells for the leaders and for the replicas of some groups.
+ *
+ * @param {Words} words
+ * @param {Members} members
+ * @param {import('../../api.js').Answer[]} groups
+ */
+function placement(words, members, groups) {
+  const nameOf = (/** @type {string} */ id) => members.find((member) => member.id === id)?.name ?? id;
+  const names = (/** @type {string[]} */ ids) => [...new Set(ids)].map(nameOf).sort().join(", ");
+  const leaders = groups.map((group) => group.leader);
+  const leading = leaders.every(Boolean) ? names(leaders) : h("span.badge.down", {}, words.cache.noLeader);
+  return [leading, names(groups.flatMap((group) => group.replicas ?? []))];
+}
+
+/** @param {Words} words @param {Members} members @param {Cache} cache */
+function shardsCard(words, members, { shards, resharding }) {
+  const { cache: text } = words;
+  const range = ({ first = 0, last = 0 }) => (first === last ? String(first) : `${first}–${last}`);
+  const rows = shards.map((shard) => ({
+    key: String(shard.id),
+    cells: [shard.name, ...placement(words, members, [shard]), formatQuota(shard.memory_bytes ?? 0), shard.slots?.map(range).join(", ") ?? "–"],
+  }));
+  return card(
+    text.shards,
+    Boolean(resharding) && h("p", { role: "status" }, text.toMove(resharding.slots_to_move ?? 0)),
+    table([text.shard, text.leader, text.replicas, text.memory, text.slots], rows),
+  );
 }
 
 /** @param {Words} words @param {NonNullable<Cache['figures']>} figures */

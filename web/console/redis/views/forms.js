@@ -18,6 +18,7 @@ const EVICTIONS = [
 
 const PORT = { type: "number", min: 1, max: 65_535 };
 const REPLICAS = { type: "number", min: 0, max: 99 };
+const SHARDS = { type: "number", min: 1, max: 256 };
 
 /** @param {Values} value */
 const parameters = (value) => ({ durability: value("durability"), "maxmemory-policy": value("eviction") });
@@ -35,12 +36,16 @@ export function createForm(words, { api, list, actions }) {
     field(cache.memory, "memory", { size: 8, placeholder: "64MB" }),
     field(cache.port, "port", { ...PORT, required: true }),
     field(cache.replicas, "replicas", { ...REPLICAS, placeholder: words.optional }),
+    field(cache.shards, "shards", { ...SHARDS, placeholder: words.optional }),
     choice(text.durability, "durability", ["sync", "async", "none"]),
     choice(text.eviction, "eviction", EVICTIONS),
   ];
   const create = async (/** @type {Values} */ value) => {
     const name = value("name");
+    const shards = Number(value("shards"));
+    if (shards > 0 && !(await api.call("cache/list")).has_options) throw new Failure(text.needsLevel, 9);
     const settings = {
+      ...(shards > 0 && { options: { shards, proxy: true } }),
       memory_bytes: parseQuota(words, value("memory") || "64MB"),
       port: Number(value("port")),
       replicas: Number(value("replicas")),
@@ -55,12 +60,16 @@ export function createForm(words, { api, list, actions }) {
 export function changeCard(words, { api, list, actions }, { id, name, settings, figures }) {
   const { cache, edit: text } = words;
   if (!settings.complete) return problem(words, text.unfinished);
+  const isSharded = settings.options?.shards > 0;
   const options = (/** @type {string[]} */ values, now = "") =>
     Object.fromEntries([["", now ? `${text.unchanged} (${now})` : text.unchanged], ...values.map((one) => [one, one])]);
   const fields = [
     field(cache.memory, "memory", { size: 8, placeholder: formatQuota(settings.memory_bytes ?? 0) }),
     field(cache.port, "port", { ...PORT, placeholder: settings.port }),
     field(cache.replicas, "replicas", { ...REPLICAS, placeholder: settings.replicas }),
+    // Sharding a plain cache cannot be undone, and is left to the command line.
+    isSharded && field(cache.shards, "shards", { ...SHARDS, placeholder: settings.options.shards }),
+    isSharded && choice(cache.proxy, "proxy", { ...options([], settings.options.proxy ? text.on : text.off), on: text.on, off: text.off }),
     !settings.volatile && choice(text.durability, "durability", options(["sync", "async"], figures?.durability)),
     choice(text.eviction, "eviction", options(EVICTIONS, figures?.eviction)),
   ];
@@ -70,13 +79,16 @@ export function changeCard(words, { api, list, actions }, { id, name, settings, 
     if (!wanted) throw new Failure(text.gone, 5);
     if (value("memory")) wanted.memory_bytes = parseQuota(words, value("memory"));
     for (const number of ["port", "replicas"].filter(value)) wanted[number] = Number(value(number));
-    if (["memory", "port", "replicas"].some(value)) await api.change("cache/set", { id, settings: wanted });
+    if (value("shards")) wanted.options.shards = Number(value("shards"));
+    if (value("proxy")) wanted.options.proxy = value("proxy") === "on";
+    if (["memory", "port", "replicas", "shards", "proxy"].some(value)) await api.change("cache/set", { id, settings: wanted });
     // A lower `maxmemory` that a client has set would override the new limit.
     await configure(api, id, { ...parameters(value), maxmemory: value("memory") && "0" });
     await list.load();
     return true;
   };
   const renew = async () => {
+    if (settings.options?.memcached_port && !(await api.call("cache/list")).has_client_certificates) throw new Failure(text.noLogin, 9);
     const password = randomPassword();
     await configure(api, id, { requirepass: password });
     if (actions.create.result?.name === name) actions.create.clear();

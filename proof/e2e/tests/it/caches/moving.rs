@@ -1,6 +1,8 @@
 //! Tests moving data into a cache from real Redis and Valkey servers. The environment variables
 //! `REDIS_SERVER` and `VALKEY_SERVER` name their binaries.
 
+mod shards;
+
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{Read, Write};

@@ -155,6 +155,27 @@ mod long {
     }
 
     #[test]
+    fn logins_and_quotas_cover_all_shards() {
+        let [machine] = cluster("");
+        let old = App::parse(&machine.ok("app create shop --cache-shards 3"));
+        let write =
+            |cache: &mut Redis| (0..20).filter(|key| command(cache, &format!("INCR {key}")).is_ok()).count();
+        let mut revoked = retry(|| old.redis());
+        assert_eq!(write(&mut revoked), 20);
+        let new = App::parse(&machine.ok("app rotate shop"));
+        machine.ok("app rotate shop --finish");
+        assert_eq!(write(&mut revoked), 0);
+        drop(revoked);
+        for line in ["app set shop --connections 1", "app delete shop", "trash restore app/shop"] {
+            machine.ok(line);
+        }
+        let mut only = retry(|| new.redis());
+        assert_eq!(write(&mut only), 20);
+        assert_eq!(only.call("GET 7"), "2");
+        assert!(new.read(Kind::Cache).is_err(), "there is a second connection");
+    }
+
+    #[test]
     fn restores_overwrite_no_data_and_undo_no_revocation() {
         let [machine] = cluster("");
         a_restore_replaces_only_an_empty_cache(&machine);

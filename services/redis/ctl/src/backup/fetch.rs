@@ -132,6 +132,19 @@ mod tests {
     }
 
     #[test]
+    fn a_file_without_all_slots_is_refused_and_no_file_passes_for_a_journal() {
+        let write = |sink: Sink| {
+            sink(archive::MAGIC)?;
+            archive::write_journal(b"\x09", sink)?;
+            archive::end_section(&Slots::none(), sink)
+        };
+        let error = archive::for_each_section(&write, &mut |_, _| Ok(())).expect_err("incomplete");
+        assert!(error.to_string().contains("slots are missing"), "{error}");
+        assert!(quorate_transfer::backup::load_journal(&write).is_err());
+        quorate_transfer::fuzzing::seeds().iter().for_each(|seed| quorate_transfer::fuzzing::run(seed));
+    }
+
+    #[test]
     fn slots_that_move_during_a_checkpoint_are_fetched_from_their_new_shard() {
         let mut missing = Slots::all();
         for (id, before, after) in [(2, 100, 200), (3, 200, 300), (2, 300, 400)] {

@@ -1,0 +1,151 @@
+//! The administration of sharded caches: commands, the trash, backups, and lost members.
+
+use quorate_harness::{Cluster, TIMEOUT, wait_until};
+use serde_json::Value;
+
+use super::backups::LOAD_LIBRARY;
+use super::client::{Redis, retry};
+use super::{assert_refused, create, json, setup, start};
+
+fn value(key: usize, bytes: usize) -> String {
+    format!("{key:0bytes$}")
+}
+
+/// Sends a request for each key, in pipelines, and compares the replies.
+fn exchange(redis: &mut Redis, keys: usize, request: &dyn Fn(usize) -> (String, String)) {
+    for window in Vec::from_iter(0..keys).chunks(50) {
+        window.iter().for_each(|key| redis.send(&request(*key).0).expect("sent"));
+        for key in window {
+            let reply = redis.receive().expect("a reply");
+            assert!(reply == request(*key).1, "key {key}: {reply:.200}");
+        }
+    }
+}
+
+fn fill(cluster: &Cluster, keys: usize, bytes: usize) {
+    retry(cluster, 0, LOAD_LIBRARY);
+    exchange(&mut Redis::at(cluster, 0), keys, &|key| {
+        (format!("RPUSH k{key} {}", value(key, bytes)), "1".into())
+    });
+}
+
+fn check(cluster: &Cluster, keys: usize, bytes: usize) {
+    assert_eq!(retry(cluster, 0, "DBSIZE"), keys.to_string());
+    let redis = &mut Redis::at(cluster, 0);
+    exchange(redis, keys, &|key| (format!("LINDEX k{key} 0"), value(key, bytes)));
+    exchange(redis, keys.min(50), &|key| (format!("FCALL seven 1 k{key}"), "7".into()));
+}
+
+fn shards(cluster: &Cluster) -> Vec<Value> {
+    json(cluster, 0, "cache shards jobs")["shards"].as_array().expect("shards").clone()
+}
+
+#[test]
+fn a_sharded_cache_is_administered_as_one() {
+    let cluster = start(setup(1).at_highest_level(), "--shards 2 --proxy");
+    fill(&cluster, 100, 1);
+    let listed = json(&cluster, 0, "cache list");
+    assert!(listed["caches"][0]["keys"] == 100 && listed["caches"][1].is_null(), "{listed}");
+    assert_refused(&cluster, "cache delete jobs.2", "no cache jobs.2");
+    assert_refused(&cluster, "cache set jobs --shards 17", "8MB of memory for each shard");
+    assert_refused(&cluster, "cache set jobs --shards 4 --memory 600MB", "--cache-memory");
+    let memcached = format!("cache set jobs --memcached-port {}", cluster.cache_port(0) - 1);
+    json(&cluster, 0, "cache set jobs --new-password --memory 64MB");
+    assert_refused(&cluster, &memcached, "has no login");
+    json(&cluster, 0, &format!("{memcached} --no-password"));
+    assert_refused(&cluster, "cache set jobs --new-password", "has no login");
+    for line in ["trash retention 1h", "cache delete jobs", "trash restore cache/jobs"] {
+        json(&cluster, 0, line);
+    }
+    assert!(shards(&cluster).iter().all(|shard| shard["memory_bytes"] == 32 << 20));
+    check(&cluster, 100, 1);
+}
+
+mod long {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn copies_from_a_resharding_have_every_key_once() {
+        let source = start(setup(3).at_highest_level(), "");
+        let target = Cluster::start(setup(1).at_highest_level());
+        fill(&source, 10_000, 1000);
+        for (count, restored) in [(5, ""), (2, "--cache-shards jobs=0"), (4, "--cache-shards jobs=3")] {
+            let folder = source.home().join(format!("saved-{count}")).display().to_string();
+            let begun = json(&source, 0, &format!("cache set jobs --proxy --shards {count} --no-wait"));
+            assert!(begun["slots_to_move"].as_u64() > Some(0), "{begun}");
+            std::thread::scope(|scope| {
+                scope.spawn(|| json(&source, 1, &format!("backup {folder} --only cache/jobs")));
+                assert_eq!(json(&source, 0, &format!("cache save jobs {folder}.rdb"))["keys"], 10_000);
+            });
+            json(
+                &target,
+                0,
+                &format!("restore {folder} --cache-port jobs={} {restored}", target.cache_port(0)),
+            );
+            check(&target, 10_000, 1000);
+            json(&target, 0, "cache delete jobs");
+            create(&target, &format!("--no-password --shards 3 --proxy --rdb {folder}.rdb"));
+            check(&target, 10_000, 1000);
+            json(&target, 0, "cache delete jobs");
+            json(&source, 0, &format!("cache set jobs --shards {count}"));
+            assert_eq!(shards(&source).len(), count);
+        }
+        check(&source, 10_000, 1000);
+    }
+
+    #[test]
+    fn a_lost_shard_is_named_and_given_up() {
+        let mut cluster = start(setup(3).at_highest_level(), "--shards 3 --proxy --replicas 1");
+        fill(&cluster, 300, 1);
+        let all = shards(&cluster);
+        let id = |at| u64::from_str_radix(&cluster.id(at, 0), 16).expect("an id");
+        let held = |at| Some((at, all[1..].iter().find(|shard| shard["replicas"][0] == id(at))?));
+        let (at, lost) = (1..3).find_map(held).expect("each member has a shard");
+        cluster.kill(at);
+        cluster.await_write(&[0]);
+        let plan = cluster.retry(&[0], &["recover", &format!("m{at}"), "--apply"], TIMEOUT);
+        let slots = lost["slots"].as_str().expect("slots");
+        assert!(plan.contains(&format!("Lost slots of the cache jobs: {slots}.")), "{plan}");
+        assert_eq!(json(&cluster, 0, "cache reset-lost jobs")["shards"][0]["slots"], slots);
+        assert_eq!(retry(&cluster, 0, "DBSIZE"), (300 - lost["keys"].as_u64().expect("a count")).to_string());
+        retry(&cluster, 0, "FLUSHALL");
+        fill(&cluster, 300, 1);
+        check(&cluster, 300, 1);
+    }
+
+    #[test]
+    fn a_cache_of_twice_a_members_memory_survives_the_loss_of_a_zone() {
+        const BYTES: usize = 4000;
+        const KEYS: usize = 2 * (32 << 20) / BYTES + 1;
+        let mut cluster = Cluster::prepare(setup(9).at_highest_level().flag("--cache-memory=32MB"));
+        (0..9).for_each(|at| cluster.launch_with(at, &[&format!("--zone=z{}", at % 3)]));
+        cluster.start_all();
+        cluster.await_level();
+        let line = format!("cache create jobs --memory 96MB --no-password --port {}", cluster.cache_port(0));
+        assert_refused(&cluster, &line, "--cache-memory");
+        json(&cluster, 0, &format!("{line} --shards 6 --proxy"));
+        fill(&cluster, KEYS, BYTES);
+
+        let port = cluster.cache_port(0);
+        let acknowledged = AtomicUsize::new(0);
+        let count = || acknowledged.load(Ordering::SeqCst);
+        std::thread::scope(|scope| {
+            let faults = scope.spawn(|| {
+                wait_until!(count() > 100, TIMEOUT, "nothing is written");
+                [1, 4, 7].into_iter().for_each(|at| cluster.kill(at));
+                let before = count();
+                wait_until!(count() > before + 100, TIMEOUT, "the writes do not resume");
+            });
+            while !faults.is_finished() {
+                let reply =
+                    Redis::connect(port).and_then(|mut it| it.try_call(&format!("SET w{} 1", count())));
+                acknowledged.fetch_add(usize::from(reply.is_ok_and(|it| it == "OK")), Ordering::SeqCst);
+            }
+        });
+        exchange(&mut Redis::at(&cluster, 0), count(), &|key| (format!("GETDEL w{key}"), "1".into()));
+        retry(&cluster, 0, &format!("DEL w{}", count()));
+        check(&cluster, KEYS, BYTES);
+    }
+}
